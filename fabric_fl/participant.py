@@ -57,7 +57,7 @@ from fabric_fl.roles.job import only_job
 from fabric_fl.roles.journal import Journal, JournalError, make_folder
 from fabric_fl.roles.masking import forget_ended_keys
 from fabric_fl.roles.newcomers import Newcomers
-from fabric_fl.roles.outage import Outage
+from fabric_fl.roles.outage import LedgerOutage, Outage
 from fabric_fl.roles.participation import Observer, Participation
 from fabric_fl.roles.plan import require_plan
 from fabric_fl.roles.publication import ModelPublisher
@@ -73,7 +73,6 @@ from fl_chaincode.records import CANCELLED, OPEN, RUNNING, SUSPENDED, WITHDRAWN,
 from hlf.gateway import GatewayError, connect
 from hlf.gateway.membership import is_dismissed
 from hlf.gateway.peer import ask
-from hlf.gateway.retry import is_passing
 from hlf.gateway.roots import ChannelRoots
 from hlf.profile import ConnectionProfile
 
@@ -190,6 +189,7 @@ class Participant:
         self._masked_only = masked_only
         self._keep = keep
         self._is_dismissed = is_dismissed
+        self._ledger_outage = LedgerOutage(ledger, self._on_wait)
         self.has_left = False
         self._sharers: list[str] = []
         self.spending = Spending(msp_id, ledger, spent, self._on_wait)
@@ -266,7 +266,7 @@ class Participant:
     ) -> CommittedModel:
         """Take part until the task has ended and, for a validator, every round is settled.
 
-        Where the task's data is still to be counted, this comes first.
+        If the task needs initial counts, they come first. During an outage of the ledger the job waits.
 
         Args:
             task: the task's id.
@@ -296,7 +296,8 @@ class Participant:
         with only_job(self._private, task):
             shown = in_cell() if progress is None else progress
             try:
-                model = self._run(task, stop, accept, without_noise, progress=shown, approval=approval)
+                take_part = partial(self._run, task, stop, accept, without_noise, progress=shown, approval=approval)
+                model = self._ledger_outage.outlast(take_part, stop)
                 self._draw_curves(model.task, stop, accept, without_noise, approval)
             except KeyboardInterrupt as stopped:
                 stopped.add_note(
@@ -312,7 +313,7 @@ class Participant:
         if self.msp_id not in (*task.trainers, *task.validators) or (stop is not None and stop.is_set()):
             return
         try:
-            drawing = curves_task(self.ledger, self._store, task)
+            drawing = self._ledger_outage.outlast(partial(curves_task, self.ledger, self._store, task), stop)
             if drawing is not None:
                 patience = _Patience(self.ledger, drawing, stop)
                 self.run(drawing.id, stop=patience, accept=accept, without_noise=without_noise, approval=approval)
@@ -388,14 +389,13 @@ class Participant:
                 except GatewayError as error:
                     if error.refuses_organisation and seen is not None and self._is_dismissed():
                         return self._leave(part, publisher, seen)
-                    if not is_passing(error):
-                        raise
-                    logger.warning("%s waits for the ledger: %s", self.msp_id, error)
+                    self._ledger_outage.bear(error)
                 except (BlobUnavailableError, StoreWaitError) as error:
                     outage.bear(error)
                 else:
                     refusals.clear()
                     outage.end()
+                    self._ledger_outage.end()
                 # Also after a refusal: who is suspended before he is dismissed gets nothing else from his own peer.
                 if seen is not None and dismissal.found(seen):
                     return self._leave(part, publisher, seen)
@@ -556,7 +556,7 @@ class Participant:
         if why := left_out(self.ledger, record):
             self._on_wait(f"{task} has ended. {why}")
             return ""
-        judging = judging_task(self.ledger, self._store, record)
+        judging = self._ledger_outage.outlast(partial(judging_task, self.ledger, self._store, record))
         if judging is None:
             return ""
         if self.msp_id in judging.trainers:
@@ -669,9 +669,10 @@ class Participant:
             Whether it exists: not when somebody has stopped the waiting, or this organisation has left meanwhile.
         """
         waiting, dismissal = stop or threading.Event(), Dismissal(self._left_on_ledger, self._is_dismissed)
-        if not self.has_left and self.ledger.find_task(task) is None:
+        find = partial(self._ledger_outage.outlast, partial(self.ledger.find_task, task), stop)
+        if not self.has_left and find() is None:
             self._on_wait(awaits_creation(task, counting.sponsor, self.ledger))
-        while not self.has_left and self.ledger.find_task(task) is None:
+        while not self.has_left and find() is None:
             if dismissal.on_ledger():
                 self._end(counting)
             elif waiting.wait(_POLL_S):
@@ -787,8 +788,10 @@ class _Patience(threading.Event):
 
     def is_set(self) -> bool:
         """Return whether nothing is to be waited for any more."""
-        if not super().is_set() and time.monotonic() > self._ends and self._ledger.status(self._task.id).absent:
-            self.set()
+        if not super().is_set() and time.monotonic() > self._ends:
+            with contextlib.suppress(GatewayError):  # the job waits for the ledger, and then asks again
+                if self._ledger.status(self._task.id).absent:
+                    self.set()
         return super().is_set() or (self._also is not None and self._also.is_set())
 
 

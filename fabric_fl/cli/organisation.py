@@ -23,7 +23,7 @@ from fabric_fl.learning.comparison import Comparison
 from fabric_fl.models import CommittedModels
 from fabric_fl.roles.outage import Outage
 from hlf.gateway import GatewayError
-from hlf.gateway.retry import is_passing
+from hlf.gateway.retry import is_outage
 
 if TYPE_CHECKING:
     from fabric_fl.aggregation import ModelBlob
@@ -141,7 +141,7 @@ class ConnectedOrganisation:
                     return
                 outage.end()
             except GatewayError as error:
-                if not is_passing(error):
+                if not is_outage(error):
                     logger.warning("%s is counted, and could not be created: %s", name, error)
                     return
             except FabricFLError as error:

@@ -151,7 +151,6 @@ def run(
     from fabric_fl.learning.kinds import CROSSED, kind_of
     from fabric_fl.participant import Participant
     from fabric_fl.roles.job import only_job
-    from fabric_fl.roles.lastword import last_word
     from hlf.profile import ConnectionProfile
 
     if sum(source is not None for source in (data, log, devices)) > 1:
@@ -175,7 +174,6 @@ def run(
 
     with (
         only_job(settings.private, task, _say if wait else None),
-        last_word(settings.private, task),
         _interruptible(task),
         ExitStack() as resources,
     ):
@@ -286,13 +284,20 @@ def _worth(me: Participant, task: str, lines: LiveLines) -> str:
 def _kind_of(task: str, profile: Path, *, wait: bool) -> str | None:
     """Return the kind of the task's model; None where only the task exists that counts its data."""
     from fabric_fl.countingtask import counting_of
+    from fabric_fl.ledger.client import LONGEST_ID
+    from fabric_fl.roles.outage import LedgerOutage
 
     told = False
     with open_session(profile) as session:
-        while (record := session.ledger.find_task(task)) is None:
-            if counting_of(session.ledger.find_task, task) is not None:
+        outage = LedgerOutage(session.ledger, _say)
+
+        def find(name: str) -> Task | None:
+            return outage.outlast(lambda: session.ledger.find_task(name))
+
+        while (record := find(task)) is None:
+            if counting_of(find, task) is not None:
                 return None
-            if not wait:
+            if not wait or len(task) > LONGEST_ID:
                 remedy = f"{_meant(task, session.ledger)}{_NO_TASK}"
                 raise FabricFLError(f"there is no task {task}", code="FL-TASK-UNKNOWN", remedy=remedy)
             if not told:

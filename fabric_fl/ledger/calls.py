@@ -60,12 +60,16 @@ class ContractCalls:
         contract: Where calls go.
         patience: Seconds for which a call is tried again after it first failed.
 
+    Attributes:
+        has_answered: Whether the contract has answered any call yet.
+
     Every method raises LedgerRefused where the contract refuses, and a GatewayError when patience has ended.
     """
 
     def __init__(self, contract: Contract, *, patience: float = PATIENCE) -> None:
         self._contract = contract
         self._patience = patience
+        self.has_answered = False
 
     def _write(self, kind: type[R], function: str, *args: Any) -> R:
         return parsed(kind.from_json, self._submit(function, *args))
@@ -87,9 +91,10 @@ class ContractCalls:
         doubt: Backoff | None = None
         while True:
             try:
-                return call(function, *args)
+                answer = call(function, *args)
             except GatewayError as error:
                 refused = _refusal(error)
+                self.has_answered |= refused is not None
                 if refused is not None and DISAGREEMENT not in error.message:
                     raise refused from error
                 backoff = backoff or Backoff(self._patience)
@@ -99,6 +104,9 @@ class ContractCalls:
                         continue
                 if not is_passing(error) or not backoff.wait():
                     raise (refused or error) from error
+            else:
+                self.has_answered = True
+                return answer
 
 
 def _argument(value: Any) -> str:

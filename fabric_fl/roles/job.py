@@ -21,6 +21,7 @@ from typing import IO
 
 from fabric_fl.errors import FabricFLError
 from fabric_fl.roles.journal import make_folder, writing
+from fabric_fl.roles.lastword import last_word
 from hlf.machine import system
 from hlf.machine.wholefile import PRIVATE, write_whole
 
@@ -64,7 +65,7 @@ class Job:
 def only_job(private: Path, task: str, waits: Callable[[str], None] | None = None) -> Iterator[None]:
     """Keep every other process from taking part in the task from this private folder, until the block ends.
 
-    A thread that has the task already goes on.
+    A thread that has the task already goes on. How the block ends is recorded: see `lastword.said`.
 
     Args:
         private: The organisation's private folder.
@@ -91,7 +92,8 @@ def only_job(private: Path, task: str, waits: Callable[[str], None] | None = Non
             write_whole(folder / _RECORD, json.dumps(asdict(job)), mode=PRIVATE)
         held.add(folder)
         try:
-            yield
+            with last_word(private, task):
+                yield
         finally:
             held.remove(folder)
 

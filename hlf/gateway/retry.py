@@ -181,6 +181,19 @@ def is_doubtful(error: GatewayError) -> bool:
     return not _decides(error) and not is_passing(error)
 
 
+def is_outage(error: GatewayError) -> bool:
+    """Return whether the network was unavailable, so that waiting helps.
+
+    Unlike `is_passing`, this includes transactions whose outcome is unknown. Do not repeat such a call: read the
+    ledger again, and decide from what it holds.
+    """
+    if error.refuses_caller or error.misconfigured or _CLOSED_HERE in error.message:
+        return False
+    if isinstance(error, CommitStatusError):
+        return error.grpc_code not in _LASTING
+    return _unreached(error) if isinstance(error, SubmitError) else is_passing(error)
+
+
 def _decides(error: GatewayError) -> bool:
     """Tell whether an error is final: by its kind, by its status, or because the chaincode itself refused."""
     if not isinstance(error, EndorseError | EvaluateError) or error.refuses_caller or error.misconfigured:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime
 import logging
+import re
 import shlex
 import threading
 from collections.abc import Callable, Sequence
@@ -28,6 +29,7 @@ logger = logging.getLogger(__name__)
 F = TypeVar("F", bound=Callable[..., Any])
 
 _PORT = 8686
+_UNIT = "fabric-fl-page"
 _FOLLOW_S = 10.0
 _EXTRA = ("fastapi", "itsdangerous", "jinja2", "prometheus_client")
 
@@ -161,7 +163,7 @@ def service(
     Participations that were begun on the page go on when the page ends, and are started again after a reboot.
     """
     from fabric_fl.network.home import shown
-    from hlf.machine.systemd import unit
+    from hlf.machine.systemd import unit, unit_name
     from hlf.machine.wholefile import write_whole
     from hlf.profile import ConnectionProfile
 
@@ -171,11 +173,15 @@ def service(
     for name, value in address.items():
         if value not in (None, ""):
             words += [f"--{name}", str(value.absolute() if isinstance(value, Path) else value)]
-    path = folder / f"fabric-fl-page-{folder.name}.service"
-    # participations are processes of their own, which the page leaves running
-    text = unit(
-        f"Page of {folder.name}", folder, words, "KillMode=process", after="network-online.target fabric-fl.service"
-    )
+    path = folder / f"{_UNIT}-{folder.name}.service"  # an earlier version's name stays: its unit may be installed
+    if not (re.fullmatch(r"[\w.-]+", path.name, re.ASCII) and path.exists()):
+        path = folder / unit_name(_UNIT, folder)
+    try:
+        # participations are separate processes, which the page leaves running
+        after = "network-online.target fabric-fl.service"
+        text = unit(f"Page of {folder.name}", folder, words, "KillMode=process", after=after)
+    except ValueError as error:
+        raise FabricFLError(str(error), code="FL-COORDINATOR-UNIT", remedy="Rename the folder or file.") from error
     write_whole(path, text)
     install = [f"sudo cp {shlex.quote(shown(path))} /etc/systemd/system/", f"sudo systemctl enable --now {path.name}"]
     lines = [f"The unit is {shown(path)}. With it the page comes back after each reboot:"]
@@ -198,7 +204,7 @@ def login(url: str | None, ca: Path | None, opens: bool, icon: bool, profile: Pa
     """
     import webbrowser
 
-    from fabric_fl.cli.icon import started, write_icon
+    from fabric_fl.cli.icon import forwarding_file, started, write_icon
     from fabric_fl.coordinator.login import log_in
     from hlf.profile import ConnectionProfile
 
@@ -209,7 +215,7 @@ def login(url: str | None, ca: Path | None, opens: bool, icon: bool, profile: Pa
         return
     session = log_in(url or started(loaded.folder), loaded.identity, ca)
     if opens:
-        webbrowser.open(session.link)
+        webbrowser.open(forwarding_file(loaded.folder, session.link))
     until = datetime.datetime.fromtimestamp(session.until).astimezone()
     text = f"Open this in your browser within a minute; the session lasts until {until:%H:%M}:\n{session.link}"
     out.text(text, {"link": session.link, "token": session.token, "until": session.until})

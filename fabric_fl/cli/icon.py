@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import html
 import os
 import re
 import sys
@@ -38,6 +39,17 @@ def started(profile: Path) -> str:
         raise FabricFLError(message, code="FL-LOGIN-ADDRESS", remedy=remedy) from error
 
 
+def forwarding_file(profile: Path, link: str) -> str:
+    """Return the address of a private file that forwards a browser to a log-in link.
+
+    Every user of the computer can read a browser's arguments, so the link itself must not be one.
+    """
+    file = profile.absolute() / "coordinator" / "login.html"
+    file.parent.mkdir(mode=0o700, exist_ok=True)
+    write_whole(file, f'<meta http-equiv="refresh" content="0;url={html.escape(link)}">\n', mode=PRIVATE)
+    return file.as_uri()
+
+
 def write_icon(msp_id: str, profile: Path, url: str | None, ca: Path | None) -> Path:
     """Write a file by which desktops show a program, and return it.
 
@@ -58,6 +70,7 @@ def write_icon(msp_id: str, profile: Path, url: str | None, ca: Path | None) -> 
     ]
     words += ["--ca", str(ca.absolute())] if ca else []
     quoted = " ".join('"' + re.sub(r'(["`$\\])', r"\\\1", word).replace("%", "%%") + '"' for word in words)
+    quoted = quoted.replace("\\", "\\\\").replace("\n", "\\n")  # desktops unescape the value, and then its arguments
     lines = ["[Desktop Entry]", "Type=Application", f"Name=fabric-fl, {msp_id}", f"Exec={quoted}", "Terminal=false"]
     folder.mkdir(parents=True, exist_ok=True)
     file = folder / f"fabric-fl-{msp_id}.desktop"

@@ -78,7 +78,7 @@ def log_in(url: str, identity: SigningIdentity, authority: Path | None = None) -
         "signature": base64.b64encode(identity.sign(signed_bytes(origin, challenge))).decode(),
     }
     answered = _ask(f"{origin}/login/answer", context, answer)
-    return Login(f"{origin}/login?ticket={answered['ticket']}", str(answered["token"]), int(answered["until"]))
+    return Login(f"{origin}/login#ticket={answered['ticket']}", str(answered["token"]), int(answered["until"]))
 
 
 def _ask(address: str, context: ssl.SSLContext | None, body: dict[str, str]) -> dict[str, Any]:

@@ -153,6 +153,14 @@ class House:
                 return colleague
         return None
 
+    def exchange(self, word: str) -> str:
+        """Return a new word in place of a link's word, which stops working; "" if that one is not valid."""
+        colleague, new = self.invited(word), secrets.token_urlsafe(24)
+        if colleague is None:
+            return ""
+        self._change(colleague.id, lambda now: replace(now, invited=_digest(new)) if now == colleague else now)
+        return new
+
     def accept(self, word: str, passkey: Passkey) -> Colleague:
         """Take a passkey from whoever has the link. The link is used up, and earlier passkeys end.
 

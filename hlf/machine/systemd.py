@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import hashlib
+import os
+import re
 import sys
+import unicodedata
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -29,28 +33,43 @@ def unit(about: str, folder: Path, command: Sequence[str], *service: str, after:
     words = " ".join(quoted(word).replace("$", "$$") if _NEEDS_QUOTES & {*word} else word for word in command)
     lines = [
         "[Unit]",
-        f"Description={about}",
+        f"Description={_literal(about, '.')}",
         "Wants=network-online.target",
         f"After={after}",
         "",
         "[Service]",
         f"User={_owner(folder)}",
-        f"WorkingDirectory={str(folder).replace('%', '%%')}",
+        f"WorkingDirectory={_literal(str(folder), '/')}",
         f"ExecStart=/usr/bin/env {quoted(sys.executable).replace('$', '$$')} {words}",
         "Restart=on-failure",
         "RestartSec=5",
+        "# if the kernel kills one process for lack of memory, the others go on",
+        "OOMPolicy=continue",
         *service,
     ]
     return "\n".join([*lines, "", "[Install]", "WantedBy=multi-user.target", ""])
 
 
 _NEEDS_QUOTES = {*" \t\"'\\%$;"}
+_LONGEST_NAME = 64
 
 
 def quoted(word: str) -> str:
     """Return a word as systemd reads it between quotation marks."""
     escaped = word.replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%")
     return f'"{escaped}"'
+
+
+def unit_name(prefix: str, folder: Path) -> str:
+    """Return a valid name for a folder's unit that differs from that of any other folder."""
+    letters = unicodedata.normalize("NFKD", folder.name).encode("ascii", "ignore").decode()
+    digits = hashlib.sha256(os.fsencode(folder)).hexdigest()[:6]
+    return "-".join([prefix, *re.findall("[A-Za-z0-9]+", letters[:_LONGEST_NAME]), digits]) + ".service"
+
+
+def _literal(value: str, end: str) -> str:
+    """Return a setting's value, with `end` after a final backslash or space: systemd would join lines, or drop it."""
+    return value.replace("%", "%%") + (end if value.endswith(("\\", " ", "\t")) else "")
 
 
 def _owner(path: Path) -> str:

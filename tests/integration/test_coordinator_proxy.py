@@ -4,10 +4,12 @@ import grp
 import http.client
 import os
 import pwd
+import re
 import shutil
 import ssl
 import subprocess
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 from served_pages import ATTRIBUTES, ServedPages
@@ -15,6 +17,8 @@ from waiting import wait_for
 
 from fabric_fl.coordinator.login import log_in
 from fabric_fl.coordinator.web.door import cookie_name
+from fabric_fl.desk.files import Files
+from fabric_fl.desk.folder import Desk
 from hlf.devnet.identity import Organization
 from hlf.machine.ports import free_ports, is_free
 
@@ -29,6 +33,7 @@ http {{
     scgi_temp_path scgi;
     server {{
         listen 127.0.0.1:{port} ssl; ssl_certificate tls.crt; ssl_certificate_key tls.key;
+        {settings}
         location / {{ proxy_pass {url}; }}
     }}
 }}
@@ -43,14 +48,14 @@ pytestmark = [
 class Proxy:
     """nginx with a bare `proxy_pass`: it adds no header, and names the page by the address that it forwards to."""
 
-    def __init__(self, folder, port, url):
+    def __init__(self, folder, port, url, settings=""):
         self.port = port
         (folder / "tls.crt").write_bytes(ORG1.tls.certificate_pem)
         (folder / "tls.key").write_bytes(ORG1.tls.private_key_pem)
         self.authority = folder / "ca.pem"
         self.authority.write_bytes(ORG1.tls_ca.certificate_pem)
         group = grp.getgrgid(pwd.getpwnam("nobody").pw_gid).gr_name
-        (folder / "nginx.conf").write_text(CONFIGURATION.format(group=group, port=port, url=url))
+        (folder / "nginx.conf").write_text(CONFIGURATION.format(group=group, port=port, url=url, settings=settings))
         self._process = subprocess.Popen([NGINX, "-p", folder, "-c", "nginx.conf", "-e", "stderr"])
 
     def __enter__(self):
@@ -61,12 +66,12 @@ class Proxy:
         self._process.terminate()
         self._process.wait(60)
 
-    def ask(self, path, **headers):
+    def ask(self, path, table=None, **headers):
         """Return an answer's status and its first line."""
         context = ssl.create_default_context(cafile=self.authority)
         connection = http.client.HTTPSConnection("localhost", self.port, timeout=60, context=context)
         with closing(connection):
-            connection.request("GET", path, headers=headers)
+            connection.request("GET" if table is None else "PUT", path, table, headers)
             with connection.getresponse() as answer:
                 return answer.status, answer.readline()
 
@@ -86,9 +91,23 @@ def test_people_log_in_through_a_proxy_and_events_come_at_once(tmp_path):
     ):
         assert proxy.ask("/tasks")[0] == pages.get("/tasks").status == 401
         login = log_in(f"https://localhost:{port}", ORG1.client, proxy.authority)
-        assert login.link.startswith(f"https://localhost:{port}/login?ticket=")
+        assert login.link.startswith(f"https://localhost:{port}/login#ticket=")
         cookie = f"{cookie_name('Org1MSP', pages.listening.rules)}={login.token}"
         assert cookie.startswith("__Host-")
         assert proxy.ask("/tasks", Cookie=cookie)[0] == 200
         assert proxy.ask("/changes", Cookie=cookie) == (200, b"event: changed\n")
         assert proxy.ask("/api/v1/events", Cookie=cookie) == (200, b"id: 0-999999999\n")
+
+
+def test_a_large_table_arrives_through_the_documented_proxy(tmp_path):
+    manual = (Path(__file__).parents[2] / "docs" / "coordinator.md").read_text()
+    settings = re.search(r"ssl_certificate_key .*?;(.*?)location /", manual, re.DOTALL)[1]
+    (port,), desk = free_ports(1), Desk(tmp_path)
+    with (
+        ServedPages(None, tmp_path, ORG1, public_host=f"localhost:{port}", desk=desk) as pages,
+        Proxy(tmp_path, port, pages.url, settings) as proxy,
+    ):
+        token = log_in(f"https://localhost:{port}", ORG1.client, proxy.authority).token
+        assert proxy.ask("/files?name=ward.csv", b"1,2\n" * 1_000_000, Authorization=f"Bearer {token}")[0] == 201
+
+    assert [file.size for file in Files(desk).all()] == [4_000_000]

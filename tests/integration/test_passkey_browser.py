@@ -7,6 +7,8 @@ from authenticator import chromiums_passkeys
 from browser import browser, needs_chromium
 from served_pages import ATTRIBUTES, ServedPages
 
+from fabric_fl.cli.icon import forwarding_file
+from fabric_fl.coordinator.web.login import invitation_path
 from fabric_fl.desk.approvals import Approvals
 from fabric_fl.desk.folder import Desk
 from hlf.devnet.identity import Organization
@@ -24,7 +26,7 @@ def test_an_officer_comes_in_by_a_link_and_approves_on_a_phone_with_keys_alone(t
         page.set_viewport_size({"width": 390, "height": 844})
         chromiums_passkeys(page)
         home = f"http://localhost:{pages.port}"
-        page.goto(f"{home}/login/invited?word={word}")
+        page.goto(home + invitation_path(word))
         page.get_by_role("button", name="Make my passkey").press("Enter")
         page.get_by_role("button", name="Log out").press("Enter")
         page.wait_for_url("**/login")
@@ -39,3 +41,28 @@ def test_an_officer_comes_in_by_a_link_and_approves_on_a_phone_with_keys_alone(t
         page.get_by_role("heading", name="Anna Weber has approved this").wait_for()
         assert Approvals(desk).stands("heart").asked == asked
         assert len(re.findall(rb"/Type\s*/Page\b", page.pdf(format="A4"))) <= 2
+
+
+@needs_chromium
+def test_a_log_in_link_stays_out_of_addresses_and_failures_name_their_cause(tmp_path):
+    with (
+        ServedPages(None, tmp_path, ORGANISATION, desk=Desk(tmp_path)) as pages,
+        browser(tmp_path / "profile") as context,
+    ):
+        page, addresses, link = context.new_page(), [], pages.log_in().link
+        page.on("request", lambda request: addresses.append(request.url.partition("#")[0]))
+        page.goto(forwarding_file(tmp_path, link), wait_until="commit")
+        page.get_by_role("button", name="Continue").click()
+        page.get_by_role("button", name="Log out").wait_for()
+        assert link.partition("=")[2] not in "".join(addresses)
+
+        page.route("**/files?*", lambda route: route.fulfill(status=413, body="<h1>Request Entity Too Large</h1>"))
+        page.set_input_files("input[type=file]", {"name": "ward.csv", "mimeType": "text/csv", "buffer": b"a,b"})
+        page.get_by_text("client_max_body_size").wait_for()
+
+        page.goto(f"http://localhost:{pages.port}/login")
+        said = "WebAuthn is not supported on sites with TLS certificate errors."  # Chromium's own words
+        failing = f"() => Promise.reject(new DOMException({said!r}, 'NotAllowedError'))"
+        page.evaluate(f"() => {{ navigator.credentials.get = {failing}; }}")
+        page.get_by_role("button", name="Log in").click()
+        page.get_by_text("does not trust the page's TLS certificate").wait_for()

@@ -5,7 +5,6 @@ from __future__ import annotations
 import datetime
 from collections.abc import Mapping
 from pathlib import Path
-from urllib.parse import urlencode
 
 from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
@@ -14,6 +13,7 @@ from starlette.routing import Route
 
 from fabric_fl.coordinator.web import passkeys
 from fabric_fl.coordinator.web.door import Rules, posted
+from fabric_fl.coordinator.web.login import invitation_path
 from fabric_fl.coordinator.web.pages import Pages, logged_in
 from fabric_fl.coordinator.web.people import People
 from fabric_fl.coordinator.web.roles import for_role
@@ -48,7 +48,7 @@ def people_routes(people: People, pages: Pages, rules: Rules, profile: Path | No
             "log": people.house.logged(_LOGGED),
             "may": MAY,
             "days": INVITED_SECONDS // 86400,
-            "link": f"{origin}/login/invited?{urlencode({'word': new[1]})}" if new else "",
+            "link": origin + invitation_path(new[1]) if new else "",
             "new": new[0] if new else None,
             "alone": rules.open,
             "passkeys": passkeys.works_at(origin),

@@ -4,16 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from http.cookies import SimpleCookie
 from urllib.parse import parse_qsl
 
 from starlette.concurrency import run_in_threadpool
 from starlette.datastructures import Headers, MutableHeaders
-from starlette.requests import Request
+from starlette.requests import Request, cookie_parser
 from starlette.responses import JSONResponse, RedirectResponse, Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from fabric_fl.coordinator.web.peer import is_forwarded, is_own
+from fabric_fl.coordinator.web.peer import is_forwarded, is_own, user_of
 from fabric_fl.coordinator.web.people import People, Person
 
 _SAFE = ("GET", "HEAD")
@@ -28,6 +27,10 @@ _METRICS = "/metrics"
 LOOPBACK = frozenset({"localhost", "127.0.0.1", "[::1]"})
 """How somebody at this machine calls the page."""
 _STRANGERS = "`fabric-fl login URL` opens the page. Behind a proxy, start it with `--public-host NAME`."
+_HOST_REMEDY = (
+    "Use a name from its TLS certificate. For any other name, start it with `--public-host NAME`, "
+    "or `--public-host NAME:PORT` if the port is not 443."
+)
 _CONTENT = (
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self';"
     " base-uri 'none'; frame-ancestors 'none'"
@@ -65,6 +68,12 @@ class Rules:
         """Return the address under which a browser called the page, given the request's Host header."""
         return self.public or f"{'https' if self.secure else 'http'}://{host}".lower()
 
+    def accepts(self, host: str) -> bool:
+        """Return whether a Host header names this page. A certificate's `*` matches one label (RFC 9525, 6.3)."""
+        name = host_name(host)
+        label, _, domain = name.partition(".")
+        return name in self.hosts or (bool(label) and f"*.{domain}" in self.hosts)
+
 
 class Door:
     """Middleware that refuses what must not come in, and says to browsers what they must not do.
@@ -86,6 +95,8 @@ class Door:
             return
         headers = Headers(scope=scope)
         session, by_header = self._session(headers)
+        is_stolen = await self._is_of_another_user(scope, session)
+        session = "" if is_stolen else session
         person = self._people.person(session) if session else None
         reads = not scope["path"].startswith(_STATIC) and await self._reads(scope, headers, session)
         is_free = reads or self._needs_nobody(scope["path"])
@@ -97,6 +108,8 @@ class Door:
             welcome=lambda: is_free or self._people.person(session) is not None,
         )
         refusal = self._refusal(scope, headers, is_free or person is not None)
+        if is_stolen and not is_free:
+            refusal = _problem(403, "FL-PAGE-STRANGER", "another user of this computer began this session")
         if refusal is None and scope["path"] == TABLES and scope["method"] == "PUT":
             refusal = self._without_table(headers, person, session, by_header=by_header)
         elif refusal is None and scope["method"] not in _SAFE:
@@ -114,12 +127,13 @@ class Door:
         scheme, _, token = headers.get("authorization", "").partition(" ")
         if scheme.lower() == "bearer":
             return token.strip(), True
-        cookies = SimpleCookie()
-        try:
-            cookies.load(headers.get("cookie", ""))
-        except ValueError:
-            return "", False
-        return (cookies[self._cookie].value if self._cookie in cookies else ""), False
+        # Other programs on this host set cookies, too, and the standard library stops at one that it cannot read.
+        return cookie_parser("; ".join(headers.getlist("cookie"))).get(self._cookie, ""), False
+
+    async def _is_of_another_user(self, scope: Scope, session: str) -> bool:
+        """Return whether another user of this computer shows the session: browsers send cookies to every port."""
+        user = self._people.bound_user(session) if session else None
+        return user is not None and user != await run_in_threadpool(local_user, scope, self._rules)
 
     def _needs_nobody(self, path: str) -> bool:
         return path in _WITHOUT_SESSION or path.startswith(_STATIC)
@@ -134,8 +148,8 @@ class Door:
 
     def _refusal(self, scope: Scope, headers: Headers, is_welcome: bool) -> Response | None:
         host = headers.get("host", "")
-        if host_name(host) not in self._rules.hosts:
-            return _problem(421, "FL-PAGE-HOST", "this page is not called by that name")
+        if not self._rules.accepts(host):
+            return _problem(421, "FL-PAGE-HOST", "this page does not answer to that host name", _HOST_REMEDY)
         if scope["method"] not in _SAFE:
             origin = headers.get("origin")
             own = self._rules.origin(host)
@@ -184,6 +198,12 @@ def cookie_name(organisation: str, rules: Rules) -> str:
     Browsers take one that begins with __Host- from this host alone, and over TLS.
     """
     return f"{'__Host-' if rules.secure else ''}fabric-fl-{organisation}"
+
+
+def local_user(scope: Scope, rules: Rules) -> int | None:
+    """Return the ID of the user who sent a request to a page that serves this computer only; None if it is unknown."""
+    client, server = scope.get("client"), scope.get("server")
+    return user_of(client, server) if rules.open and client and server else None
 
 
 def host_name(host: str) -> str:

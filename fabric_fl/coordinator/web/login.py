@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 from typing import Any
-from urllib.parse import urlsplit
+from urllib.parse import urlencode, urlsplit
 
 from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
@@ -14,11 +14,19 @@ from starlette.routing import Route
 
 from fabric_fl.coordinator.login import LoginError
 from fabric_fl.coordinator.web import passkeys
-from fabric_fl.coordinator.web.door import Rules, cookie_name, posted
+from fabric_fl.coordinator.web.door import Rules, cookie_name, local_user, posted
 from fabric_fl.coordinator.web.pages import Pages
 from fabric_fl.coordinator.web.people import SESSION_SECONDS, People
 from fabric_fl.desk.people import too_old
 from fabric_fl.errors import FabricFLError
+
+
+def invitation_path(word: str) -> str:
+    """Return a colleague's link without its host.
+
+    Browsers do not send what follows `#`, so no proxy logs it. The log-in page's script posts it instead.
+    """
+    return f"/login#/login/invited?{urlencode({'word': word})}"
 
 
 def login_routes(people: People, pages: Pages, rules: Rules) -> list[Route]:
@@ -41,7 +49,7 @@ def login_routes(people: People, pages: Pages, rules: Rules) -> list[Route]:
         return JSONResponse(reply)
 
     async def show(request: Request) -> Response:
-        ticket = request.query_params.get("ticket", "")
+        ticket = request.query_params.get("ticket", "")  # as earlier versions of `fabric-fl login` print it
         values = {"ticket": ticket, "reads": request.state.reads, **about(request)}
         return HTMLResponse(pages.render("login.html", request, values))
 
@@ -52,28 +60,35 @@ def login_routes(people: People, pages: Pages, rules: Rules) -> list[Route]:
         return {"live": False, "address": here, "passkeys": works, "elsewhere": "" if works else other}
 
     def invited(request: Request) -> Response:
-        word = request.query_params.get("word", "")
+        """Open a link of an earlier version. A proxy may have logged its word, so a new one replaces it."""
+        return welcome(request, people.house.exchange(request.query_params.get("word", "")))
+
+    def welcome(request: Request, word: str) -> Response:
         colleague = people.house.invited(word)
         if colleague is None:
             return pages.failure(request, too_old(), 403)
-        values = {"word": word, "colleague": colleague, **about(request)}
+        values = {"word": word, "link": invitation_path(word), "colleague": colleague, **about(request)}
         return HTMLResponse(pages.render("login_invited.html", request, values))
 
     async def come_in(request: Request) -> Response:
         sent = await posted(request)
+        if "passkey" not in sent:
+            return await run_in_threadpool(welcome, request, sent.get("word", ""))
         return await entered(request, people.come_in, sent.get("word", ""), sent.get("passkey", ""), origin(request))
 
     async def by_passkey(request: Request) -> Response:
         return await entered(request, people.log_in, (await posted(request)).get("passkey", ""), origin(request))
 
     async def enter(request: Request) -> Response:
-        return await entered(request, people.redeem, (await posted(request)).get("ticket", ""))
+        sent = (await posted(request)).get("ticket", "")  # without scripts, people paste the whole link
+        return await entered(request, people.redeem, sent.rpartition("=")[2].strip())
 
     async def entered(request: Request, log_in: Callable[..., str], *answer: str) -> Response:
         try:
             session = await run_in_threadpool(log_in, *answer)
         except FabricFLError as error:
             return pages.failure(request, error, 403)
+        session = people.bind(session, await run_in_threadpool(local_user, request.scope, rules))
         response = RedirectResponse("/", 303)
         response.set_cookie(
             cookie, session, max_age=SESSION_SECONDS, path="/", secure=rules.secure, httponly=True, samesite="lax"

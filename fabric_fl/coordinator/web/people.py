@@ -33,9 +33,12 @@ from hlf.msp import Identity, MSPManager
 SESSION_SECONDS = 4 * 3600
 METRICS_TOKEN = "metrics.token"  # noqa: S105 -- a file's name
 _CHALLENGE_SECONDS = 60
+_PASSKEY_SECONDS = 600
+"""Browsers allow five minutes to find and unlock a device, and some take that as a hint only."""
 _TICKET_SECONDS = 60
 _KEY_BYTES = 32
 _COLLEAGUE = "colleague:"  # what no certificate in base64 begins with
+_USER = "@"  # in a session, before the ID of the user to whom it is bound
 
 
 @dataclass(frozen=True)
@@ -99,7 +102,8 @@ class People:
             signature = base64.b64decode(answer["signature"], validate=True)
         except (KeyError, TypeError, ValueError, binascii.Error) as error:
             raise LoginError("that is not an answer to a challenge") from error
-        self._require_fresh(challenge)
+        if not self._is_fresh(challenge, _CHALLENGE_SECONDS):
+            raise LoginError("the challenge is not one of this page's, or too old")
         self._judge(identity)
         if not identity.verify(signed_bytes(origin, challenge), signature):
             raise LoginError(f"the signature is not over this challenge of {origin}")
@@ -177,15 +181,21 @@ class People:
             raise LoginError("this page knows no colleagues")
         return self._house
 
-    def _require_fresh(self, challenge: str) -> None:
+    def _is_fresh(self, challenge: str, seconds: int) -> bool:
         try:
-            self._challenges.loads(challenge, max_age=_CHALLENGE_SECONDS)
-        except BadData as error:
-            raise LoginError("the challenge is not one of this page's, or too old") from error
+            self._challenges.loads(challenge, max_age=seconds)
+        except BadData:
+            return False
+        return True
+
+    def _require_fresh(self, challenge: str) -> None:
+        if not self._is_fresh(challenge, _PASSKEY_SECONDS):
+            message = "the passkey took more than ten minutes to answer, or the web interface was restarted"
+            raise passkeys.PasskeyError(message, remedy="Open the page or your link again, and press the button.")
 
     def _use_up(self, challenge: str) -> None:
         """Remember that a challenge was answered, and rightly: what strangers send costs no memory."""
-        if not self._answered.put(challenge, "", _CHALLENGE_SECONDS + 1):
+        if not self._answered.put(challenge, "", _PASSKEY_SECONDS + 1):
             raise LoginError("the challenge was answered before")
 
     def _colleague_session(self, colleague: Colleague, passkey: str) -> str:
@@ -213,10 +223,26 @@ class People:
             raise LoginError("the link was used before, or is too old", remedy="`fabric-fl login URL` makes a new one.")
         return token
 
+    def bind(self, token: str, user: int | None) -> str:
+        """Return the same session for one user of this computer only; unchanged if the user is unknown."""
+        return token if user is None else str(self._sessions.dumps(f"{self._opened(token)[0]}{_USER}{user}"))
+
+    def bound_user(self, token: str) -> int | None:
+        """Return the ID of the only user of this computer who may show a session; None if anyone may."""
+        try:
+            return self._opened(token)[1]
+        except BadData:
+            return None
+
+    def _opened(self, token: str) -> tuple[str, int | None]:
+        """Return a session's text and the user to whom it is bound."""
+        said, _, user = self._sessions.loads(token, max_age=SESSION_SECONDS).partition(_USER)
+        return said, int(user) if user else None
+
     def person(self, token: str) -> Person | None:
         """Return whose session it is; None for one that does not hold (any more)."""
         try:
-            said = self._sessions.loads(token, max_age=SESSION_SECONDS)
+            said, _ = self._opened(token)
             if said in self._ended:
                 return None
             who = said.rpartition(".")[2]
@@ -238,7 +264,7 @@ class People:
         """
         try:
             # what it says, not the token: the last letter of a signature can be written in several ways
-            self._ended.add(self._sessions.loads(token, max_age=SESSION_SECONDS))
+            self._ended.add(self._opened(token)[0])
         except BadData:
             return  # it holds no longer
 

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import errno
+import getpass
 import ipaddress
+import logging
 import os
 import re
 import socket
+import ssl
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -18,8 +22,15 @@ from fabric_fl.errors import FabricFLError
 from hlf.machine import webserver
 from hlf.machine.system import allow_most_files
 
+logger = logging.getLogger(__name__)
+
 _MAX_CONNECTIONS = 2000
 _NICE = 5
+_TICKS = 10  # uvicorn ticks ten times a second
+_PORT_REMEDIES: dict[int | None, str] = {
+    errno.EADDRINUSE: "Another program uses this port, perhaps another web interface. Choose a free one with --port.",
+    errno.EACCES: "Only root may use ports below 1024. Choose a higher one with --port, or use a proxy.",
+}
 _PUBLIC_HOST = re.compile(r"([A-Za-z0-9](?:[A-Za-z0-9.-]*[A-Za-z0-9])?|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?")
 
 
@@ -27,7 +38,7 @@ class ListeningError(FabricFLError):
     """The page cannot be served there."""
 
     code = "FL-COORDINATOR-LISTEN"
-    remedy = "Name another address, or leave --host out to serve this machine alone."
+    remedy = "Pass an address of this computer with --host, or omit --host to serve this computer only."
 
 
 @dataclass(frozen=True)
@@ -39,6 +50,7 @@ class Listening:
     rules: Rules
     certificate: Path | None
     key: Path | None
+    tls: ssl.SSLContext | None = None
 
 
 def settle(
@@ -72,6 +84,7 @@ def settle(
     hosts = (LOOPBACK if local else frozenset({_bracketed(host)})) | _names(certificate)
     if public:
         hosts |= {host_name(public)}
+    tls = None if certificate is None or key is None else load_tls(certificate, key)
     listener = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
     try:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -79,7 +92,8 @@ def settle(
         listener.listen()  # whoever is quicker than the server waits
     except OSError as error:
         listener.close()
-        raise ListeningError(f"{host}:{port} cannot be listened on: {error.strerror or error}") from error
+        message = f"{host}:{port} cannot be listened on: {error.strerror or error}"
+        raise ListeningError(message, remedy=_PORT_REMEDIES.get(error.errno)) from error
     scheme = "http" if certificate is None else "https"
     url = f"{scheme}://{_bracketed(host)}:{listener.getsockname()[1]}/"
     rules = Rules(
@@ -89,7 +103,32 @@ def settle(
         public=f"https://{public}" if public else "",
         owner=None if folder is None else folder.stat().st_uid,
     )
-    return Listening(listener, url, rules, certificate, key)
+    return Listening(listener, url, rules, certificate, key, tls)
+
+
+def load_tls(certificate: Path, key: Path, password: str | None = None) -> ssl.SSLContext:
+    """Return what serves a TLS certificate. Without `password`, an encrypted key asks for one at the terminal.
+
+    Raises:
+        ListeningError: A file cannot be read, or the key does not belong to the certificate.
+    """
+    for file in (certificate, key):
+        try:
+            file.read_bytes()
+        except OSError as error:
+            raise ListeningError(
+                f"the user {getpass.getuser()} cannot read {file}: {error.strerror}",
+                remedy="Check the path. If only root may read the file, give this user a private copy.",
+            ) from error
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    try:
+        context.load_cert_chain(certificate, key, password)
+    except OSError as error:
+        raise ListeningError(
+            f"{key} is not the private key of the certificate {certificate}, or it is encrypted",
+            remedy="Pass both in PEM format, with the server's own certificate first in its file.",
+        ) from error
+    return context
 
 
 def serve(app: ASGIApp, listening: Listening) -> None:
@@ -102,14 +141,43 @@ def serve(app: ASGIApp, listening: Listening) -> None:
 
 def server(app: ASGIApp, listening: Listening) -> uvicorn.Server:
     """Return the server. Events would keep it from ending for ever, so that answers which run get a second."""
-    return uvicorn.Server(
-        webserver.configuration(
-            app,
-            ssl_certfile=listening.certificate,
-            ssl_keyfile=listening.key,
-            limit_concurrency=_MAX_CONNECTIONS,
-        )
-    )
+    configuration = webserver.configuration(app, limit_concurrency=_MAX_CONNECTIONS)
+    configuration.load()
+    configuration.ssl = listening.tls
+    return _Renewing(configuration, listening)
+
+
+class _Renewing(uvicorn.Server):
+    """A server that uses a renewed TLS certificate without a restart."""
+
+    def __init__(self, configuration: uvicorn.Config, listening: Listening) -> None:
+        super().__init__(configuration)
+        self._listening = listening
+        self._stamps = self._read_stamps()
+
+    async def on_tick(self, counter: int) -> bool:
+        if counter % _TICKS == 0:
+            self._renew()
+        return await super().on_tick(counter)
+
+    def _renew(self) -> None:
+        tls, certificate, key = self._listening.tls, self._listening.certificate, self._listening.key
+        if tls is None or certificate is None or key is None or (stamps := self._read_stamps()) == self._stamps:
+            return
+        self._stamps = stamps
+        try:
+            load_tls(certificate, key, password="")  # a pair that does not fit would break the context in use
+            tls.load_cert_chain(certificate, key, password="")
+        except (ListeningError, OSError) as error:
+            logger.warning("the earlier TLS certificate stays in use: %s", error)
+
+    def _read_stamps(self) -> list[tuple[int, int]]:
+        """Return values that change when either file is written, replaced or made readable."""
+        try:
+            found = [file.stat() for file in (self._listening.certificate, self._listening.key) if file]
+        except OSError:
+            return []
+        return [(status.st_ino, status.st_ctime_ns) for status in found]
 
 
 def _public(host: str) -> str:

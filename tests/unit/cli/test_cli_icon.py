@@ -4,7 +4,7 @@ import shlex
 
 import pytest
 
-from fabric_fl.cli.icon import remember_address, started, write_icon
+from fabric_fl.cli.icon import forwarding_file, remember_address, started, write_icon
 from fabric_fl.errors import FabricFLError
 
 
@@ -23,11 +23,20 @@ def test_the_page_that_was_started_last_is_found_by_a_name(tmp_path):
 
 def test_an_icon_runs_the_log_in_whatever_the_folder_is_called(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))
-    folder = tmp_path / 'St. Mary "100 %"'
+    folder = tmp_path / 'St. Mary "100 %" \\ ward'
 
     file = write_icon("Org1MSP", folder, None, None)
 
     assert file.parent == tmp_path / "applications"
     command = next(line for line in file.read_text().splitlines() if line.startswith("Exec="))
-    words = shlex.split(command.removeprefix("Exec=").replace("%%", "%"))
+    assert r'\\"100 %%\\" \\\\ ward' in command  # as the Desktop Entry Specification spells them
+    words = shlex.split(command.removeprefix("Exec=").replace("\\\\", "\\").replace("%%", "%"))
     assert words[1:] == ["-m", "fabric_fl.cli", "login", "--open", "--profile", str(folder)]
+
+
+def test_a_browser_gets_a_private_file_instead_of_the_link(tmp_path):
+    file = tmp_path / "coordinator" / "login.html"
+
+    assert forwarding_file(tmp_path, "http://localhost:8686/login#ticket=abc") == file.as_uri()
+    assert "url=http://localhost:8686/login#ticket=abc" in file.read_text()
+    assert file.stat().st_mode & 0o077 == 0

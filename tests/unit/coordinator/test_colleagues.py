@@ -25,7 +25,7 @@ def link_in(page):
 def test_an_officer_comes_in_by_a_link_once_and_then_by_passkey(pages):
     eve, anna = Visitor(pages, pages.log_in().token), Visitor(pages)
     word = link_in(eve.send("/people", **OFFICER))
-    assert "Welcome, Anna Weber" in anna.get(f"/login/invited?word={word}").text
+    assert "Welcome, Anna Weber" in anna.send("/login/invited", word=word).text
 
     assert anna.enter("/login/invited", anna.device.make(anna.challenge()), word=word).status == 303
     assert "Anna Weber" in anna.get("/tasks").text
@@ -37,6 +37,16 @@ def test_an_officer_comes_in_by_a_link_once_and_then_by_passkey(pages):
     assert again.enter("/login/passkey", answer).status == 303
     assert "Anna Weber" in again.get("/tasks").text
     assert "answered before" in Visitor(pages).enter("/login/passkey", answer).text
+
+
+def test_a_word_that_arrives_in_an_address_is_replaced(pages):
+    _, word = pages.people.house.invite("Anna Weber", ["approver"], "Eve")
+    anna, reader_of_logs = Visitor(pages), Visitor(pages)
+    new = re.search(r'name="word" value="([^"]+)"', anna.get(f"/login/invited?word={word}").text)[1]
+
+    made = reader_of_logs.device.make(reader_of_logs.challenge())
+    assert reader_of_logs.enter("/login/invited", made, word=word).status == 403
+    assert anna.enter("/login/invited", anna.device.make(anna.challenge()), word=new).status == 303
 
 
 def test_who_is_removed_is_out_at_once(pages):

@@ -45,7 +45,7 @@ def session(pages):
 
 def test_a_signed_challenge_opens_the_page_in_a_browser(pages):
     login = pages.log_in()
-    ticket = urllib.parse.parse_qs(urllib.parse.urlsplit(login.link).query)["ticket"][0]
+    ticket = urllib.parse.parse_qs(urllib.parse.urlsplit(login.link).fragment)["ticket"][0]
     assert f'value="{ticket}"' in pages.get(f"/login?ticket={ticket}").text
 
     entered = pages.post("/login", f"ticket={ticket}")
@@ -62,8 +62,8 @@ def test_a_signed_challenge_opens_the_page_in_a_browser(pages):
 
 def test_a_link_opens_the_page_also_where_somebody_is_logged_in(pages):
     cookie, link = pages.cookie(pages.log_in().token), pages.log_in().link
-    form = pages.get(link.removeprefix(pages.url), Cookie=cookie).text
-    sent = re.findall(r'name="(form_token|ticket)" value="([^"]+)"', form.partition('action="/login"')[2])
+    form = pages.get("/login", Cookie=cookie).text.partition('action="/login"')[2]
+    sent = {"form_token": re.search(r'name="form_token" value="([^"]+)"', form)[1], "ticket": link.partition("=")[2]}
 
     assert pages.post("/login", urllib.parse.urlencode(sent), Cookie=cookie).status == 303
 

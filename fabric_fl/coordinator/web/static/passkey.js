@@ -2,6 +2,7 @@
 "use strict";
 
 (() => {
+  const TIMEOUT_MS = 300000; // the default that Web Authentication recommends
   const bytes = (text) => Uint8Array.from(atob(text.replace(/-/g, "+").replace(/_/g, "/")), (letter) => letter.charCodeAt(0));
   const text = (buffer) => btoa(String.fromCharCode(...new Uint8Array(buffer))).replace(/\+/g, "-").replace(/\//g, "_").replace(/=/g, "");
 
@@ -21,7 +22,7 @@
       user: { id: new TextEncoder().encode(user), name, displayName: name },
       pubKeyCredParams: [-7, -8, -257].map((alg) => ({ type: "public-key", alg })),
       authenticatorSelection: { residentKey: "required", userVerification: "required" },
-      timeout: 55000,
+      timeout: TIMEOUT_MS,
     } });
     return { id: text(rawId), clientDataJSON: text(response.clientDataJSON),
       authenticatorData: text(response.getAuthenticatorData()), publicKey: text(response.getPublicKey()) };
@@ -33,10 +34,19 @@
       challenge: await challenge(form),
       allowCredentials: keys.map((key) => ({ type: "public-key", id: bytes(key) })),
       userVerification: "required",
-      timeout: 55000,
+      timeout: TIMEOUT_MS,
     } });
     return { id: text(rawId), clientDataJSON: text(response.clientDataJSON),
       authenticatorData: text(response.authenticatorData), signature: text(response.signature) };
+  }
+
+  // Browsers give one error name to several causes.
+  function reason(error) {
+    if (/TLS|certificate/i.test(error.message)) {
+      return "This browser does not trust the page's TLS certificate, so it allows no passkeys here. Ask your administrator to install the issuer's certificate in your browser.";
+    }
+    if (error.name !== "NotAllowedError") return error.message;
+    return "The request was cancelled, the device was not unlocked within five minutes, or it has no passkey for this address. Press the button again.";
   }
 
   document.addEventListener("submit", async (event) => {
@@ -50,9 +60,7 @@
       field.value = JSON.stringify(await (form.dataset.passkey === "make" ? made : signed)(form));
       form.requestSubmit(button);
     } catch (error) {
-      said.textContent = error.name === "NotAllowedError"
-        ? "Nothing was signed: the device was not unlocked in time, or has no passkey for this page. Press the button again."
-        : `Nothing was signed. ${error.message}`;
+      said.textContent = `Nothing was signed. ${reason(error)}`;
     }
   });
 })();

@@ -176,10 +176,14 @@ def leave(folder: Path) -> None:
         assert verified.findings == ()
         expected |= {"blocks": verified.blocks, "transactions": verified.transactions}
         folder.mkdir(parents=True, exist_ok=True)
-        with tarfile.open(folder / "network.tar.xz", "w:xz", preset=9) as archive:
-            archive.add(home, ".", filter=_nobody)
+        pack(home, folder / "network.tar.xz")
         (folder / "whole.tar.xz").write_bytes(lzma.compress(whole.read_bytes(), preset=9))
         (folder / "expected.json").write_text(json.dumps(expected, indent=1) + "\n")
+
+
+def pack(home: Path, file: Path) -> None:
+    with tarfile.open(file, "w:xz", preset=9) as archive:
+        archive.add(home, ".", filter=_nobody)
 
 
 def _nobody(member: tarfile.TarInfo) -> tarfile.TarInfo:

@@ -62,7 +62,7 @@ def open_round(
     if groups is not None:
         eligible = [member for group in groups for member in group]
     turns = turns_after(before) if task.scoring.by_standing else None
-    selected = tuple(order(task.id, j, base, eligible, moved, turns)[: task.k])
+    selected = tuple(order(task.lot, j, base, eligible, moved, turns)[: task.k])
     return Round(
         task=task.id,
         number=number,

@@ -63,12 +63,28 @@ class ModelSpec(Value):
 
 @dataclass(frozen=True)
 class TrainingSpec(Value):
-    """The clients' work: ``{"optimizer", "learning_rate", "epochs", "batch_size"}``."""
+    """The clients' work: ``{"optimizer", "learning_rate", "epochs", "batch_size"}``.
+
+    The optimizer's other settings are optional decimals, which no rule reads: ``momentum``, ``beta_1``, ``beta_2``,
+    ``epsilon`` and ``weight_decay``.
+    """
+
+    ABSENT = ("momentum", "beta_1", "beta_2", "epsilon", "weight_decay")
 
     optimizer: str
     learning_rate: Decimal
     epochs: int
     batch_size: int
+    momentum: Fraction | None = None
+    beta_1: Fraction | None = None
+    beta_2: Fraction | None = None
+    epsilon: Decimal | None = None
+    weight_decay: Decimal | None = None
+
+    @property
+    def settings(self) -> tuple[tuple[str, str], ...]:
+        """The optional settings that the task gives, as pairs of a name and a decimal."""
+        return tuple((name, value) for name in self.ABSENT if (value := getattr(self, name)) is not None)
 
 
 @dataclass(frozen=True)
@@ -235,9 +251,9 @@ class Task(Record):
     ``{"schema":1,"id","trainers":[msp],"validators":[msp],"q","k","min_updates","rounds","patience_s","model":{…},
     "training":{…},"server":{…},"quantisation":{…},"max_examples","aggregation":{…},"scoring":{…},"budget",
     "horizon_rounds","sponsor":msp,"purpose":id|null,"stop":{…}|null,"data":text,"start":"joined",
-    "masking":{…},"metrics":[name],"worst":int,"privacy":{…},"crossing":{…},"worth":"none","series":id}``; tasks:Create
-    takes all of these but the sponsor, who is the caller; `purpose` and what follows it may be left out, and what
-    follows `stop` is then absent from the record.
+    "masking":{…},"metrics":[name],"worst":int,"privacy":{…},"crossing":{…},"worth":"none","series":id,"seed":int}``;
+    tasks:Create takes all of these but the sponsor, who is the caller; `purpose` and what follows it may be left out,
+    and what follows `stop` is then absent from the record.
     """
 
     PREFIX = "task"
@@ -254,7 +270,7 @@ class Task(Record):
         "privacy": PrivacySpec,
         "crossing": CrossingSpec,
     }
-    ABSENT = ("data", "start", "masking", "metrics", "worst", "privacy", "crossing", "worth", "series")
+    ABSENT = ("data", "start", "masking", "metrics", "worst", "privacy", "crossing", "worth", "series", "seed")
 
     id: str
     trainers: tuple[str, ...]
@@ -285,6 +301,12 @@ class Task(Record):
     crossing: CrossingSpec | None = None  # each trainer brings columns of its own, or none
     worth: str | None = None  # "none": its models are not judged in a task of their own at the end; no rule reads it
     series: str | None = None  # the first study of a living one, of which this is a repetition: see series.py
+    seed: int | None = None  # replaces the id in the selection of trainers and in the order of their examples
+
+    @property
+    def lot(self) -> str:
+        """The text from which the task's public random choices are drawn. No id contains a colon."""
+        return self.id if self.seed is None else f"seed:{self.seed}"
 
     @property
     def joined(self) -> bool:

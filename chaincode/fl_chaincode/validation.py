@@ -37,7 +37,7 @@ SEATS = 4
 SUM_LIMIT = 2**63  # the aggregate is a signed int64
 _INTEGER = args.between(-MAX_INTEGER, MAX_INTEGER)
 _PATIENCE = args.between(1, 1_000_000)
-_FRACTIONS = fields_of(ServerSpec, Fraction)
+_FRACTIONS = (*fields_of(ServerSpec, Fraction), *fields_of(TrainingSpec, Fraction))
 _DECIMALS = fields_of(AggregationSpec, Decimal)
 
 
@@ -80,6 +80,7 @@ def specification(what: str, text: str) -> Task:
             crossing=fields.take("crossing", args.nullable(_crossing)) if "crossing" in fields else None,
             worth=fields.take("worth", args.nullable(args.one_of("none"))) if "worth" in fields else None,
             series=fields.take("series", args.nullable(args.identifier)) if "series" in fields else None,
+            seed=fields.integer("seed", 0) if "seed" in fields else None,
         )
     _check(task)
     return task
@@ -181,6 +182,7 @@ def _training(fields: Fields) -> TrainingSpec:
             learning_rate=fields.take("learning_rate", _rate),
             epochs=fields.integer("epochs", 1, 1_000_000),
             batch_size=fields.integer("batch_size", 1),
+            **{name: _setting(fields, name) for name in TrainingSpec.ABSENT if name in fields},
         )
 
 
@@ -188,7 +190,7 @@ def _server(fields: Fields) -> ServerSpec:
     with fields:
         step = fields.take("step", args.one_of(*STEPS))
         rate = fields.take("learning_rate", _rate)
-        options = {name: fields.take(name, _fraction if name in _FRACTIONS else args.decimal) for name in STEPS[step]}
+        options = {name: _setting(fields, name) for name in STEPS[step]}
     if "epsilon" in options and _zero(options["epsilon"]):
         # Adagrad's preconditioner never shrinks; that of the others can become 0.
         if step != "fedadagrad":
@@ -196,6 +198,10 @@ def _server(fields: Fields) -> ServerSpec:
         if _zero(options["initial_preconditioner_value"]):
             raise invalid("server.epsilon", "above 0 where initial_preconditioner_value is 0")
     return ServerSpec(step, rate, **options)
+
+
+def _setting(fields: Fields, name: str) -> str:
+    return fields.take(name, _fraction if name in _FRACTIONS else args.decimal)
 
 
 def _quantisation(fields: Fields) -> QuantisationSpec:

@@ -108,7 +108,7 @@ def check_selection(
             yield Finding("selection", participant, "was selected and has declared no data that covers this round")
     if task.scoring.by_standing:
         yield from _turns(round_.turns or {}, selection.turns_after(before))
-    everybody = selection.order(task.id, round_.j, round_.base, task.trainers, round_.moved, round_.turns)
+    everybody = selection.order(task.lot, round_.j, round_.base, task.trainers, round_.moved, round_.turns)
     groups = task.groups
     selected = tuple(group for group in groups if group[0] in round_.selected)
     if round_.groups != (selected if groups else None):

@@ -91,7 +91,7 @@ def proposal(
     spec |= {
         "trainers": list(trainers),
         "validators": list(validators),
-        "training": _part(TrainingSpec, [field.name for field in fields(TrainingSpec)], values),
+        "training": _training(values, like.get("training", {})),
         "server": like.get("server", {"step": "fedavg"})
         | {"learning_rate": _decimal(values.get("server_learning_rate", "1"))},
         "aggregation": {"rule": rule, **_part(AggregationSpec, RULES.get(rule, ()), values), **_heaviest(rule, like)},
@@ -143,6 +143,12 @@ def form_of(task: Mapping[str, Any] | None = None) -> dict[str, str]:
         "groups": "1" if record.get("masking") else "",
         "parts": str(record["masking"]["groups"]) if record.get("masking") else "1",
     }
+
+
+def _training(values: Mapping[str, str], original: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the form's training settings. A copy with the same optimizer keeps those that the form does not show."""
+    shown = _part(TrainingSpec, [field.name for field in fields(TrainingSpec) if is_required(field)], values)
+    return {**original, **shown} if shown["optimizer"] == original.get("optimizer") else shown
 
 
 def _heaviest(rule: str, like: Mapping[str, Any]) -> dict[str, int]:

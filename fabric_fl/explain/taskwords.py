@@ -9,6 +9,7 @@ from fabric_fl.explain.duties import learns_from_logs
 from fabric_fl.explain.validators import together
 from fabric_fl.learning.kinds import kind_of
 from fl_chaincode.groups import LEAST
+from fl_chaincode.specification import TrainingSpec
 
 
 def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
@@ -26,13 +27,18 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
         else f"{k} of {trainers} trainers are selected for each round."
     )
     training = task["training"]
-    rule = task["aggregation"]["rule"]
+    rule, heaviest = task["aggregation"]["rule"], task["aggregation"].get("heaviest")
+    settings = "".join(f", {name} {training[name]}" for name in TrainingSpec.ABSENT if name in training)
     work = [
         f"Each trains {_count(training['epochs'], 'epoch')} with {training['optimizer']}, learning rate"
-        f" {training['learning_rate']}, in batches of {training['batch_size']}.",
+        f" {training['learning_rate']}{settings}, in batches of {training['batch_size']}.",
         f"The updates are combined by {task['server']['step']}"
         + ("." if rule == "none" else f", after the rule {rule}."),
     ]
+    if heaviest is not None:
+        work.append(
+            f"Each update is weighted by its number of records, up to {_count(heaviest, 'time')} the median number."
+        )
     if kind_of(task["model"]["kind"]).results:
         work = [f"Each adds up its own records ({task['model']['kind']}). The result follows from everybody's sums."]
     if task["model"]["kind"] == "trees":

@@ -103,10 +103,10 @@ def learning_process(task: Task) -> Any:
     """
     require_keras(task)
     interface = Interface.of(build_keras_model(task.model.architecture), task.model.loss)
-    algorithms = libraries().tff.learning.algorithms
+    algorithms, training = libraries().tff.learning.algorithms, task.training
     return algorithms.build_weighted_fed_avg(
         model_fn(task.model.architecture, task.model.loss, interface.spec()),
-        client_optimizer_fn=make_optimizer(task.training.optimizer, task.training.learning_rate),
+        client_optimizer_fn=make_optimizer(training.optimizer, training.learning_rate, training.settings),
         server_optimizer_fn=_server_optimizer(server_step(task.server.to_json())),
     )
 

@@ -40,6 +40,7 @@ class TrainingTask:
         privacy: Noise that hides single records; None for training without it.
         organisations: How many train; None where nobody says it.
         id: The task's id; nothing where a program describes a task of its own.
+        settings: The optimizer's other settings that the task gives, such as `("momentum", "0.5")`.
     """
 
     kind: str
@@ -55,6 +56,7 @@ class TrainingTask:
     privacy: PrivacySpec | None = None
     organisations: int | None = None
     id: str = ""
+    settings: tuple[tuple[str, str], ...] = ()
 
     @classmethod
     def from_spec(cls, task: Task) -> Self:
@@ -74,6 +76,7 @@ class TrainingTask:
             privacy=task.privacy,
             organisations=len(task.trainers),
             id=task.id,
+            settings=task.training.settings,
         )
 
 

@@ -113,7 +113,7 @@ class TrainerRole:
     def _seed(self, j: int, number: int) -> int:
         """Return the seed of training: in a masked task that of the model, because sums must not differ by it."""
         part = self._part
-        return training_seed(part.task.id, number if part.task.masking is None else j, part.msp_id)
+        return training_seed(part.task.lot, number if part.task.masking is None else j, part.msp_id)
 
     def _join(self, status: TaskStatus) -> None:
         """Join once everything is there that training needs: the others wait until then, and not longer."""

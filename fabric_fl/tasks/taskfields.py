@@ -101,6 +101,10 @@ FIELDS: Mapping[str, TaskField] = {
         {"optimizer": "sgd", "learning_rate": "0.1", "epochs": 1, "batch_size": 16},
         private={"learning_rate": "1", "epochs": 5},  # few large steps: each one is paid with noise
     ),
+    "seed": TaskField(
+        "a whole number that decides the order of examples and the selection of trainers; never masks or noise",
+        otherwise="the `id` decides them",
+    ),
     "server": TaskField("how the mean update changes the model, see below", {"step": "fedavg", "learning_rate": "1"}),
     "aggregation": TaskField("the rule against bad updates, see below", USUAL_RULE),
     "quantisation": TaskField(

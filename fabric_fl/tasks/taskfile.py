@@ -32,6 +32,7 @@ from fabric_fl.learning.kinds import (
 )
 from fabric_fl.learning.metrics import check_metrics
 from fabric_fl.learning.model import ModelRequest
+from fabric_fl.learning.optimizers import settings_of
 from fabric_fl.statistics.errors import StudyError
 from fabric_fl.statistics.studies import new_study
 from fabric_fl.tasks.noise import read_privacy
@@ -184,7 +185,9 @@ def read_task_file(path: Path) -> TaskDraft:
             unscaled = ", ".join(terms.schema.unscaled)
             notes = (*notes, fields["privacy"].remark(f"{exact}; {usual}: {unscaled}"))
     with _told_at(fields.get("training", root)):
-        require_optimizer(model["kind"], str(spec["training"].get("optimizer")), noise="privacy" in fields)
+        training = spec["training"]
+        require_optimizer(model["kind"], str(training.get("optimizer")), noise="privacy" in fields)
+        settings_of(str(training["optimizer"]), [item for item in training.items() if item[0] in TrainingSpec.ABSENT])
     if "metrics" in fields and kind_of(model["kind"]).metrics:
         names = [name.string(r".+", "the name of a metric") for name in fields["metrics"].sequence()]
         with _told_at(fields["metrics"]):

@@ -171,3 +171,22 @@ def test_a_choice_of_none_is_refused():
     scenario = sealed({"rule": "krum", "byzantine": 1})
     claim = scenario.claim(ORG1, 1, included=[], refused={ORG1: "FL-RULE-DISTANCE", **OUTVOTED})
     scenario.refused("FL-ROUND-MIN-UPDATES", ORG1, "attestations:Submit", TASK, 1, claim)
+
+
+TRAINING = {"optimizer": "adamw", "learning_rate": "0.1", "epochs": 1, "batch_size": 4}
+
+
+@pytest.mark.parametrize("settings", [{}, {"momentum": "0.5"}, {**DECAYS, "epsilon": "0.1", "weight_decay": "2"}])
+def test_the_record_has_the_optimizer_settings_that_were_given_and_no_others(settings):
+    task = Scenario().create(training=TRAINING | settings)
+
+    assert task["training"] == TRAINING | settings
+    assert "seed" not in task
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [{"training": TRAINING | {"momentum": "1"}}, {"training": TRAINING | {"epsilon": "1e-7"}}, {"seed": -1}],
+)
+def test_a_setting_or_seed_out_of_range_is_rejected(fields):
+    Scenario().refused("FL-ARGUMENT-INVALID", ORG1, "tasks:Create", specification(**fields))

@@ -70,3 +70,18 @@ def test_other_tasks_select_by_the_hash_alone_and_count_no_turns():
         assert "turns" not in scenario.round(number)
         assert scenario.round(number)["selected"] == by_hash(scenario, number)[:2]
         scenario.play(number)
+
+
+def test_a_seed_selects_the_same_trainers_under_any_name():
+    scenario = Scenario(5)
+    selected = {}
+    for seed in (None, 7):
+        for name in ("a", "b", "c"):
+            fields = {"trainers": list(ORGANISATIONS), "k": 3} | ({} if seed is None else {"seed": seed})
+            scenario.create(id=f"{name}-{seed or 0}", **fields)
+            first = scenario.read("rounds:Read", f"{name}-{seed or 0}", 1)
+            selected.setdefault(seed, set()).add(tuple(first["selected"]))
+
+    ranked = sorted(ORGANISATIONS, key=lambda organisation: selection_rank("seed:7", 1, first["base"], organisation))
+    assert selected[7] == {tuple(ranked[:3])}
+    assert len(selected[None]) > 1

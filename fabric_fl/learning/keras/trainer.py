@@ -26,6 +26,7 @@ from fabric_fl.learning.keras.answers import require_same_answers
 from fabric_fl.learning.keras.private import PrivateSteps, require_noise
 from fabric_fl.learning.keras.versions import HANDS_MASKS_ON, HARD_SIGMOID, as_keras_3
 from fabric_fl.learning.metrics import measure
+from fabric_fl.learning.optimizers import settings_of
 from fabric_fl.learning.tff.data import Clients
 from fabric_fl.learning.tff.interface import Interface
 from fabric_fl.learning.tff.model import KIND, LOSS_CLASSES, require_loss
@@ -36,11 +37,11 @@ from hlf.machine.installing import package_command
 
 OPTIMIZERS: Mapping[str, tuple[str, Mapping[str, float]]] = {
     "sgd": ("SGD", {}),
-    "sgdm": ("SGD", {"momentum": 0.9}),
-    "adam": ("Adam", {"epsilon": 1e-7}),
-    "adamw": ("AdamW", {"epsilon": 1e-7, "weight_decay": 0.004}),
-    "adagrad": ("Adagrad", {"initial_accumulator_value": 0.1, "epsilon": 1e-7}),
-    "rmsprop": ("RMSprop", {"rho": 0.9, "epsilon": 1e-7}),
+    "sgdm": ("SGD", {}),
+    "adam": ("Adam", {}),
+    "adamw": ("AdamW", {}),
+    "adagrad": ("Adagrad", {"initial_accumulator_value": 0.1}),
+    "rmsprop": ("RMSprop", {"rho": 0.9}),
 }
 _EVALUATED = 1024
 _building = threading.Lock()
@@ -211,7 +212,8 @@ class KerasTrainer(Holding):
         if task.privacy is not None:
             PrivateSteps(network, _loss(task.loss), task, keras_3().config.backend()).learn(arrays)
             return
-        name, options = OPTIMIZERS[task.optimizer]
+        name, fixed = OPTIMIZERS[task.optimizer]
+        options = {**fixed, **settings_of(task.optimizer, task.settings)}
         optimizer = getattr(keras_3().optimizers, name)(learning_rate=float(task.learning_rate), **options)
         network.compile(optimizer=optimizer, loss=_loss(task.loss))
         drawing = [variable for variable in network.variables if "seed_generator" in variable.path]

@@ -16,6 +16,7 @@ from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.keras.answers import distance_between, with_answers
 from fabric_fl.learning.keras.versions import as_keras_2, is_of_keras_3
 from fabric_fl.learning.model import ModelDescription
+from fabric_fl.learning.optimizers import DEFAULTS, settings_of
 from fabric_fl.learning.probe import APART
 from fabric_fl.learning.tff.runtime import federated, quiet, tensorflow
 
@@ -37,16 +38,7 @@ LOSS_CLASSES: dict[str, tuple[str, dict[str, Any]]] = {
 LOSSES = tuple(LOSS_CLASSES)
 _KNOWN = "Who makes the task chooses one of these; a task that has another was made with another version of fabric-fl."
 
-_OPTIMIZERS: dict[str, tuple[str, dict[str, float]]] = {
-    "sgd": ("build_sgdm", {}),
-    "sgdm": ("build_sgdm", {"momentum": 0.9}),
-    "adam": ("build_adam", {}),
-    "adamw": ("build_adamw", {}),
-    "adagrad": ("build_adagrad", {}),
-    "rmsprop": ("build_rmsprop", {}),
-    "yogi": ("build_yogi", {}),
-}
-OPTIMIZERS = tuple(_OPTIMIZERS)
+OPTIMIZERS = tuple(DEFAULTS)
 
 
 def describe_keras_model(model: Any, loss: str) -> ModelDescription:
@@ -200,17 +192,17 @@ def make_loss(name: str) -> Any:
     return getattr(tensorflow().keras.losses, kind)(**options)
 
 
-def make_optimizer(name: str, learning_rate: str) -> Any:
-    """Return a `tff.learning.optimizers.Optimizer` by its name in a task, with TFF's defaults but for the rate.
+def make_optimizer(name: str, learning_rate: str, settings: Iterable[tuple[str, str]] = ()) -> Any:
+    """Return the `tff.learning.optimizers.Optimizer` that a task names, with the task's settings.
 
     Raises:
-        ModelError: It is unknown here.
+        ModelError: The optimizer or one of the settings is unknown.
     """
-    if name not in _OPTIMIZERS:
+    if name not in OPTIMIZERS:
         message = f"the optimizer {name!r} is unknown; known are {', '.join(OPTIMIZERS)}"
         raise ModelError(message, code="FL-MODEL-OPTION", remedy=_KNOWN)
-    build, options = _OPTIMIZERS[name]
-    return getattr(federated("learning.optimizers"), build)(learning_rate=float(learning_rate), **options)
+    build = getattr(federated("learning.optimizers"), "build_sgdm" if name == "sgd" else f"build_{name}")
+    return build(learning_rate=float(learning_rate), **settings_of(name, settings))
 
 
 def model_fn(architecture: str, loss: str, input_spec: Any) -> Callable[[], Any]:

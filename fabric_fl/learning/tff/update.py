@@ -89,7 +89,7 @@ class ClientUpdate:
         self.generators = list(_generators(keras_model))
         self._model = keras_model
         self._loss = make_loss(task.loss)
-        self._optimizer = make_optimizer(task.optimizer, task.learning_rate)
+        self._optimizer = make_optimizer(task.optimizer, task.learning_rate, task.settings)
         self._tff_model = None if like_tff is None else as_tff_model(keras_model, task.loss, like_tff)
         for name in () if like_tff is None else ("forward_pass", "predict_on_batch"):
             method = getattr(type(self._tff_model), name).python_function
@@ -185,7 +185,7 @@ def descend(variables: Sequence[Any], gradients: Sequence[Any], learning_rate: A
 
 def hyper_parameters(task: TrainingTask) -> dict[str, np.float32]:
     """Return the optimizer's parameters, as TFF carries them from round to round: float32 each, by their names."""
-    optimizer = make_optimizer(task.optimizer, task.learning_rate)
+    optimizer = make_optimizer(task.optimizer, task.learning_rate, task.settings)
     state = optimizer.initialize(tensorflow().TensorSpec((), np.float32))
     return {name: np.float32(value) for name, value in optimizer.get_hparams(state).items()}
 

@@ -6,7 +6,7 @@ import copy
 import logging
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Literal
 
 import numpy as np
@@ -18,6 +18,7 @@ from fabric_fl.learning.data import require_number
 from fabric_fl.learning.errors import DataError, ModelError, TrainingError
 from fabric_fl.learning.holding import Holding
 from fabric_fl.learning.metrics import measure
+from fabric_fl.learning.optimizers import settings_of
 from fabric_fl.learning.torch.data import TorchData, moved
 from fabric_fl.learning.torch.losses import LOSSES
 from fabric_fl.learning.torch.model import TaskModule, made_module
@@ -31,13 +32,13 @@ _log = logging.getLogger(__name__)
 OwnLoss = Callable[[Any, Any], Any]
 OPTIMIZERS: Mapping[str, tuple[str, Mapping[str, float]]] = {
     "sgd": ("SGD", {}),
-    "sgdm": ("SGD", {"momentum": 0.9}),
-    "adam": ("Adam", {"eps": 1e-7}),
-    "adamw": ("AdamW", {"eps": 1e-7, "weight_decay": 0.004}),
-    "adagrad": ("Adagrad", {"initial_accumulator_value": 0.1, "eps": 1e-7}),
-    "rmsprop": ("RMSprop", {"alpha": 0.9, "eps": 1e-7}),
+    "sgdm": ("SGD", {}),
+    "adam": ("Adam", {}),
+    "adamw": ("AdamW", {}),
+    "adagrad": ("Adagrad", {"initial_accumulator_value": 0.1}),
+    "rmsprop": ("RMSprop", {"alpha": 0.9}),
 }
-"""By their names in tasks, with TensorFlow Federated's defaults for all but the learning rate."""
+"""PyTorch's classes by their names in tasks, with TensorFlow Federated's defaults for what no task can set."""
 
 
 @dataclass(frozen=True)
@@ -48,6 +49,7 @@ class Job:
         optimizer: By its name in the task, such as sgd.
         seed: From which the same call draws the same numbers.
         device: On which the module is.
+        settings: The optimizer's other settings by their names in the task, such as `momentum`.
     """
 
     epochs: int
@@ -56,6 +58,7 @@ class Job:
     optimizer: str
     seed: int
     device: Any
+    settings: Mapping[str, float] = field(default_factory=dict)
 
 
 class TorchTrainer(Holding):
@@ -235,7 +238,7 @@ class TorchTrainer(Holding):
     def _learn(self, task: TrainingTask, module: TaskModule, seed: int) -> None:
         module.train()
         learnt = [part for _, part in module.parts() if part.requires_grad]
-        optimizer = make_optimizer(task.optimizer, float(task.learning_rate), learnt)
+        optimizer = make_optimizer(task.optimizer, float(task.learning_rate), learnt, task.settings)
         batches = self._data.shuffled(task.batch_size, seed, task.epochs)
         # a data set gives the parts one by one, so that no more than one lies in memory
         # and two in each at least, because normalisations cannot learn from one
@@ -255,7 +258,8 @@ class TorchTrainer(Holding):
         frozen = [(name, part.detach().clone()) for name, part in module.frozen()]
         learnt = {name for name, part in module.net.named_parameters() if part.requires_grad}
         module.train()
-        job = Job(task.epochs, float(task.learning_rate), task.batch_size, task.optimizer, seed, self._device)
+        settings = settings_of(task.optimizer, task.settings)
+        job = Job(task.epochs, float(task.learning_rate), task.batch_size, task.optimizer, seed, self._device, settings)
         self._fit(module.called, job)
         module.net.to(self._device)
         for name, part in module.net.named_parameters():
@@ -396,8 +400,15 @@ def require_optimizer(name: str) -> None:
         )
 
 
-def make_optimizer(name: str, learning_rate: float, parameters: Iterable[Any]) -> Any:
-    """Return a new `torch.optim.Optimizer` by its name in a task."""
+def make_optimizer(
+    name: str, learning_rate: float, parameters: Iterable[Any], settings: Iterable[tuple[str, str]] = ()
+) -> Any:
+    """Return a new `torch.optim.Optimizer` by its name in a task, with the task's settings."""
     require_optimizer(name)
-    kind, options = OPTIMIZERS[name]
+    kind, fixed = OPTIMIZERS[name]
+    options: dict[str, Any] = {**fixed, **settings_of(name, settings)}
+    if "epsilon" in options:
+        options["eps"] = options.pop("epsilon")
+    if "beta_1" in options:
+        options["betas"] = options.pop("beta_1"), options.pop("beta_2")
     return getattr(pytorch().optim, kind)(list(parameters), lr=learning_rate, **options)

@@ -215,6 +215,7 @@ EVERY_FIELD = {
     "worst": 3,
     "privacy": {"batches": 12, "clip": "0.5", "noise": "1.1"},
     "worth": "none",
+    "seed": 7,
 }
 
 

@@ -12,6 +12,7 @@ import numpy.typing as npt
 
 from fabric_fl.learning.arrays import Array, array_of
 from fabric_fl.learning.errors import DataError
+from fabric_fl.learning.holdout import Share
 from fabric_fl.learning.rows import Rows, lie_elsewhere, part_size, parts_of, read_size
 from fl_device.network import batches_of
 
@@ -159,6 +160,13 @@ class Examples:
         places = np.flatnonzero(chosen)
         x, y = (part.take(places) if isinstance(part, Rows) else part[places] for part in (self.x, self.y))
         return Examples(x, y, None if self.weights is None else self.weights[places])
+
+    def split(self, share: Share) -> tuple[Examples | None, Examples | None]:
+        """Return the examples to train on and, without weights, those that are held out; None for an empty side."""
+        kept = share.chosen(self.parts())
+        if not kept.any():
+            return self, None
+        return None if kept.all() else self.only(~kept), replace(self, weights=None).only(kept)
 
     def parts(self) -> Iterator[tuple[Array, Array]]:
         """Yield features and labels of all examples in their order, some at a time."""

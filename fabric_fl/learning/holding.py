@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
+import logging
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from numbers import Real
 from typing import Any
 
 from fabric_fl.data import ReadingOptions
 from fabric_fl.data.block import Mask
 from fabric_fl.learning.errors import DataError
+from fabric_fl.learning.holdout import Share
 from fabric_fl.learning.packed import opened
 from fabric_fl.learning.selection import Held, Parts
 from fabric_fl.learning.tables import OwnTable, is_table
 from fabric_fl.learning.trainer import TrainingTask
+
+logger = logging.getLogger(__name__)
 
 
 class Holding(ABC):
@@ -20,7 +25,7 @@ class Holding(ABC):
 
     Args:
         data: What to train on.
-        holdout: What to score on, never trained on; or a share of a table or packed folder.
+        holdout: What to score on, never trained on; or a share of the data, such as 0.2.
         reading: What a table leaves open.
 
     Attributes:
@@ -33,10 +38,19 @@ class Holding(ABC):
     _selected: tuple[Held, Held] | None = None  # all examples, and those that train
 
     def __init__(self, data: Any, holdout: Any, reading: ReadingOptions | None) -> None:
-        data, holdout = opened(data, holdout)
-        self.table = OwnTable(data, holdout, reading) if is_table(data) else None
-        if self.table is None:
+        data, holdout = opened(data), opened(holdout)
+        share = Share(float(holdout)) if isinstance(holdout, Real) else None
+        self.table = OwnTable(data, holdout if share is None else share.value, reading) if is_table(data) else None
+        if self.table is not None:
+            return
+        if share is None:
             self._hold(data, holdout)
+            return
+        self._data, self._holdout = self._to_train_on(data).split(share)
+        if self._data is None:
+            raise share.leaves_nothing(is_held_out=False)
+        if self._holdout is None:
+            logger.warning("%s, so this organisation scores nobody", share.leaves_nothing(is_held_out=True).message)
 
     @abstractmethod
     def _to_train_on(self, data: Any) -> Any:

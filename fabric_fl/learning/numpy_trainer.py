@@ -55,8 +55,8 @@ class NumpyTrainer(Holding):
             (features, labels, weights); or, where the task says what columns mean, a table: a file, a DataFrame, or a
             database cursor after its query. A folder that `fabric-fl data pack` has written, or one with arrays, may be
             larger than the memory.
-        holdout: What to score and evaluate on, never trained on: the same without weights, or a share of the table or
-            folder such as 0.2.
+        holdout: What to score and evaluate on, never trained on: the same without weights, or a share of the data
+            such as 0.2.
         reading: What a table leaves open.
         class_weight: How much the examples of a class count in training, by its number, as in Keras's `fit`.
 

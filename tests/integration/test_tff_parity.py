@@ -14,11 +14,10 @@ from fabric_fl.aggregation import (
 )
 from fabric_fl.learning import TFFTrainer, build_keras_model, describe_keras_model, make_update, training_seed
 from fabric_fl.learning.data import Examples
-from fabric_fl.learning.tff.data import client_dataset
+from fabric_fl.learning.tff.data import client_dataset, client_seed
 from fabric_fl.learning.tff.interface import Interface
 from fabric_fl.learning.tff.model import OPTIMIZERS, make_optimizer, model_fn
 from fabric_fl.learning.tff.runtime import libraries
-from fabric_fl.learning.tff.trainer import client_seed
 
 pytestmark = pytest.mark.tff
 

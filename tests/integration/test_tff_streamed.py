@@ -7,7 +7,7 @@ import pytest
 from tff_tasks import data, keras_model, task_of
 
 from fabric_fl.learning import DataError, TFFTrainer, describe_keras_model
-from fabric_fl.learning.tff import data as tff_data
+from fabric_fl.learning.tff import datasets as tff_data
 from fabric_fl.learning.tff import trainer as tff_trainer
 from fabric_fl.learning.tff.runtime import libraries
 from fl_chaincode.records import PrivacySpec

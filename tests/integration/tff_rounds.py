@@ -33,10 +33,9 @@ from fabric_fl.learning import (
     training_seed,
 )
 from fabric_fl.learning.data import Examples
-from fabric_fl.learning.tff.data import client_dataset
+from fabric_fl.learning.tff.data import client_dataset, client_seed
 from fabric_fl.learning.tff.interface import Interface
 from fabric_fl.learning.tff.runtime import libraries
-from fabric_fl.learning.tff.trainer import client_seed
 from fl_chaincode import selection
 from fl_chaincode.records import Task
 

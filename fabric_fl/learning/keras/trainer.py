@@ -27,10 +27,11 @@ from fabric_fl.learning.keras.private import PrivateSteps, require_noise
 from fabric_fl.learning.keras.versions import HANDS_MASKS_ON, HARD_SIGMOID, as_keras_3
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.optimizers import settings_of
-from fabric_fl.learning.tff.data import Clients
-from fabric_fl.learning.tff.interface import Interface
+from fabric_fl.learning.tff.data import Clients, client_seed
+from fabric_fl.learning.tff.interface import Interface, mask_of
 from fabric_fl.learning.tff.model import KIND, LOSS_CLASSES, require_loss
-from fabric_fl.learning.tff.trainer import client_seed, weighted_mean
+from fabric_fl.learning.tff.stateful import without_state
+from fabric_fl.learning.tff.trainer import weighted_mean
 from fabric_fl.learning.trainer import TrainingTask, TrainResult, require_kind
 from fl_device.network import batches_of
 from hlf.machine.installing import package_command
@@ -97,7 +98,7 @@ class KerasTrainer(Holding):
     Args:
         data: As `TFFTrainer` takes them: a pair (features, labels) of arrays, or with weights of the examples a triple;
             where the task says what columns mean, also a table.
-        holdout: Likewise without weights, or a share of the table such as 0.2. Scored on, never trained on.
+        holdout: Likewise without weights, or a share of the data such as 0.2. Scored on, never trained on.
         reading: What a table leaves open.
         class_weight: How much the examples of a class count in training, by its number.
 
@@ -137,7 +138,14 @@ class KerasTrainer(Holding):
             if task.privacy is not None:
                 require_noise(task, keras_3().config.backend())
             self._examples(task.max_examples)
+            self._data.warn_of_batches(task.batch_size)
             if self._holdout is not None:
+                if without_state(task.architecture) is not None:
+                    raise ModelError(
+                        "KerasTrainer cannot score a model with stateful layers",
+                        code="FL-MODEL-OPTION",
+                        remedy="Take part with TFFTrainer, or without a holdout.",
+                    )
                 self._fitting_holdout()
 
     def num_examples(self, task: TrainingTask) -> int:
@@ -150,7 +158,10 @@ class KerasTrainer(Holding):
         with self._lock:
             network = self._prepare(task, model)
             deltas, counts = [], []
-            for name, arrays in self._examples(task.max_examples).items():
+            clients = self._examples(task.max_examples)
+            if self._data.read_again(seed):
+                clients = self._examples(task.max_examples)
+            for name, arrays in clients.items():
                 self._learn(network, task, model, arrays, client_seed(seed, name))
                 after = network.get_weights()
                 if not all(np.isfinite(array).all() for array in after):
@@ -167,7 +178,7 @@ class KerasTrainer(Holding):
         return {"loss": loss, **measure(task.loss, answers, labels, task.metrics)}
 
     def holdout_answers(self, task: TrainingTask, model: ModelBlob) -> tuple[Array, Array]:
-        """Return what a model says of each held-out example, and the labels.
+        """Return what a model says of each held-out example, or of each step that it does not mask, and the labels.
 
         Raises:
             DataError: There is no holdout (FL-DATA-HOLDOUT), or it does not fit the model.
@@ -176,7 +187,10 @@ class KerasTrainer(Holding):
             network = self._prepare(task, model)
             x, y = self._fitting_holdout()
             said = [network(x[start : start + _EVALUATED], training=False) for start in range(0, len(x), _EVALUATED)]
-            return np.concatenate([keras_3().ops.convert_to_numpy(part) for part in said]), y
+            as_array = keras_3().ops.convert_to_numpy
+            masks = [as_array(mask) for mask in map(mask_of, said) if mask is not None]
+            counted = np.concatenate(masks) if masks else ...
+            return np.concatenate([as_array(part) for part in said])[counted], y[counted]
 
     def holdout_examples(self, task: TrainingTask, model: ModelBlob) -> int:
         """Count the examples that `evaluate` measures on."""

@@ -1,23 +1,26 @@
-"""The data of an organisation's local clients as TensorFlow Federated takes them: a `tf.data.Dataset` for each."""
+"""An organisation's local clients, each with its examples."""
 
 from __future__ import annotations
 
-import weakref
+import hashlib
+import logging
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack
+from contextlib import contextmanager
+from copy import copy
 from itertools import chain
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
-from fabric_fl.data.arrayfile import ArrayFile, ArrayWriter
 from fabric_fl.learning.arrays import Array
 from fabric_fl.learning.data import Examples, require_number
 from fabric_fl.learning.errors import DataError
+from fabric_fl.learning.holdout import Share, hashes_of
+from fabric_fl.learning.tff.datasets import Dataset, is_dataset
 from fabric_fl.learning.tff.runtime import tensorflow
-from fabric_fl.learning.trainingfolder import TrainingFolder
-from hlf.machine.system import memory
+
+logger = logging.getLogger(__name__)
 
 ONLY = "client"
 
@@ -27,21 +30,32 @@ class Clients:
 
     Args:
         data: A pair (features, labels) of arrays, or with weights a triple; or a `tf.data.Dataset` of such, batched or
-            not; or a mapping of names to either. A dataset is read once, into a file if it is large.
+            not; or a mapping of names to either, a list of datasets, or TFF's `ClientData`.
         class_weight: How much the examples of a class count, by its number.
 
     Raises:
-        DataError: It is nothing of these, or not finite, or empty.
+        DataError: It is none of these, or not finite, or empty, or endless.
     """
 
     def __init__(self, data: Any, class_weight: Mapping[int, float] | None = None) -> None:
-        named = dict(data) if isinstance(data, Mapping) else {ONLY: data}
+        named = {str(name): item for name, item in _by_client(data).items()}
         if not named:
             raise DataError("there are no clients", code="FL-DATA-EMPTY")
-        self._given = {str(name): named[name] for name in sorted(named, key=str)}
+        self._names = sorted(named)
         self._class_weight = class_weight
         # A dataset is read when the model is known: whether it is batched shows only beside the model's input.
-        self._read = {name: Examples.of(item) for name, item in self._given.items() if not _is_dataset(item)}
+        self._datasets: dict[str, Dataset] = {}
+        self._read: dict[str, Examples] = {}
+        for name in self._names:
+            with about(name):
+                if is_dataset(named[name]):
+                    self._datasets[name] = Dataset(named[name])
+                else:
+                    self._read[name] = Examples.of(named[name])
+        self._share: Share | None = None
+        self._is_held_out = False
+        self._seed: int | None = None
+        self._reading: tuple[int, int | None, Path | None] = (0, None, None)  # as `Dataset.read` takes it
 
     @property
     def count(self) -> int:
@@ -50,47 +64,143 @@ class Clients:
 
     def parts(self) -> Iterator[tuple[Array, Array]]:
         """Yield features and labels of all examples that were read, client after client."""
-        return chain.from_iterable(self._read[name].parts() for name in self._given)
+        return chain.from_iterable(self._read[name].parts() for name in self._names)
 
     def only(self, chosen: np.ndarray[Any, np.dtype[np.bool_]]) -> Clients:
-        """Return some examples, and the clients that have any."""
-        ends = np.cumsum([len(self._read[name]) for name in self._given])[:-1]
-        kept = zip(self._given, np.split(chosen, ends), strict=True)
+        """Return some of the examples that were read, and the clients that have any."""
+        if any(dataset.can_vary for dataset in self._datasets.values()):
+            logger.warning("some records are excluded from this task, so the dataset is read only once")
+        ends = np.cumsum([len(self._read[name]) for name in self._names])[:-1]
+        kept = zip(self._names, np.split(chosen, ends), strict=True)
         return Clients({name: self._read[name].only(part) for name, part in kept if part.any()}, self._class_weight)
+
+    def split(self, share: Share) -> tuple[Clients, Clients]:
+        """Return the examples to train on, and the share of them that is held out."""
+        return self._side(share, is_held_out=False), self._side(share, is_held_out=True)
 
     def fit(
         self, input_shape: tuple[int | None, ...], max_examples: int | None, private: Path | None = None
     ) -> dict[str, Examples]:
-        """Every client's examples, for a model that takes features of this shape.
+        """Return every client's examples, for a model that takes features of this shape.
 
         Args:
             input_shape: The model's.
-            max_examples: So many the task allows; None for any number.
-            private: Where a dataset is written; None for the temporary directory.
+            max_examples: Most examples that the task allows; None for any number.
+            private: Folder in which a dataset is written; None for the temporary directory.
 
         Raises:
-            DataError: They have another shape, or there are more than the task allows.
+            DataError: They have another shape, or there are none, or more than the task allows.
         """
-        for name, item in self._given.items():
-            if name not in self._read:
-                self._read[name] = _read_dataset(item, len(input_shape), private)
-        clients = {name: self._read[name] for name in self._given}
+        self._reading = (len(input_shape), max_examples, private)
+        for name in [name for name in self._names if name not in self._read]:
+            with about(name):
+                examples = self._datasets[name].read(client_seed(0, name), *self._reading)
+                if self._share is not None and not self._is_held_out:
+                    self._require_same_examples(name, examples)
+            self._take(name, examples)
+        if not self._names:
+            assert self._share is not None
+            raise self._share.leaves_nothing(is_held_out=self._is_held_out)
+        clients = {name: self._read[name] for name in self._names}
         if self._class_weight or any(examples.weights is not None for examples in clients.values()):
             clients = {name: examples.weighted(self._class_weight or {}) for name, examples in clients.items()}
         for name, examples in clients.items():
-            try:
+            with about(name):
                 examples.require_features(input_shape)
-            except DataError as error:
-                raise about_client(name, error) from error
         if max_examples is not None:
             require_number(sum(len(examples) for examples in clients.values()), max_examples)
         return clients
 
+    def read_again(self, seed: int) -> bool:
+        """Read the datasets that can vary again for a round, after `fit`; return whether any was read."""
+        varying = [name for name in self._names if name in self._datasets and self._datasets[name].can_vary]
+        if seed == self._seed or not varying:
+            return False
+        self._seed = seed
+        for name in varying:
+            if (examples := self._next_reading(name, seed)) is not None:
+                self._take(name, examples)
+        return True
 
-def about_client(name: str, error: DataError) -> DataError:
-    """Return the error with the name of the client whose data it is about, where there are several."""
-    where = "" if name == ONLY else f"client {name}: "
-    return DataError(where + error.message, code=error.code, remedy=error.remedy)
+    def warn_of_batches(self, size: int) -> None:
+        """Warn if datasets have batches of another size than the task, after `fit`."""
+        own = {dataset.batch_size for dataset in self._datasets.values()} - {None, size}
+        if own:
+            logger.warning(
+                "the dataset has batches of %s, but the task trains in batches of %d: its creator sets "
+                "`training.batch_size`",
+                *(" or ".join(sorted(map(str, own))), size),
+            )
+
+    def _side(self, share: Share, *, is_held_out: bool) -> Clients:
+        side = copy(self)
+        side._share, side._is_held_out, side._names, side._read = share, is_held_out, list(self._names), {}
+        side._class_weight = None if is_held_out else self._class_weight
+        for name, examples in self._read.items():
+            side._take(name, examples)
+        return side
+
+    def _take(self, name: str, examples: Examples) -> None:
+        """Keep a client's examples of this side of the share. A client without any takes no part on this side."""
+        kept = examples if self._share is None else examples.split(self._share)[self._is_held_out]
+        if kept is None:
+            self._names.remove(name)
+        else:
+            self._read[name] = kept
+
+    def _next_reading(self, name: str, seed: int) -> Examples | None:
+        """Return a dataset's examples once more; None if it can be read only once."""
+        dataset = self._datasets[name]
+        try:
+            with about(name):
+                return dataset.read(client_seed(seed, name), *self._reading)
+        except DataError as error:
+            if error.code != "FL-DATA-EMPTY":
+                raise
+        logger.warning("the dataset can be read only once, so every round trains on the same examples")
+        dataset.can_vary = False
+        return None
+
+    def _require_same_examples(self, name: str, first: Examples) -> None:
+        """Reject a share of a dataset whose examples change: altered copies of held-out ones would be trained on."""
+        if not self._datasets[name].can_vary:
+            return
+        second = self._next_reading(name, 1)
+        if second is None or sorted(hashes_of(second.parts())) != sorted(hashes_of(first.parts())):
+            raise DataError(
+                "the dataset gives other examples each time that it is read, so no share of it can be held out",
+                code="FL-DATA-HOLDOUT",
+                remedy="Split the records before you sample or augment them, and pass the held-out part as `holdout`.",
+            )
+
+
+def is_client_data(data: Any) -> bool:
+    """Return whether it is a `tff.simulation.datasets.ClientData`."""
+    return hasattr(data, "client_ids") and hasattr(data, "create_tf_dataset_for_client")
+
+
+def _by_client(data: Any) -> Mapping[Any, Any]:
+    if is_client_data(data):
+        return {name: data.create_tf_dataset_for_client(name) for name in data.client_ids}
+    if isinstance(data, list | tuple) and data and all(map(is_dataset, data)):
+        return {f"{number:0{len(str(len(data)))}}": item for number, item in enumerate(data)}
+    return data if isinstance(data, Mapping) else {ONLY: data}
+
+
+def client_seed(seed: int, name: str) -> int:
+    """Return a local client's seed, so that clients draw independently of each other."""
+    return int.from_bytes(hashlib.sha256(f"{seed}|{name}".encode()).digest()[:8], "big")
+
+
+@contextmanager
+def about(name: str) -> Iterator[None]:
+    """Name the client in an error about its data, if there are several."""
+    try:
+        yield
+    except DataError as error:
+        if name == ONLY:
+            raise
+        raise DataError(f"client {name}: {error.message}", code=error.code, remedy=error.remedy) from error
 
 
 def client_dataset(x: Any, y: Any, batches: list[np.ndarray[Any, np.dtype[np.int64]]]) -> Any:
@@ -112,73 +222,3 @@ def client_dataset(x: Any, y: Any, batches: list[np.ndarray[Any, np.dtype[np.int
 
     order_tensor = tf.constant(order)
     return tf.data.Dataset.from_tensor_slices((starts, ends)).map(batch)
-
-
-def _is_dataset(item: Any) -> bool:
-    """Whether it is a `tf.data.Dataset`, found out without importing TensorFlow."""
-    return any(kind.__module__.startswith("tensorflow.") for kind in type(item).__mro__) and hasattr(
-        item, "element_spec"
-    )
-
-
-def _read_dataset(dataset: Any, rank: int, private: Path | None) -> Examples:
-    spec = dataset.element_spec
-    names = ("x", "y") if isinstance(spec, Mapping) else range(len(spec)) if isinstance(spec, tuple) else ()
-    try:
-        features, _, *_ = (spec[name] for name in names)
-        axes = features.shape.rank
-    except (KeyError, IndexError, TypeError, ValueError, AttributeError) as error:
-        message = "the dataset's elements are not pairs (features, labels), nor mappings with x and y"
-        raise DataError(message, code="FL-DATA-TYPE") from error
-    if axes not in (rank, rank + 1):
-        message = f"the dataset's features have {axes} axes, the model takes {rank} an example"
-        raise DataError(message, code="FL-DATA-SHAPE")
-    if axes == rank + 1:
-        dataset = dataset.unbatch()
-    rows = (tuple(np.asarray(element[name]) for name in names) for element in dataset.as_numpy_iterator())
-    return _packed(rows, TrainingFolder(private))
-
-
-def _packed(rows: Iterator[tuple[Array, ...]], folder: TrainingFolder) -> Examples:
-    """Write examples one by one into a folder, where they stay if they take more than a quarter of the memory."""
-    try:
-        parts = _written(rows, folder.path)
-        if sum(part.nbytes for part in parts) <= memory() // 4:
-            examples = Examples.of([part[:] for part in parts])
-            folder.remove()
-            return examples
-        examples = Examples.of(parts)
-    except OSError as error:
-        folder.remove()
-        raise DataError(
-            f"the dataset cannot be written to {folder.path.parent}: {error.strerror}",
-            code="FL-DATA-FILE",
-            remedy="Make room there, or give the trainer a packed folder: docs/data.md shows how.",
-        ) from error
-    except BaseException:
-        folder.remove()
-        raise
-    weakref.finalize(examples, folder.remove)
-    return examples
-
-
-def _written(rows: Iterator[tuple[Array, ...]], folder: Path) -> list[ArrayFile]:
-    """Write a file for the features, one for the labels and perhaps one for the weights."""
-    first = next(rows, None)
-    if first is None:
-        raise DataError("the dataset is empty", code="FL-DATA-EMPTY")
-    if any(part.dtype.kind not in "fiub" for part in first):
-        raise DataError("the dataset's examples are not numbers", code="FL-DATA-TYPE")
-    paths = [folder / f"{number}.npy" for number in range(len(first))]
-    with ExitStack() as files:
-        writers = [
-            files.enter_context(ArrayWriter(path, part.dtype, part.shape))
-            for path, part in zip(paths, first, strict=True)
-        ]
-        for row in chain([first], rows):
-            for part, writer in zip(row, writers, strict=True):
-                if part.shape != writer.row:
-                    message = f"the dataset's examples are of different shapes: {part.shape} and {writer.row}"
-                    raise DataError(message, code="FL-DATA-SHAPE")
-                writer.append(part[np.newaxis])
-    return [ArrayFile(path) for path in paths]

@@ -137,6 +137,11 @@ class StreamedFeatures:
         return self._streamed.read(chosen)[0]
 
 
+def mask_of(outputs: Any) -> Any:
+    """Return which steps of a Keras model's outputs count, `[n, steps]`; None if it masks none."""
+    return getattr(outputs, "_keras_mask", None)
+
+
 def _matches(shape: tuple[int, ...], wanted: Shape) -> bool:
     return len(shape) == len(wanted) and all(w in (None, s) for s, w in zip(shape, wanted, strict=True))
 

@@ -10,7 +10,8 @@ import atexit
 import socket
 import subprocess
 import threading
-from contextlib import AbstractContextManager
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -32,11 +33,13 @@ _lock = threading.Lock()
 _worker: subprocess.Popen[bytes] | None = None
 _stub: Any = None
 _context: Any = None
+_running = 0
 
 
-def execution() -> AbstractContextManager[Any]:
+@contextmanager
+def execution() -> Iterator[None]:
     """Have TFF's computations run in this process's worker, in the thread that enters the context."""
-    global _context  # noqa: PLW0603 -- one worker a process: each takes 93 MB
+    global _context, _running  # noqa: PLW0603 -- one worker a process: each takes 93 MB
     framework, environment = federated("core.framework"), federated("core.environments.tensorflow")
     with _lock:
         if _context is None:
@@ -47,15 +50,21 @@ def execution() -> AbstractContextManager[Any]:
                 transform_args=environment.transform_args,
                 transform_result=environment.transform_result,
             )
-    entered: AbstractContextManager[Any] = framework.get_context_stack().install(_context)
-    return entered
+        _running += 1
+    try:
+        with framework.get_context_stack().install(_context):
+            yield
+    finally:
+        with _lock:
+            _running -= 1
 
 
 def end() -> None:
-    """End the worker; the next computation starts another one."""
+    """End the worker, unless another thread computes in it. The next computation starts another one."""
     with _lock:
-        _end()
-    end_workers()
+        if not _running:
+            _end()
+            end_workers()
 
 
 def _executor(cardinalities: Any) -> Any:

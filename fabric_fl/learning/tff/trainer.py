@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import hashlib
 import logging
 import threading
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Literal
 
@@ -21,12 +20,13 @@ from fabric_fl.learning.holding import Holding
 from fabric_fl.learning.keras.answers import require_same_answers
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.tff import service as tff_service
-from fabric_fl.learning.tff.data import Clients, about_client
+from fabric_fl.learning.tff.data import Clients, about, client_seed
 from fabric_fl.learning.tff.executor import Executor
-from fabric_fl.learning.tff.interface import Interface, Streamed
+from fabric_fl.learning.tff.interface import Interface, Streamed, mask_of
 from fabric_fl.learning.tff.model import KIND, build_keras_model
 from fabric_fl.learning.tff.private import PrivateWork
 from fabric_fl.learning.tff.runtime import require_installed, tensorflow
+from fabric_fl.learning.tff.stateful import require_batch_size, whole_batches, without_state
 from fabric_fl.learning.tff.work import Client, InProcess, Work
 from fabric_fl.learning.trainer import TrainingTask, TrainResult, require_kind
 from fabric_fl.learning.trainingfolder import clear_left_behind
@@ -34,16 +34,21 @@ from hlf.machine.system import memory
 
 logger = logging.getLogger(__name__)
 
+_Tensors = Mapping[str, tuple[Examples, tuple[Any, ...] | Streamed]]
+"""Each local client's examples, also in the form that the model takes."""
+
 
 @dataclass(frozen=True)
 class _Prepared:
     """All that was compiled for a task, and the data as tensors."""
 
     interface: Interface
-    in_process: InProcess
+    scoring: InProcess
     work: Work
-    clients: Mapping[str, tuple[Examples, tuple[Any, ...] | Streamed]]
+    clients: _Tensors
     data: Clients
+    is_streamed: bool
+    is_stateful: bool
 
 
 class TFFTrainer(Holding):
@@ -53,11 +58,12 @@ class TFFTrainer(Holding):
     if each took part itself.
 
     Args:
-        data: A pair (features, labels) of arrays, a `tf.data.Dataset` of such pairs (batched or not), or a mapping of
-            local clients' names to either; with weights of the examples it is (features, labels, weights). Where the
-            task says what columns mean, also a table: a file, a DataFrame, or a database cursor after its query.
-            A packed folder, and whatever else lies in files, may be larger than the memory.
-        holdout: Likewise without weights, or a share of the table such as 0.2. Scored on, never trained on.
+        data: A pair (features, labels) of arrays, a `tf.data.Dataset` of such pairs (batched or not), or local
+            clients: a mapping of names to either, a list of datasets, or a `ClientData`. Weights of the examples come
+            third, or as `sample_weight`. A dataset that shuffles, samples or augments is read anew in each round; the
+            task decides order and batch size. If the task says what columns mean, also a table: a file, a DataFrame,
+            or a database cursor after its query. Data in files may be larger than the memory.
+        holdout: Likewise without weights, or a share of the data such as 0.2. Scored on, never trained on.
         path: `executor` trains in TFF's executor: the same bits as `build_model_delta_client_work`, whatever the
             optimizer. `in-process` compiles the same loop with the TensorFlow that is imported, which differs from the
             executor's build in the last bits of `tanh`, `exp` and their like: equal to the quantisation step with sgd,
@@ -115,11 +121,14 @@ class TFFTrainer(Holding):
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
         """Train every local client from these weights. The same arguments give the same bits, but for noise."""
         with self._lock:
-            prepared = self._prepare(task, model)
+            prepared = self._for_round(task, model, seed)
             weights = model.tensors.arrays()
             clients, counts = [], []
             for name, (examples, tensors) in prepared.clients.items():
-                batches = examples.batches(task.batch_size, client_seed(seed, name), task.epochs)
+                if prepared.is_stateful:
+                    batches = whole_batches(len(examples), task)
+                else:
+                    batches = examples.batches(task.batch_size, client_seed(seed, name), task.epochs)
                 clients.append(Client(tensors, batches))
                 counts.append(len(examples))
             deltas = prepared.work.train(weights, clients, seed)
@@ -135,11 +144,8 @@ class TFFTrainer(Holding):
         Raises:
             DataError: There is no holdout (FL-DATA-HOLDOUT), or it does not fit the model.
         """
-        with self._lock:
-            prepared = self._prepare(task, model)
-            x, y = self._holdout_arrays(prepared)
-            loss, predictions = prepared.in_process.evaluate(model.tensors.arrays(), x, y)
-        return {"loss": loss, **measure(task.loss, predictions, y, task.metrics)}
+        loss, predictions, labels = self._scored(task, model)
+        return {"loss": loss, **measure(task.loss, predictions, labels, task.metrics)}
 
     def holdout_gradient(self, task: TrainingTask, model: ModelBlob) -> Tensors:
         """Gradient of the holdout's mean loss by each weight of a model.
@@ -149,7 +155,7 @@ class TFFTrainer(Holding):
         """
         with self._lock:
             prepared = self._prepare(task, model)
-            gradients = prepared.in_process.gradient(model.tensors.arrays(), *self._holdout_arrays(prepared))
+            gradients = prepared.scoring.gradient(model.tensors.arrays(), *self._holdout_arrays(prepared))
         return Tensors(dict(zip(model.tensors.names, gradients, strict=True)))
 
     def holdout_answers(self, task: TrainingTask, model: ModelBlob) -> tuple[Array, Array]:
@@ -158,11 +164,7 @@ class TFFTrainer(Holding):
         Raises:
             DataError: There is no holdout (FL-DATA-HOLDOUT), or it does not fit the model.
         """
-        with self._lock:
-            prepared = self._prepare(task, model)
-            x, y = self._holdout_arrays(prepared)
-            _, predictions = prepared.in_process.evaluate(model.tensors.arrays(), x, y)
-        return predictions, y
+        return self._scored(task, model)[1:]
 
     def holdout_examples(self, task: TrainingTask, model: ModelBlob) -> int:
         """Count the examples that `evaluate` measures on.
@@ -195,32 +197,47 @@ class TFFTrainer(Holding):
         self._read(task)
         keras_model = build_keras_model(task.architecture, model)
         require_same_answers(task.architecture, keras_model)
-        interface, tf = Interface.of(keras_model, task.loss), tensorflow()
+        interface = Interface.of(keras_model, task.loss)
+        stateless = without_state(task.architecture)
+        if stateless is not None:
+            require_batch_size(task, keras_model)
         fitting = self._data.fit(interface.input_shape, task.max_examples, self._private)
+        self._data.warn_of_batches(task.batch_size)
         streamed = _too_many(interface, fitting.values())
         if streamed:
             logger.warning("the data take more than a quarter of the memory: batches are read when they are needed")
-        clients: dict[str, tuple[Examples, tuple[Any, ...] | Streamed]] = {}
-        for name, examples in fitting.items():
-            try:
-                if streamed:
-                    clients[name] = (examples, Streamed(examples, interface))
-                else:
-                    clients[name] = (examples, tuple(map(tf.constant, interface.prepare(examples))))
-            except DataError as error:
-                raise about_client(name, error) from error
-        weighted = any(examples.weights is not None for examples, _ in clients.values())
-        in_process = InProcess(task, keras_model, interface, weighted=weighted, streamed=streamed)
+        clients = _as_tensors(fitting, interface, streamed=streamed)
+        weighted = any(examples.weights is not None for examples in fitting.values())
+        scoring = in_process = InProcess(task, keras_model, interface, weighted=weighted, streamed=streamed)
+        if stateless is not None:
+            scoring = InProcess(task, build_keras_model(stateless, model), interface, weighted=False)
+            _require_whole_batches(fitting, task)
+        # TFF's own model loses masks on the way to the loss, and would learn the padding.
+        has_mask = mask_of(keras_model.outputs[0]) is not None
         work: Work = in_process
         if task.privacy is not None:
             work = PrivateWork(task, keras_model, interface, weighted=weighted)
-        elif self._path == "executor" and not in_process.draws and not streamed:
+        elif self._path == "executor" and not (in_process.draws or streamed or has_mask or stateless):
             work = Executor(task, keras_model, interface.spec(weighted=weighted), self._private)
         if self._prepared is not None:
             self._prepared.work.close()
-        self._key, self._prepared = (task, model.layout), _Prepared(interface, in_process, work, clients, self._data)
-        self._fitted = None
+        self._key, self._fitted = (task, model.layout), None
+        self._prepared = _Prepared(interface, scoring, work, clients, self._data, streamed, stateless is not None)
         return self._prepared
+
+    def _for_round(self, task: TrainingTask, model: ModelBlob, seed: int) -> _Prepared:
+        """Return what `_prepare` does, with the examples that the datasets give for this seed."""
+        prepared = self._prepare(task, model)
+        if self._data.read_again(seed):
+            fitting = self._data.fit(prepared.interface.input_shape, task.max_examples, self._private)
+            clients = _as_tensors(fitting, prepared.interface, streamed=prepared.is_streamed)
+            prepared = self._prepared = replace(prepared, clients=clients)
+        return prepared
+
+    def _scored(self, task: TrainingTask, model: ModelBlob) -> tuple[float, Array, Array]:
+        with self._lock:
+            prepared = self._prepare(task, model)
+            return prepared.scoring.evaluate(model.tensors.arrays(), *self._holdout_arrays(prepared))
 
     def _holdout_arrays(self, prepared: _Prepared) -> tuple[Any, Array]:
         held_out: Clients = self._held_out()
@@ -239,16 +256,30 @@ class TFFTrainer(Holding):
         return self._fitted
 
 
+def _as_tensors(clients: Mapping[str, Examples], interface: Interface, *, streamed: bool) -> _Tensors:
+    tensors: dict[str, tuple[Examples, tuple[Any, ...] | Streamed]] = {}
+    for name, examples in clients.items():
+        with about(name):
+            if streamed:
+                tensors[name] = (examples, Streamed(examples, interface))
+            else:
+                tensors[name] = (examples, tuple(map(tensorflow().constant, interface.prepare(examples))))
+    return tensors
+
+
+def _require_whole_batches(clients: Mapping[str, Examples], task: TrainingTask) -> None:
+    for name, examples in clients.items():
+        with about(name):
+            whole_batches(len(examples), task)
+    if rest := sum(len(examples) % task.batch_size for examples in clients.values()):
+        logger.warning("%d examples are not trained on, because the stateful model takes whole batches only", rest)
+
+
 def _too_many(interface: Interface, clients: Collection[Examples]) -> bool:
     """Return whether the examples would take more than a quarter of the memory as the model takes them."""
     each = interface.input_dtype.itemsize
     size = sum(each * int(np.prod(examples.x.shape, dtype=np.int64)) for examples in clients)
     return size > memory() // 4
-
-
-def client_seed(seed: int, name: str) -> int:
-    """Local clients draw their batches independently of each other."""
-    return int.from_bytes(hashlib.sha256(f"{seed}|{name}".encode()).digest()[:8], "big")
 
 
 def weighted_mean(deltas: Sequence[Sequence[Array]], counts: Sequence[int]) -> list[Array]:

@@ -15,7 +15,7 @@ import numpy as np
 
 from fabric_fl.learning.arrays import Array
 from fabric_fl.learning.kept_memory import KeptMemory
-from fabric_fl.learning.tff.interface import Interface, Streamed
+from fabric_fl.learning.tff.interface import Interface, Streamed, mask_of
 from fabric_fl.learning.tff.runtime import compiled, tensorflow
 from fabric_fl.learning.tff.update import Batches, ClientUpdate, Reader, drawn_states, hyper_parameters, make_repeatable
 from fabric_fl.learning.trainer import TrainingTask
@@ -61,6 +61,7 @@ class InProcess:
         tf = tensorflow()
         make_repeatable(keras_model)
         self._memory = KeptMemory()
+        self._model = keras_model
         self._weights = keras_model.weights
         self._update = ClientUpdate(keras_model, task)
         self.draws = bool(self._update.generators)
@@ -105,6 +106,7 @@ class InProcess:
         self._memory.hold()
         deltas = []
         for index, client in enumerate(clients):
+            self._model.reset_states()
             with self._reading(client):
                 delta = self._train(
                     [tf.constant(array) for array in weights],
@@ -137,15 +139,22 @@ class InProcess:
         """Give back the memory that was kept for training."""
         self._memory.release()
 
-    def evaluate(self, weights: Sequence[Array], x: Array, y: Array, batch_size: int = 1024) -> tuple[float, Array]:
-        """Mean loss and predictions of a model on examples `[n, …]`."""
+    def evaluate(
+        self, weights: Sequence[Array], x: Array, y: Array, batch_size: int = 1024
+    ) -> tuple[float, Array, Array]:
+        """Return a model's mean loss on examples `[n, …]`, its predictions, and their labels.
+
+        If the model masks steps of a sequence, predictions and labels have one row for each step that is not masked.
+        """
         self._assign(weights)
-        total, predictions = 0.0, []
+        total, predictions, masks = 0.0, [], []
         for count, batch in _batches(x, y, batch_size):
-            loss, predicted = self._forward(*batch)
+            loss, predicted, *mask = self._forward(*batch)
             total += float(loss) * count
             predictions.append(predicted.numpy())
-        return total / len(x), np.concatenate(predictions)
+            masks += [part.numpy() for part in mask]
+        counted = np.concatenate(masks) if masks else ...
+        return total / len(x), np.concatenate(predictions)[counted], y[counted]
 
     def gradient(self, weights: Sequence[Array], x: Array, y: Array, batch_size: int = 1024) -> list[Array]:
         """Gradient of that mean loss by each weight, float32; zeros for weights that are not trained."""
@@ -165,14 +174,17 @@ class InProcess:
             # Keras's assign does more, which takes as long again
             tf.raw_ops.AssignVariableOp(resource=variable.handle, value=tf.constant(array))
 
-    def _forward_batch(self, x: Any, y: Any) -> tuple[Any, Any]:
-        return self._update.forward((x, y), training=False)
+    def _forward_batch(self, x: Any, y: Any) -> tuple[Any, ...]:
+        """Return loss and predictions, and the predictions' mask if they have one."""
+        loss, predictions = self._update.forward((x, y), training=False)
+        mask = mask_of(predictions)
+        return (loss, predictions) if mask is None else (loss, predictions, mask)
 
     def _slope_of_batch(self, x: Any, y: Any) -> list[Any]:
         tf = tensorflow()
         trained = self._update.trained
         with tf.GradientTape() as tape:
-            loss, _ = self._forward_batch(x, y)
+            loss, *_ = self._forward_batch(x, y)
         gradients = tape.gradient(loss, trained, unconnected_gradients=tf.UnconnectedGradients.ZERO)
         known = {id(variable): tf.convert_to_tensor(slope) for variable, slope in zip(trained, gradients, strict=True)}
         return [known.get(id(variable), tf.zeros(variable.shape)) for variable in self._weights]

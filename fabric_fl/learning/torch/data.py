@@ -12,6 +12,7 @@ import numpy as np
 from fabric_fl.learning.arrays import Array
 from fabric_fl.learning.data import Examples
 from fabric_fl.learning.errors import DataError
+from fabric_fl.learning.holdout import Share
 from fabric_fl.learning.torch.runtime import pytorch
 
 _MEND = "Mend it, or leave it out of the data set."
@@ -107,6 +108,15 @@ class TorchData:
         some._dataset = pytorch().utils.data.Subset(self._dataset, np.flatnonzero(chosen).tolist())
         some._length = len(some._dataset)
         return some
+
+    def split(self, share: Share) -> tuple[TorchData | None, TorchData | None]:
+        """Return the examples to train on and those that are held out; None for an empty side.
+
+        In a data set the position of an example decides, because its content may be drawn anew at each reading.
+        """
+        positions = np.arange(len(self))
+        kept = share.chosen([(positions, positions)] if self._examples is None else self.parts())
+        return None if kept.all() else self.only(~kept), self.only(kept) if kept.any() else None
 
     def read_all(self, size: int) -> None:
         """Read each example once, in batches of a size.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import copy
 import logging
+import threading
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field
@@ -28,6 +29,7 @@ from fabric_fl.learning.torch.runtime import pytorch, require_torch
 from fabric_fl.learning.trainer import TrainingTask, TrainResult, require_kind
 
 _log = logging.getLogger(__name__)
+_drawing = threading.RLock()  # PyTorch has one generator for all threads of a process.
 
 OwnLoss = Callable[[Any, Any], Any]
 OPTIMIZERS: Mapping[str, tuple[str, Mapping[str, float]]] = {
@@ -67,7 +69,7 @@ class TorchTrainer(Holding):
     Args:
         data: A pair (features, labels) of arrays; a `Dataset` with a length, which may read from disk; a `DataLoader`
             of one. Where the task says what columns mean, also a table: a file, a DataFrame, or a database cursor.
-        holdout: Likewise, or a share of the table such as 0.2. Scored on, never trained on.
+        holdout: Likewise, or a share of the data such as 0.2. Scored on, never trained on.
         model: The organisation's own module, which must be the task's; it is trained in place. Without it, the task's
             factory makes one.
         allow: Whole names of factories that may be imported, such as `torchvision.models:resnet18`. Nothing else is.
@@ -327,7 +329,8 @@ class TorchTrainer(Holding):
         """Draw the same numbers for the same seed, and leave the program's own generators as they were."""
         torch = pytorch()
         kind = self._device.type
-        with torch.random.fork_rng(() if kind == "cpu" else None, device_type="cuda" if kind == "cpu" else kind):
+        devices, forked = ((), "cuda") if kind == "cpu" else (None, kind)
+        with _drawing, torch.random.fork_rng(devices, device_type=forked):
             torch.manual_seed(seed)
             yield
 

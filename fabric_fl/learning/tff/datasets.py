@@ -1,0 +1,167 @@
+"""Reading the examples of a `tf.data.Dataset`: into memory, or into files if they are many."""
+
+from __future__ import annotations
+
+import logging
+import weakref
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack
+from itertools import chain
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.data.arrayfile import ArrayFile, ArrayWriter
+from fabric_fl.learning.arrays import Array
+from fabric_fl.learning.data import Examples
+from fabric_fl.learning.errors import DataError
+from fabric_fl.learning.tff.reseeding import DatasetGraph
+from fabric_fl.learning.tff.runtime import tensorflow
+from fabric_fl.learning.trainingfolder import TrainingFolder
+from hlf.machine.system import memory
+
+logger = logging.getLogger(__name__)
+
+_KEYS = ("x", "y", "sample_weight")
+_AT_ONCE = 64  # examples of an unbatched dataset; reading them singly takes ten times as long
+
+
+def is_dataset(item: Any) -> bool:
+    """Return whether it is a `tf.data.Dataset`, without importing TensorFlow."""
+    return any(kind.__module__.startswith("tensorflow.") for kind in type(item).__mro__) and hasattr(
+        item, "element_spec"
+    )
+
+
+class Dataset:
+    """A `tf.data.Dataset` of examples or of batches, which can be read again and again.
+
+    Attributes:
+        can_vary: Whether two readings can differ.
+        batch_size: Size of its first batch, once it was read; None if it has no batches, or only one.
+
+    Raises:
+        DataError: The dataset never ends.
+    """
+
+    def __init__(self, dataset: Any) -> None:
+        self._spec = dataset.element_spec
+        self._graph = DatasetGraph(dataset)
+        self.can_vary = self._graph.can_vary
+        self.batch_size: int | None = None
+        if self._graph.is_endless:
+            raise DataError(
+                "the dataset never ends, because it repeats without a count",
+                code="FL-DATA-TOO-MANY",
+                remedy="Remove `.repeat()`, or add `.take(n)`. The task's `epochs` repeat the data in each round.",
+            )
+        if isinstance(self._spec, Mapping) and (unused := [key for key in self._spec if key not in _KEYS]):
+            logger.warning("the dataset's %s are not used: only x, y and sample_weight are", ", ".join(unused))
+
+    def read(self, seed: int, rank: int, limit: int | None, private: Path | None) -> Examples:
+        """Return the examples of one pass. The same seed gives the same ones, unless Python code draws them.
+
+        Args:
+            seed: Decides what the dataset draws at random.
+            rank: Number of axes of one example's features, which shows whether the dataset has batches.
+            limit: Most examples that the task allows; None for any number.
+            private: Folder for the examples' files; None for the temporary directory.
+
+        Raises:
+            DataError: The dataset is empty, too long, or not made of such examples.
+        """
+        return _stored(self._batches(seed, rank, limit), TrainingFolder(private))
+
+    def _batches(self, seed: int, rank: int, limit: int | None) -> Iterator[tuple[Array, ...]]:
+        tf = tensorflow()
+        keys, has_batches = self._layout(rank)
+        dataset = self._graph.with_seed(seed)
+        is_single = not has_batches and not all(self._spec[key].shape.is_fully_defined() for key in keys)
+        if not has_batches:
+            dataset = dataset.batch(1 if is_single else _AT_ONCE)
+        count = 0
+        try:
+            for number, element in enumerate(dataset):
+                x, y, *weights = (element[key].numpy() for key in keys)
+                if has_batches and number == 1:
+                    self.batch_size = count
+                count += len(x)
+                if limit is not None and count > limit:
+                    message = f"the dataset has more than the {limit} examples that the task allows"
+                    raise DataError(message, code="FL-DATA-TOO-MANY")
+                yield x, y, *(part[:, 0] if part.shape[1:] == (1,) else part for part in weights)
+        except tf.errors.OpError as error:
+            raise DataError(
+                f"TensorFlow cannot read the dataset: {error.message.strip().splitlines()[0]}",
+                code="FL-DATA-EXAMPLE",
+                remedy="Iterate over the dataset yourself to see the whole error.",
+            ) from error
+
+    def _layout(self, rank: int) -> tuple[list[Any], bool]:
+        """Return the keys of features, labels and weights in an element, and whether elements are batches."""
+        spec = self._spec
+        if isinstance(spec, Mapping):
+            keys: list[Any] = [key for key in _KEYS if key in spec] if {"x", "y"} <= spec.keys() else []
+        else:
+            keys = list(range(len(spec))) if isinstance(spec, tuple) else []
+        if len(keys) not in (2, 3) or not all(isinstance(spec[key], tensorflow().TensorSpec) for key in keys):
+            raise DataError(
+                "the dataset's elements are neither pairs (features, labels) of tensors nor mappings with x and y",
+                code="FL-DATA-TYPE",
+                remedy="Choose features and labels with `dataset.map(lambda one: (one['pixels'], one['label']))`.",
+            )
+        axes = spec[keys[0]].shape.rank
+        if axes not in (rank, rank + 1):
+            message = f"the dataset's features have {axes} axes, and the model takes {rank} for each example"
+            raise DataError(message, code="FL-DATA-SHAPE")
+        return keys, axes == rank + 1
+
+
+def _stored(batches: Iterator[tuple[Array, ...]], folder: TrainingFolder) -> Examples:
+    """Write examples into a folder, where they stay if they take more than a quarter of the memory."""
+    try:
+        parts = _written(batches, folder.path)
+        if sum(part.nbytes for part in parts) <= memory() // 4:
+            examples = Examples.of([part[:] for part in parts])
+            folder.remove()
+            return examples
+        examples = Examples.of(parts)
+    except OSError as error:
+        folder.remove()
+        raise DataError(
+            f"the dataset cannot be written to {folder.path.parent}: {error.strerror}",
+            code="FL-DATA-FILE",
+            remedy="Make room there, or give the trainer a packed folder: docs/data.md shows how.",
+        ) from error
+    except BaseException:
+        folder.remove()
+        raise
+    weakref.finalize(examples, folder.remove)
+    return examples
+
+
+def _written(batches: Iterator[tuple[Array, ...]], folder: Path) -> list[ArrayFile]:
+    """Write a file for the features, one for the labels and perhaps one for the weights."""
+    first = next(batches, None)
+    if first is None:
+        raise DataError("the dataset is empty", code="FL-DATA-EMPTY")
+    if any(np.asarray(part).dtype.kind not in "fiub" or np.ndim(part) == 0 for part in first):
+        raise DataError("the dataset's examples are not arrays of numbers", code="FL-DATA-TYPE")
+    paths = [folder / f"{number}.npy" for number in range(len(first))]
+    with ExitStack() as files:
+        writers = [
+            files.enter_context(ArrayWriter(path, part.dtype, part.shape[1:]))
+            for path, part in zip(paths, first, strict=True)
+        ]
+        for batch in chain([first], batches):
+            for part, writer in zip(batch, writers, strict=True):
+                if part.shape[1:] != writer.row:
+                    raise DataError(
+                        f"the dataset's examples have different shapes: {list(writer.row)} and {list(part.shape[1:])}",
+                        code="FL-DATA-SHAPE",
+                        remedy="Pad all examples to one length, for example with `padded_batch(size, "
+                        "padded_shapes=([100], []))`. `Embedding(mask_zero=True)` makes the model ignore the padding.",
+                    )
+                writer.append(part)
+    return [ArrayFile(path) for path in paths]

@@ -1,0 +1,138 @@
+"""A `tf.data.Dataset` with other seeds, so that each round draws anew and a restarted job draws the same again.
+
+TensorFlow has no call for this. But a dataset can be written as a graph, in which its seeds are constants, and be built
+again from that graph.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import numpy as np
+from google.protobuf.message import DecodeError
+
+from fabric_fl.learning.tff.runtime import tensorflow
+
+_SEEDS = {"ShuffleDataset": 2, "ShuffleDatasetV3": 2, "ShuffleAndRepeatDatasetV2": 2}
+_SEEDS |= {"RandomDataset": 0, "RandomDatasetV2": 0}
+"""Operations that have two seeds among their inputs, with the position of the first."""
+_GENERATOR = "RngReadAndSkip"  # of `tf.random.Generator`, which Keras's augmentation layers use
+_PYTHON = frozenset({"PyFunc", "EagerPyFunc"})
+_PARALLEL_MAP = "ParallelMapDatasetV2"
+_ENDING = frozenset({"TakeDataset", "TakeWhileDataset"})
+
+
+class DatasetGraph:
+    """What a dataset's graph shows of it.
+
+    Attributes:
+        can_vary: Whether two readings can differ. This is also true if the graph is not available.
+        is_endless: Whether it repeats without a count and nothing ends it.
+    """
+
+    def __init__(self, dataset: Any) -> None:
+        tf = tensorflow()
+        self._dataset = dataset
+        graph = _graph_of(dataset)
+        nodes = [] if graph is None else [*graph.node, *_inner_nodes(graph)]
+        self._draws = any(map(_draws, nodes))
+        self.can_vary = graph is None or self._draws or any(node.op in _PYTHON for node in nodes)
+        self.is_endless = int(dataset.cardinality()) == tf.data.INFINITE_CARDINALITY or (
+            graph is not None and _repeats_for_ever(graph)
+        )
+
+    def with_seed(self, seed: int) -> Any:
+        """Return the dataset with all of TensorFlow's random choices following from a seed.
+
+        Python's own random numbers, in a generator or a `numpy_function`, are out of reach.
+        """
+        graph = _graph_of(self._dataset) if self._draws else None  # it holds a copy of the data, so it is not kept
+        if graph is None:
+            return self._dataset
+        tf = tensorflow()
+        _reseed(graph, np.random.default_rng(seed))
+        variant = tf.raw_ops.DatasetFromGraph(graph_def=graph.SerializeToString())
+        return tf.data.experimental.from_variant(variant, self._dataset.element_spec)
+
+
+def _graph_of(dataset: Any) -> Any:
+    """Return a dataset's graph; None if TensorFlow cannot write it, for example because it holds more than 2 GB."""
+    tf = tensorflow()
+    try:
+        written = dataset._as_serialized_graph(external_state_policy=tf.data.experimental.ExternalStatePolicy.IGNORE)
+        graph = tf.compat.v1.GraphDef.FromString(written.numpy())
+    except (tf.errors.OpError, DecodeError):
+        return None
+    return graph if graph.node else None
+
+
+def _inner_nodes(graph: Any) -> Iterator[Any]:
+    """Yield the operations of the functions that the dataset calls, in an order that their names do not affect."""
+    for function in sorted(graph.library.function, key=lambda function: _number(function.signature.name)):
+        yield from function.node_def
+
+
+def _number(name: str) -> int:
+    """Return the number at the end of a function's name, which TensorFlow counts up as it traces."""
+    last = name.rpartition("_")[2]
+    return int(last) if last.isdecimal() else 0
+
+
+def _draws(node: Any) -> bool:
+    """Return whether an operation draws other random numbers each time that the dataset is read."""
+    if node.op in _SEEDS:
+        # A shuffle that keeps its order may separate training from test data, so it must stay as it is.
+        return "reshuffle_each_iteration" not in node.attr or bool(node.attr["reshuffle_each_iteration"].b)
+    return node.op == _GENERATOR or "seed2" in node.attr
+
+
+def _repeats_for_ever(graph: Any) -> bool:
+    """Return whether a `repeat()` without a count leads to the dataset's end with no `take` in between."""
+    nodes = {node.name: node for node in graph.node}
+    waiting = [node for node in graph.node if node.op == "_Retval"]
+    while waiting:
+        node = waiting.pop()
+        if node.op == "RepeatDataset" and list(nodes[node.input[1]].attr["value"].tensor.int64_val) == [-1]:
+            return True
+        # The first input is the dataset before. Operations with several, such as `zip`, may end with the shortest.
+        before = [nodes[name] for name in node.input if name in nodes and "Dataset" in nodes[name].op]
+        if node.op not in _ENDING and len(before) == 1:
+            waiting += before
+    return False
+
+
+def _reseed(graph: Any, random: np.random.Generator) -> None:
+    tf = tensorflow()
+    nodes, inner = {node.name: node for node in graph.node}, list(_inner_nodes(graph))
+
+    def draw(*shape: int) -> Any:
+        return random.integers(1, 2**31, shape, np.int64)
+
+    def set_constant(name: str, value: Any) -> None:
+        nodes[name].attr["value"].tensor.CopyFrom(tf.make_tensor_proto(value, tf.int64))
+
+    has_generators = any(node.op == _GENERATOR for node in inner)
+    for node in graph.node:
+        if node.op in _SEEDS and _draws(node):
+            first = _SEEDS[node.op]
+            set_constant(node.input[first], draw())
+            set_constant(node.input[first + 1], draw())
+            for name in node.input[first + 2 :]:
+                if nodes[name].attr["dtype"].type == tf.resource.as_datatype_enum:
+                    # Without the handle of the original's generator, the copy makes its own from the seeds.
+                    nodes[name].op = "DummySeedGenerator"
+                    nodes[name].ClearField("attr")
+        elif node.op == _PARALLEL_MAP and any(map(_draws, inner)):
+            set_constant(node.input[-1], 1)  # Parallel calls would take random numbers in a changing order.
+        elif node.op == "AssignVariableOp" and has_generators and _is_generator_state(nodes[node.input[1]]):
+            set_constant(node.input[1], draw(3))
+    for node in inner:
+        if "seed2" in node.attr:
+            node.attr["seed"].i, node.attr["seed2"].i = map(int, draw(2))
+
+
+def _is_generator_state(constant: Any) -> bool:
+    tensor = constant.attr["value"].tensor
+    sizes = [axis.size for axis in tensor.tensor_shape.dim]
+    return sizes == [3] and bool(tensor.dtype == tensorflow().int64.as_datatype_enum)

@@ -1,0 +1,66 @@
+"""Recurrent layers that carry their state from one batch to the next, and therefore need batches of one size."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.learning.errors import DataError, ModelError
+from fabric_fl.learning.trainer import TrainingTask
+
+
+def without_state(architecture: str) -> str | None:
+    """Return the architecture for scoring, where each example starts from an empty state; None if it has no state."""
+    found = []
+
+    def changed(settings: dict[str, Any]) -> dict[str, Any]:
+        if settings.get("stateful"):
+            found.append(settings)
+            settings["stateful"] = False
+        if settings.get("batch_input_shape"):
+            settings["batch_input_shape"] = _any_batch(settings["batch_input_shape"])
+        return settings
+
+    stateless = json.loads(architecture, object_hook=changed)
+    return json.dumps(stateless) if found else None
+
+
+def _any_batch(shape: Any) -> Any:
+    """Return a shape with an open first axis. Keras writes shapes as lists, or as objects with `items`."""
+    return {**shape, "items": _any_batch(shape["items"])} if isinstance(shape, dict) else [None, *shape[1:]]
+
+
+def require_batch_size(task: TrainingTask, keras_model: Any) -> None:
+    """Reject a task in which a stateful model cannot be trained.
+
+    Raises:
+        ModelError: The task has another batch size than the model, or adds noise (FL-MODEL-OPTION).
+    """
+    size = keras_model.inputs[0].shape[0]
+    if task.privacy is not None:
+        raise ModelError(
+            "a stateful model mixes the records of several batches, so noise cannot protect single records",
+            code="FL-MODEL-OPTION",
+            remedy="Build its recurrent layers with `stateful=False`, in a new task.",
+        )
+    if size != task.batch_size:
+        raise ModelError(
+            f"the stateful model takes batches of {size}, but the task trains in batches of {task.batch_size}",
+            code="FL-MODEL-OPTION",
+            remedy=f"Create a new task with `training: {{batch_size: {size}}}`.",
+        )
+
+
+def whole_batches(count: int, task: TrainingTask) -> list[npt.NDArray[np.int64]]:
+    """Return the indices of each batch, in the data's own order, because the state connects consecutive batches.
+
+    Raises:
+        DataError: There are too few examples for one batch.
+    """
+    if count < task.batch_size:
+        message = f"there are {count} examples, and the stateful model takes batches of {task.batch_size}"
+        raise DataError(message, code="FL-DATA-SHAPE", remedy="Give it at least one whole batch.")
+    return list(np.arange(count - count % task.batch_size).reshape(-1, task.batch_size)) * task.epochs

@@ -31,7 +31,7 @@ from fabric_fl.learning.kinds import (
     require_optimizer,
 )
 from fabric_fl.learning.metrics import check_metrics
-from fabric_fl.learning.model import ModelRequest
+from fabric_fl.learning.model import ModelDescription, ModelRequest
 from fabric_fl.learning.optimizers import settings_of
 from fabric_fl.statistics.errors import StudyError
 from fabric_fl.statistics.studies import new_study
@@ -125,13 +125,29 @@ def read_task_file(path: Path) -> TaskDraft:
     Raises:
         TaskFileError: It names file, line and field.
     """
-    root = load(path, TaskFileError)
+    return read_task(load(path, TaskFileError), path)
+
+
+def read_task(
+    root: Field, path: Path, described: ModelDescription | None = None, scoring: Mapping[str, Any] | None = None
+) -> TaskDraft:
+    """Check the fields of a task, as `read_task_file` describes them.
+
+    Args:
+        root: The fields.
+        path: The file that has them. Other files are looked for beside it.
+        described: The model, if a program brings it in place of the field `model`.
+        scoring: The default for `scoring`, if it is not that of task files.
+
+    Raises:
+        TaskFileError: It names the field.
+    """
     fields = root.mapping(_REQUIRED, _OPTIONAL)
     if fields["trainers"].is_text(UNANSWERED):
         raise fields["trainers"].error("still to be answered: who trains? Name them as they have registered")
     if "policy" in fields and "data" in fields:
         raise fields["data"].error("leave it out: a rule for decisions is learnt from logs, which have no columns")
-    if not {"model", "data", "policy"} & set(fields):
+    if described is None and not {"model", "data", "policy"} & set(fields):
         raise root.error("model missing, or data, the schema of everybody's tables")
     given = {
         name: field.plain()
@@ -161,7 +177,10 @@ def read_task_file(path: Path) -> TaskDraft:
         terms = _planned(fields["plan"], terms, asked)
     if terms is not None:
         given["data"] = terms.to_text()
-    model, initial, request, follows = _model(asked, path, terms, trainers, private="privacy" in fields)
+    if described is None:
+        model, initial, request, follows = _model(asked, path, terms, trainers, private="privacy" in fields)
+    else:
+        (model, initial), request, follows = described.encoded(), None, described.task
     if terms is not None and terms.policy is not None:
         _require_rule(fields.get("model") or fields["policy"], model, terms.policy)
     fixed = {**kind_of(model["kind"]).fixed(trainers), **follows}
@@ -171,6 +190,8 @@ def read_task_file(path: Path) -> TaskDraft:
     known = model["kind"] == "numpy-mlp" or (model["kind"] == "keras" and request is not None)
     if not known or "privacy" in fields or (terms is not None and terms.policy is not None):
         given.setdefault("aggregation", {"rule": "none", "heaviest": HEAVIEST})  # nobody has measured their updates
+    if scoring is not None and isinstance(given.setdefault("scoring", {}), dict):
+        given["scoring"] = {**scoring, **given["scoring"]}
     spec = with_defaults(given | fixed | {"model": model})
     if "privacy" in fields:
         if kind_of(model["kind"]).results:

@@ -66,6 +66,7 @@ from fabric_fl.roles.spending import Spending, SpentFile
 from fabric_fl.roles.trainer import TrainerRole
 from fabric_fl.roles.validator import ValidatorRole
 from fabric_fl.stores import NamedStores, own_store
+from fabric_fl.tasks.counting import require_not_ended
 from fabric_fl.tasks.curves import curves_task
 from fabric_fl.tasks.judging import judging_task, left_out
 from fabric_fl.worthtask import KIND as WORTH
@@ -671,6 +672,7 @@ class Participant:
         waiting, dismissal = stop or threading.Event(), Dismissal(self._left_on_ledger, self._is_dismissed)
         find = partial(self._ledger_outage.outlast, partial(self.ledger.find_task, task), stop)
         if not self.has_left and find() is None:
+            self._ledger_outage.outlast(partial(require_not_ended, self.ledger, counting), stop)
             self._on_wait(awaits_creation(task, counting.sponsor, self.ledger))
         while not self.has_left and find() is None:
             if dismissal.on_ledger():

@@ -133,7 +133,7 @@ def serve(
         service.start()
         if sign:  # questions that were sent, and counted while no page ran; and participations
             threading.Thread(target=go_on, args=(service, desk, organisation), daemon=True).start()
-            taking.keeper.start()
+            taking.keeper.start(lambda: taking.forget_ended(service.has_ended))
         try:
             public = listening.rules.public
             address = f"{public}/, through a proxy that forwards to {listening.url}" if public else listening.url

@@ -11,6 +11,8 @@ from pathlib import Path
 from typing import Self
 
 from fabric_fl.data import ReadingOptions
+from fabric_fl.desk.seen import reading_of
+from fabric_fl.errors import FabricFLError
 from fabric_fl.roles.journal import make_folder, writing
 from hlf.machine.wholefile import PRIVATE, write_whole
 
@@ -59,16 +61,28 @@ class OwnData:
         """Return what was kept for a task; None where nothing was, or it cannot be read."""
         try:
             record = json.loads((private / task / _FILE).read_text(encoding="utf-8"))
-            holdout, reading = record["holdout"], record["reading"]
-            reading |= {name: tuple(reading[name]) for name in ("absent", "missing")}
+            holdout = record["holdout"]
             return cls(
                 Path(record["data"]),
                 Path(holdout) if isinstance(holdout, str) else holdout,
-                ReadingOptions(**reading),
+                reading_of(record["reading"]),
                 record.get("is_log", False),
             )
         except (OSError, ValueError, KeyError, TypeError):
             return None
+
+
+def reading_in(file: Path) -> ReadingOptions:
+    """Return the reading options in a JSON file.
+
+    Raises:
+        FabricFLError: It cannot be read, or holds something else.
+    """
+    try:
+        return reading_of(json.loads(file.read_text(encoding="utf-8")))
+    except (OSError, ValueError, KeyError, TypeError) as error:
+        remedy = "Match the table's columns again in the web interface, or pass options such as --column."
+        raise FabricFLError(f"{file} has no reading options: {error}", code="FL-DATA-OPTION", remedy=remedy) from error
 
 
 def _shown(path: Path) -> str:

@@ -18,7 +18,7 @@ from fabric_fl.cli.files import require_files
 from fabric_fl.cli.livelines import LiveLines
 from fabric_fl.cli.membership import COMMANDS
 from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.owndata import OwnData, share_or_file
+from fabric_fl.cli.owndata import OwnData, reading_in, share_or_file
 from fabric_fl.cli.pasting import runnable
 from fabric_fl.cli.session import open_session, with_profile
 from fabric_fl.errors import FabricFLError
@@ -119,6 +119,12 @@ def register(name: str, description: str, contact: str | None, profile: Path, ou
     help="Where nobody has created TASK yet, or another job takes part for this organisation, wait.",
 )
 @click.option("--without-noise", is_flag=True, help="Train without noise although there is a privacy budget.")
+@click.option(
+    "--reading",
+    "reading_file",
+    type=click.Path(path_type=Path, dir_okay=False),
+    help="A JSON file that replaces the options below, as the web interface writes it.",
+)
 @with_reading
 @with_corrections
 @with_allow
@@ -137,6 +143,7 @@ def run(
     masked_only: bool,
     accept: bool,
     without_noise: bool,
+    reading_file: Path | None,
     reading: ReadingOptions,
     profile: Path,
     out: Output,
@@ -155,6 +162,7 @@ def run(
 
     if sum(source is not None for source in (data, log, devices)) > 1:
         raise click.UsageError(_SOURCES)
+    reading = reading if reading_file is None else reading_in(reading_file)
     file, held_out = data or log, share_or_file(holdout)
     own = None if file is None else OwnData(file, held_out, reading, is_log=log is not None)
     if log and isinstance(held_out, Path):

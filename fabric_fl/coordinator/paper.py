@@ -23,7 +23,7 @@ from fabric_fl.ledger.names import capitalised, in_words, listed
 from fabric_fl.models import CommittedModels
 from fabric_fl.statistics.report import Report
 from fabric_fl.worthtask import KIND as WORTH
-from fl_chaincode.records import Head, Model, Task
+from fl_chaincode.records import Head, Model, Reveal, Task
 
 _BESIDE = ("summary", "survival")
 """Kinds of studies whose tables belong into the paper of another one over the same columns, in their order."""
@@ -174,15 +174,18 @@ class _Studies:
                 yield max(alike, key=lambda other: self.written_ms(Task.key_of(other.id)))
 
     def earlier(self, task: Task) -> Iterator[Task]:
-        """Yield the studies that have read these organisations' tables before, cancelled ones included."""
+        """Yield the studies that have read these organisations' tables before, even if only in one round."""
         created = self.written_ms(Task.key_of(task.id))
         for other in self._ledger.tasks():
             if other.id == task.id or other.data is None or not set(other.trainers) & set(task.trainers):
                 continue
             if not kind_of(other.model.kind).answers or other.model.kind == WORTH:
                 continue
-            if self.written_ms(Task.key_of(other.id)) < created:
+            if self.written_ms(Task.key_of(other.id)) < created and self._has_read(other):
                 yield other
+
+    def _has_read(self, task: Task) -> bool:
+        return next(iter(self._ledger.records(Reveal, {"task": task.id})), None) is not None
 
 
 def _columns(task: Task) -> list[Any]:

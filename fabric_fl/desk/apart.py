@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import logging
 import multiprocessing
+import tempfile
+import threading
 from collections.abc import Callable
 from multiprocessing.connection import Connection
 from typing import Any, TypeVar
@@ -18,7 +20,10 @@ T = TypeVar("T")
 SECONDS = 120.0
 BYTES = 3 << 30
 """Of memory, beside what the program takes itself."""
-_MODULES = ["fabric_fl.desk.looking", "fabric_fl.tasks.questions"]
+_MODULES = ["fabric_fl.desk.leaving", "fabric_fl.desk.looking", "fabric_fl.tasks.questions"]
+_BYTES_A_SECOND = 2 << 20
+_TURNS = threading.BoundedSemaphore(2)
+"""Tables that are read at once. Others wait, because each may take `BYTES`."""
 
 
 def apart(function: Callable[..., T], *arguments: Any, seconds: float = SECONDS, most: int = BYTES) -> T:
@@ -33,23 +38,8 @@ def apart(function: Callable[..., T], *arguments: Any, seconds: float = SECONDS,
     Raises:
         TableError: As the function raises it; or it took too long or too much memory (FL-DATA-SIZE).
     """
-    context: Any = multiprocessing.get_context("forkserver" if system.is_posix() else "spawn")
-    if system.is_posix():
-        context.set_forkserver_preload(_MODULES)  # so that a process begins at once
-    receiver, sender = context.Pipe(duplex=False)
-    process = context.Process(target=_run, args=(sender, most, function, arguments), daemon=True)
-    process.start()
-    sender.close()
-    try:
-        if not receiver.poll(seconds):
-            raise _too_large(f"took longer than {seconds:g} seconds")
-        result, refused = receiver.recv()
-    except EOFError as error:
-        raise _too_large("took too much memory") from error
-    finally:
-        receiver.close()
-        process.kill()
-        process.join()
+    with _TURNS, tempfile.TemporaryDirectory(prefix="fabric-fl-table-") as folder:
+        result, refused = _await(seconds, (most, folder, function, arguments))
     if refused is not None:
         message, code, remedy = refused
         raise TableError(message, code=code, remedy=remedy)
@@ -57,8 +47,35 @@ def apart(function: Callable[..., T], *arguments: Any, seconds: float = SECONDS,
     return answer
 
 
-def _run(sender: Connection, most: int, function: Callable[..., Any], arguments: tuple[Any, ...]) -> None:
+def seconds_for(size: int) -> float:
+    """Return how long reading a table of this many bytes may take."""
+    return SECONDS + size / _BYTES_A_SECOND
+
+
+def _await(seconds: float, work: tuple[Any, ...]) -> Any:
+    """Return what `_run` sends from a new process, and end that process."""
+    context: Any = multiprocessing.get_context("forkserver" if system.is_posix() else "spawn")
+    if system.is_posix():
+        context.set_forkserver_preload(_MODULES)  # so that a process begins at once
+    receiver, sender = context.Pipe(duplex=False)
+    process = context.Process(target=_run, args=(sender, *work), daemon=True)
+    process.start()
+    sender.close()
+    try:
+        if not receiver.poll(seconds):
+            raise _too_large(f"took longer than {seconds:g} seconds")
+        return receiver.recv()
+    except EOFError as error:
+        raise _too_large("took too much memory") from error
+    finally:
+        receiver.close()
+        process.kill()
+        process.join()
+
+
+def _run(sender: Connection, most: int, folder: str, function: Callable[..., Any], arguments: tuple[Any, ...]) -> None:
     system.limit_memory(most)
+    tempfile.tempdir = folder  # the parent deletes it, also after killing this process
     try:
         sender.send((function(*arguments), None))
     except FabricFLError as error:

@@ -21,6 +21,7 @@ from fabric_fl.explain.leaving import REFUSED
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.maskedtasks import MaskedTasks
 from fabric_fl.ledger.names import listed
+from fabric_fl.roles.plan import require_plan
 from fl_chaincode.records import Join, Masking, Task
 
 if TYPE_CHECKING:
@@ -87,6 +88,15 @@ def ask(desk: Desk, ledger: FLLedger, task: str, part: Part, by: str, called: st
     if record.purpose is not None and part.data is not None and not part.is_log:
         declares = Declaring(record.purpose, str(part.data.absolute()), part.reading)
     return Approvals(desk).ask(name_of(record), asked, part.basis(record), by, declares)
+
+
+def require_open(ledger: FLLedger, task: str) -> None:
+    """Reject a question that has expired, or whose task differs from its plan.
+
+    Raises:
+        PlanError: `participant run` would stop with it.
+    """
+    require_plan(ledger, newest_record(ledger, task))
 
 
 def decline(ledger: FLLedger, task: str) -> str:

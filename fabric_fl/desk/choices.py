@@ -10,6 +10,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 from fabric_fl.data import ReadingOptions
+from fabric_fl.data.options import meanings
 from fabric_fl.desk.folder import Desk
 from fabric_fl.desk.seen import reading_of
 from hlf.machine.wholefile import PRIVATE, write_whole
@@ -19,7 +20,7 @@ _KNOWN, _NOTHING = "match.json", "nothing.json"
 
 @dataclass(frozen=True)
 class Known:
-    """How an earlier table had a column, whose name in the schema is the key.
+    """How an earlier table had a column, whose name in the schema is the key; `NAME.since` or `NAME.until` for a date.
 
     Attributes:
         header: What stood above it.
@@ -63,6 +64,11 @@ class Choices:
             return Choice(fields["file"], reading_of(fields["said"]))
         return Choice(said=ReadingOptions(missing=self.nothing))
 
+    def with_tables(self) -> dict[str, Choice]:
+        """Return the choices that name a table, by task."""
+        tasks = (file.stem for file in self._desk.parts.glob("*.match"))
+        return {task: choice for task in tasks if (choice := self.of(task)).file}
+
     def keep(self, task: str, choice: Choice) -> None:
         """Keep what was said for a task, until it is said anew."""
         _write(self._file(task), asdict(choice))
@@ -78,19 +84,19 @@ class Choices:
     def remember(self, reading: ReadingOptions) -> None:
         """Remember for the next tables how one was read that took part."""
         new = {
-            name: asdict(
-                Known(
-                    header,
-                    _words(reading.yes, name),
-                    _words(reading.no, name),
-                    reading.units.get(name, ""),
-                    dict(reading.levels.get(name, {})),
-                )
+            name: Known(
+                header,
+                _words(reading.yes, name),
+                _words(reading.no, name),
+                reading.units.get(name, ""),
+                dict(reading.levels.get(name, {})),
             )
-            for header, name in reading.columns.items()
-            if "." not in name
+            for header, said in reading.columns.items()
+            for name in meanings(said)
         }
-        _write(self._desk.root / _KNOWN, {name: asdict(known) for name, known in self.known.items()} | new)
+        replaced = {_column_of(name) for name in new}  # a time is either a column or counted between dates
+        old = {name: known for name, known in self.known.items() if _column_of(name) not in replaced}
+        _write(self._desk.root / _KNOWN, {name: asdict(known) for name, known in (old | new).items()})
         self.remember_nothing(reading)
 
     @property
@@ -106,6 +112,10 @@ class Choices:
 
     def _file(self, task: str) -> Path:
         return self._desk.parts / f"{re.sub('[^a-z0-9-]', '_', task)}.match"
+
+
+def _column_of(meaning: str) -> str:
+    return re.sub(r"\.(since|until)$", "", meaning)
 
 
 def _words(given: Mapping[str, str | Sequence[str]], name: str) -> list[str]:

@@ -7,16 +7,17 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from fabric_fl.countingtask import KIND, in_threes
+from fabric_fl.countingtask import KIND, in_threes, name_of
 from fabric_fl.data import ReadingOptions, Schema, Table, Terms
 from fabric_fl.data.counts import Counts
+from fabric_fl.data.crossing import Crossing
 from fabric_fl.data.reading import unread_headers
 from fabric_fl.data.smallgroups import SmallGroup, small_groups
-from fabric_fl.learning import TrainingTask
+from fabric_fl.desk.rehearsal import planned_kind, rehearse
+from fabric_fl.learning import DataError
 from fabric_fl.learning.counting import counts_folder, counts_to_send, version_of
 from fabric_fl.learning.kinds import kind_of
-from fabric_fl.learning.ownpart import own_part
-from fabric_fl.learning.tables import OwnTable
+from fabric_fl.learning.tables import OwnRules, OwnTable
 
 if TYPE_CHECKING:
     from fl_chaincode.records import Task
@@ -36,6 +37,7 @@ class Leaving:
         unread: Headers of the file that the schema does not name.
         told: Of a study, what the organisation should know of its own patients before it joins, a sentence or two each.
         columns: Of which sums tell something.
+        obstacle: Why the organisation could not join; `told` says it, too.
     """
 
     schema: Schema
@@ -46,6 +48,7 @@ class Leaving:
     unread: Sequence[str]
     told: tuple[str, ...]
     columns: tuple[str, ...]
+    obstacle: DataError | None = None
 
     @property
     def few(self) -> list[SmallGroup]:
@@ -69,25 +72,63 @@ def leaving(
     Raises:
         FabricFLError: The table does not fit, or the organisation could not join with it.
     """
-    schema, kind, private = terms.schema, kind_of(task.model.kind), settings.private
-    is_counting = task.model.kind == KIND
-    table = OwnTable(file, holdout if kind.holds_out else None, reading)
-    version = version_of(task.model.architecture) if is_counting else 1 + in_threes(terms.counted)
-    told: tuple[str, ...] = ()
-    columns = tuple(column.name for column in schema.columns)
-    if kind.results:
-        part = own_part(TrainingTask.from_spec(task), table, private)
-        trained, kept, told = part.records, part.kept, part.told
-        columns = (*part.study.columns_read, part.study.target.name)
-        if settings.alone is not None and part.alone > settings.alone:
-            told += (f"Your participant.json allows {settings.alone} to be alone: you could not join.",)
-    elif version == 1:
-        trained, kept = table.parts(schema)
-    else:  # all are counted
-        trained, kept = table.records(schema, held_out=False)
+    schema, private = terms.schema, settings.private
+    is_counting, planned = task.model.kind == KIND, kind_of(planned_kind(task))
+    table = OwnTable(file, holdout if planned.holds_out else None, reading)
+    table.rules = OwnRules(settings.least, settings.alone, settings.copies)
+    if terms.crossing is not None:
+        return _linked(terms, terms.crossing, table, file, settings.msp_id)
+    if is_counting:
+        version = version_of(task.model.architecture)
+    else:
+        version = planned.counts if terms.counts is None else 1 + in_threes(terms.counted)
     counts: Counts = {}
     sent_before = False
-    if is_counting or terms.counts is not None:
+    if is_counting or terms.counts is not None or planned.results:
         counts, sent_before = counts_to_send(table, schema, counts_folder(private), private, version)
-    held_out = 0 if kept is None else len(kept)
-    return Leaving(schema, counts, sent_before, trained, held_out, unread_headers(file, schema, reading), told, columns)
+    columns, warnings, obstacle = tuple(column.name for column in schema.columns), list[str](), None
+    parts = rehearse(task, terms, counts, table, private)
+    if parts:
+        trained, kept = parts[0].records, parts[0].kept
+        columns = (*parts[0].study.columns_read, parts[0].study.target.name)
+        warnings += parts[0].told
+    else:
+        trained, kept = table.parts(schema) if version == 1 else table.records(schema, held_out=False)
+    try:
+        if planned.results or version > 1:
+            warnings += filter(None, [table.rules.require_least(schema, name_of(task))])
+        else:
+            table.require_fitting(terms.to_text())
+        for part in parts:
+            table.rules.require_alone(part.alone, name_of(task))
+    except DataError as error:
+        obstacle = error
+        warnings.append(f"You could not join: {error.message}.")
+    held_out, unread = 0 if kept is None else len(kept), unread_headers(file, schema, reading)
+    return Leaving(schema, counts, sent_before, trained, held_out, unread, tuple(warnings), columns, obstacle)
+
+
+def warnings_before_joining(
+    task: Task, file: Path, holdout: float | None, reading: ReadingOptions, settings: ParticipantFile
+) -> tuple[str, ...]:
+    """Return what an organisation should know before it joins; the arguments are those of `leaving`.
+
+    Raises:
+        FabricFLError: `participant run` would stop with this error, now or later.
+    """
+    found = leaving(task, Terms.from_text(task.data or ""), file, holdout, reading, settings)
+    if found.obstacle is not None:
+        raise found.obstacle
+    return found.told
+
+
+def _linked(terms: Terms, crossing: Crossing, table: OwnTable, file: Path, owner: str) -> Leaving:
+    """Return what one party of a linked analysis would send: its own columns, and keys that identify people."""
+    part = crossing.part(owner)
+    if part is None:
+        remedy = "Omit the table: your computer only helps to compute the result."
+        raise DataError(f"this task needs no columns from {owner}", code="FL-DATA-TYPE", remedy=remedy)
+    schema, dates = crossing.schema_of(terms.schema, owner), [w for w, kind in crossing.words.items() if kind == "date"]
+    records, _ = table.with_people(schema, part.people, dates, lambda whole: whole)
+    unread = [header for header in unread_headers(file, schema, table.reading) if header not in part.people.values()]
+    return Leaving(schema, {}, False, records, 0, unread, (), ())

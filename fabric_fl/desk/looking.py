@@ -20,10 +20,10 @@ from fabric_fl.data.dates import is_date
 from fabric_fl.data.errors import Problem
 from fabric_fl.data.header import SINCE, UNTIL, HeaderFinder, unit_in
 from fabric_fl.data.matching import Match, Own, matches, own_columns
-from fabric_fl.data.options import meanings
+from fabric_fl.data.options import and_also, meanings
 from fabric_fl.data.plausible import same_measure
 from fabric_fl.data.reading import Examination
-from fabric_fl.data.schema import SPANS, Category, Column, Level, Number
+from fabric_fl.data.schema import SPANS, Category, Column, Level, Number, YesNo
 from fabric_fl.data.schemafile import units_of
 from fabric_fl.data.words import BIRTHDAYS, heading, word_of
 from fabric_fl.desk.choices import Known
@@ -75,10 +75,12 @@ class _Look:
         self._schema = schema
         self._own = {column.header: column for column in own_columns(data, said, _COUNTED)}
         self._chosen = {header: name for header, name in said.columns.items() if header in self._own}
+        for header, end in self._known_ends(said, known):
+            self._chosen[header] = and_also(self._chosen.get(header, ""), end)
         self._match = self._matched(said, known)
         columns = self._chosen | {match.header: name for name, match in self._match.items() if match.header}
         same = {name: each for name, each in known.items() if columns.get(each.header) == name}
-        self._reading = replace(
+        merged = replace(
             said,
             columns=columns,
             units={name: each.unit for name, each in same.items() if each.unit} | dict(said.units),
@@ -86,7 +88,21 @@ class _Look:
             no={name: each.no for name, each in same.items() if each.no} | dict(said.no),
             levels={name: each.levels for name, each in same.items() if each.levels} | dict(said.levels),
         )
+        self._reading = _applicable(merged, schema)
         self._headers = {name: header for header, name in columns.items()}
+
+    def _known_ends(self, said: ReadingOptions, known: Mapping[str, Known]) -> list[tuple[str, str]]:
+        """Return the dates between which an earlier table's times were counted, as header and meaning."""
+        settled = {name for each in self._chosen.values() for meaning in meanings(each) for name in _named(meaning)}
+        free = {header for header in self._own if self._chosen.get(header, SINCE).endswith((SINCE, UNTIL))}
+        found = []
+        for column in self._schema.of_files:
+            if isinstance(column, Number) and column.unit in SPANS and column.name not in {*settled, *said.absent}:
+                ends = [
+                    (known[end].header, end) for role in (SINCE, UNTIL) if (end := f"{column.name}.{role}") in known
+                ]
+                found += ends if all(header in free for header, _ in ends) else []
+        return found
 
     def _matched(self, said: ReadingOptions, known: Mapping[str, Known]) -> dict[str, Match]:
         """Return what is proposed for columns of which nobody has said anything."""
@@ -286,6 +302,24 @@ class _Look:
         """Return whether nobody says in which of several units the numbers are."""
         known = {heading(unit): unit for unit in units}
         return len(units) > 1 and column.name not in self._reading.units and unit_in(header, known) == (None, None)
+
+
+def _applicable(reading: ReadingOptions, schema: Schema) -> ReadingOptions:
+    """Return the options that fit a schema. Another question may have had other units, categories or columns."""
+    yes_no = {column.name for column in schema.of_files if isinstance(column, YesNo)}
+    units = {column.name: units_of(column) for column in schema.of_files if isinstance(column, Number)}
+    levels = {
+        column.name: {word: level for word, level in reading.levels[column.name].items() if level in column.answers}
+        for column in schema.of_files
+        if isinstance(column, Category) and column.name in reading.levels
+    }
+    return replace(
+        reading,
+        units={name: unit for name, unit in reading.units.items() if unit in units.get(name, ())},
+        yes={name: words for name, words in reading.yes.items() if name in yes_no},
+        no={name: words for name, words in reading.no.items() if name in yes_no},
+        levels={name: meant for name, meant in levels.items() if meant},
+    )
 
 
 def _written(value: str | bool | None, column: Column) -> str:

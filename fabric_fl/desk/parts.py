@@ -23,6 +23,7 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
+from fabric_fl.data import ReadingOptions
 from fabric_fl.desk.approvals import Approvals
 from fabric_fl.desk.files import Files
 from fabric_fl.desk.folder import Desk
@@ -105,7 +106,15 @@ class Parts:
         self._desk = desk
         self._private = private
 
-    def begin(self, task: str, words: Sequence[str], *, person: str = "", file: str = "") -> Wish:
+    def begin(
+        self,
+        task: str,
+        words: Sequence[str],
+        *,
+        person: str = "",
+        file: str = "",
+        reading: ReadingOptions | None = None,
+    ) -> Wish:
         """Wish that a participation runs until its task has ended; a keeper starts it.
 
         Args:
@@ -113,6 +122,7 @@ class Parts:
             words: Options of `participant run`, such as `--data`.
             person: Who wishes it.
             file: The table at the desk that is to be deleted at the end.
+            reading: How it is read. This quotes cells, so it is passed in a file: all users can read arguments.
 
         Raises:
             PartError: It runs already.
@@ -120,6 +130,10 @@ class Parts:
         if runs(self._private, task):
             raise PartError(f"this organisation takes part in {task} already", remedy="End that first.")
         forget(self._private, task)  # it was about what ran before
+        if reading is not None:
+            options = self._file(task).with_suffix(".reading").absolute()
+            write_whole(options, json.dumps(asdict(reading), ensure_ascii=False), mode=PRIVATE, durable=True)
+            words = [*words, "--reading", str(options)]
         now = datetime.datetime.now(datetime.UTC)
         wish = Wish(task, tuple(words), person, f"{now:%Y-%m-%d %H:%M}", file)
         self._write(wish)
@@ -236,10 +250,12 @@ class Keeper:
         self._looking = threading.Lock()
         self._woken = threading.Event()
         self._closed = False
+        self._tidy: Callable[[], None] = lambda: None
         self._thread = threading.Thread(target=self._keep, name="participations", daemon=True)
 
-    def start(self) -> None:
-        """Look from now on."""
+    def start(self, tidy: Callable[[], None] = lambda: None) -> None:
+        """Look from now on, and call `tidy` after each look."""
+        self._tidy = tidy
         self._thread.start()
 
     def close(self) -> None:
@@ -302,6 +318,7 @@ class Keeper:
             self._woken.clear()
             try:
                 wait = self.look()
+                self._tidy()
             except Exception:  # the next look may see more
                 logger.exception("participations cannot be looked after")
                 wait = _LOOK_S

@@ -18,6 +18,7 @@ from fabric_fl.data import ReadingOptions, Terms
 from fabric_fl.data.options import meanings
 from fabric_fl.data.spoken import spoken
 from fabric_fl.desk.leaving import Leaving
+from fabric_fl.desk.rehearsal import planned_kind
 from fabric_fl.explain.planned import curves_told
 from fabric_fl.explain.reading import ALONE, SEVERAL, TWO, who_learns
 from fabric_fl.explain.taskwords import sentences, thousands
@@ -144,9 +145,9 @@ def statement(
         earlier: Other tasks with its data.
     """
     others = [trainer for trainer in task.trainers if trainer not in (member, task.sponsor)]
-    about = called(task.sponsor) + " asks."
+    about = "Asked by " + called(task.sponsor) + "."
     if others:
-        about += " " + all_of(others) + (" takes part." if len(others) == 1 else " take part.")
+        about += " Also invited: " + all_of(others) + "."
     if leaving is not None:
         about += f" {thousands(len(leaving.records))} records of {file} are prepared."
     elif file:
@@ -186,9 +187,7 @@ def _title(task: Task) -> str:
 
 def _is_study(task: Task) -> bool:
     """Return whether a task adds up sums for an answer, or is counted for one: one approval holds for both."""
-    plan = Terms.from_text(task.data).plan if task.data and task.model.kind == KIND else None
-    kind = task.model.kind if plan is None else str(plan.model.get("kind", KIND))
-    return kind != KIND and bool(kind_of(kind).results)
+    return bool(kind_of(planned_kind(task)).results)
 
 
 def _plan(task: Task, sponsor: str) -> Iterator[str]:

@@ -17,7 +17,7 @@ from fabric_fl.data.plan import Plan
 from fabric_fl.data.schema import Column, Number
 from fabric_fl.data.spoken import spoken
 from fabric_fl.explain.methods import methods
-from fabric_fl.ledger.names import capitalised, listed
+from fabric_fl.ledger.names import listed
 from fabric_fl.statistics.report import Report
 from fl_chaincode.records import Head, Task
 
@@ -103,7 +103,7 @@ class Described:
         if time and self.task.model.kind == "poisson":
             yield f"It was counted in a time, {spoken(time)}."
         elif time:
-            yield f"{capitalised(spoken(time))} is the time until then, or until the end of observation."
+            yield f"The column “{time}” holds the time to that event, or to the end of observation."
         if about:
             yield f"The question is about {spoken(about)}, which was {'' if self.plan.trial else 'not '}given by lot."
         if self.task.model.kind in _REGRESSIONS and len(self.used) > 1:

@@ -38,6 +38,7 @@ from fabric_fl.ledger.names import all_of, called, organisations
 from fabric_fl.ledger.refusals import last_refusals
 from fabric_fl.ledger.status import Action, TaskStatus
 from fabric_fl.ledger.waiting import NewPatients, declined, waits
+from fl_chaincode.groups import LEAST
 from fl_chaincode.records import (
     ABORTED,
     ACTIVE,
@@ -250,12 +251,15 @@ def _left(ledger: FLLedger, status: TaskStatus, gone: frozenset[str], away: froz
         without_command(task, following, left),
         without_button(task, following, left) or cancel_button(task.id),
     )
-    if command is None:
-        what = f"end {name}, and create another task without "
-        command = command_line("task", "cancel", task.id)
+    if command is not None:
+        what = f"go on with {name} without " + all_of(left)
+    elif task.masking is not None and len(set(task.trainers) - set(left)) < LEAST:
+        what = f"end {name}, and ask again with another organisation in place of " + all_of(left)
+        why += " A masked task needs at least three organisations."
     else:
-        what = f"go on with {name} without "
-    yield Step(what + all_of(left), (task.sponsor,), why, command, name, buttons=(button,))
+        what = f"end {name}, and create another task without " + all_of(left)
+    command = command or command_line("task", "cancel", task.id)
+    yield Step(what, (task.sponsor,), why, command, name, buttons=(button,))
 
 
 def _start(task: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -34,15 +35,24 @@ def describe_study(request: ModelRequest) -> ModelDescription:
             f"a task of the kind {request.kind} needs `data`, the schema of everybody's tables",
             remedy="Write one: docs/data.md shows how.",
         )
-    # unless the sponsor wants them otherwise, new trees tell of no small group in any difference of their sums
-    careful = {"strict": True} if request.kind == "trees" else {}
-    study = new_study(request.kind, {**careful, **request.fields, "organisations": request.trainers}, request.terms)
+    study = requested_study(request.kind, request.fields, request.terms, request.trainers)
     study.check()
     loss = "none"
     if isinstance(study, Trees):
         loss = "mean_squared_error" if study.target.kind == "number" else "binary_crossentropy"
     task: dict[str, Any] = {"rounds": study.rounds}
     return ModelDescription(request.kind, study.architecture, loss, _nothing_yet(study), task)
+
+
+def requested_study(kind: str, options: Mapping[str, Any], terms: Terms, organisations: int) -> Study:
+    """Return the analysis that a task file or a plan asks for, with the defaults of new tasks.
+
+    Raises:
+        StudyError: It does not fit the schema.
+    """
+    # By default, no difference between two totals of new trees reveals a small group.
+    defaults = {"strict": True} if kind == "trees" else {}
+    return new_study(kind, {**defaults, **options, "organisations": organisations}, terms)
 
 
 def describe_again(task: Task, organisations: int) -> ModelDescription:

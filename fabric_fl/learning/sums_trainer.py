@@ -87,18 +87,22 @@ class SumsTrainer:
         return {"loss": float(np.logaddexp(0.0, against).mean()), **measured}
 
     def holdout_answers(self, task: TrainingTask, model: ModelBlob) -> tuple[Array, Array]:
-        """Return what trees say of each held-out record, and the answers."""
+        """Return what trees say of each complete held-out record, and the answers: other models need all values."""
         study = study_of(task)
         if not isinstance(study, Trees):
             raise DataError("this study learns from all records", code="FL-DATA-HOLDOUT")
-        outputs, answers = self._held_out(task, model, study)
+        outputs, answers = self._held_out(task, model, study, complete=True)
         if task.loss != "mean_squared_error":
             outputs = 0.5 * (1 + np.tanh(0.5 * outputs))
         return outputs[:, np.newaxis], answers
 
-    def _held_out(self, task: TrainingTask, model: ModelBlob, study: Trees) -> tuple[Float64, Float64]:
+    def _held_out(
+        self, task: TrainingTask, model: ModelBlob, study: Trees, *, complete: bool = False
+    ) -> tuple[Float64, Float64]:
         """Return what trees add up to for each held-out record, and the answers."""
         _, _, kept = self._records(task)
+        if complete and kept is not None:
+            kept = kept.take(kept.complete())
         if kept is None or not len(kept):
             raise DataError("this trainer was given no holdout", code="FL-DATA-HOLDOUT")
         return study.margins_of(numbers_of(model), kept), study.answers(kept)

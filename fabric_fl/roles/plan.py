@@ -11,9 +11,10 @@ from fabric_fl.curvestask import KIND as CURVES
 from fabric_fl.data import Terms
 from fabric_fl.data.plan import Plan
 from fabric_fl.errors import FabricFLError
+from fabric_fl.learning.studies import requested_study
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.names import date_in_words, organisations
-from fabric_fl.statistics.studies import STUDIES, new_study, read_study
+from fabric_fl.statistics.studies import STUDIES, read_study
 from fabric_fl.worthtask import KIND as WORTH
 from fl_chaincode.records import Task
 
@@ -38,9 +39,7 @@ def require_plan(ledger: FLLedger, task: Task) -> None:
     before = None if agreed is None or agreed.data is None else Terms.from_text(agreed.data).plan
     if terms.plan is None and before is None:
         return
-    changed = list(_changes(terms, before, task, agreed))
-    if changed:
-        raise PlanError(f"{name_of(task)} is not what was planned: {'; '.join(changed)}")
+    _require_unchanged(task, _changes(terms, before, task, agreed))
     assert terms.plan is not None  # or it would differ
     if terms.plan.has_lapsed and agreed is None and not is_beside(task) and ledger.status(task.id).absent:
         raise PlanError(
@@ -48,6 +47,21 @@ def require_plan(ledger: FLLedger, task: Task) -> None:
             code="FL-PLAN-LAPSED",
             remedy="Ask its sponsor to ask the question again, with a later day.",
         )
+
+
+def require_planned_model(task: Task) -> None:
+    """Reject a task whose model is not the one in its own plan.
+
+    Raises:
+        PlanError: FL-PLAN-CHANGED.
+    """
+    if task.data is not None:
+        _require_unchanged(task, _changes(Terms.from_text(task.data), None, task, None))
+
+
+def _require_unchanged(task: Task, changes: Iterator[str]) -> None:
+    if changed := "; ".join(changes):
+        raise PlanError(f"{name_of(task)} is not what was planned: {changed}")
 
 
 def _counted_for(ledger: FLLedger, terms: Terms, task: Task) -> Task | None:
@@ -79,7 +93,7 @@ def _is_planned(model: Mapping[str, Any], task: Task, terms: Terms) -> bool:
     if kind not in STUDIES or task.model.kind != kind:
         return True
     options = {name: value for name, value in model.items() if name != "kind"}
-    planned = new_study(kind, {"organisations": len(task.trainers), **options}, terms).fields
+    planned = requested_study(kind, options, terms, len(task.trainers)).fields
     computed = read_study(kind, task.model.architecture, terms).fields
     return _without_version(planned) == _without_version(computed)
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from fabric_fl.aggregation import encode
 from fabric_fl.blobs import BlobReader, BlobStore
-from fabric_fl.countingtask import counting_of
+from fabric_fl.countingtask import counting_of, name_of
 from fabric_fl.data import Terms
 from fabric_fl.data.schema import Number, Schema
 from fabric_fl.errors import FabricFLError
@@ -15,6 +15,7 @@ from fabric_fl.learning.kinds import kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.models import CommittedModels
 from fabric_fl.tasks.taskfile import TaskDraft
+from fl_chaincode.records import Task
 
 
 def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: TaskDraft) -> TaskDraft | None:
@@ -48,9 +49,25 @@ def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: Ta
         )
     newest = ledger.latest_model(name)
     if not newest.j:
+        require_not_ended(ledger, task)
         return None
     totals = totals_of(CommittedModels(ledger, reader, task).read(newest.j), len(newest.included), schema)
     return draft.with_terms(replace(terms, counts=totals, counted=name))
+
+
+def require_not_ended(ledger: FLLedger, counting: Task) -> None:
+    """Reject a question that was ended before its initial counts were added: its task will never be created.
+
+    Raises:
+        FabricFLError: FL-TASK-ENDED.
+    """
+    status = ledger.status(counting.id)
+    if status.finished and not status.head.j:
+        raise FabricFLError(
+            f"{name_of(counting)} was ended before all organisations had shared their initial counts",
+            code="FL-TASK-ENDED",
+            remedy="Its creator can ask the question again under another ID.",
+        )
 
 
 def _scaled_by_schema(draft: TaskDraft, schema: Schema) -> bool:

@@ -116,14 +116,14 @@ def test_a_budget_is_set_by_a_button_with_what_it_promises(pages, scenario):
     assert scenario.read("privacy:Read", ORG1, "sepsis")["budget"]["epsilon"] == "1"
 
 
-def test_a_table_that_takes_part_stays_until_the_answer_is_there(pages, desk):
+def test_a_table_that_takes_part_stays_until_the_question_has_ended(pages, desk):
     (table,) = Files(desk).all()
     person = Visitor(pages)
     assert "none somebody deletes it" in said(person)
     delete = dict(person.read("/data").found)["/data/delete"] | {"table": table.id}
     pages.taking.parts.begin(TASK, ["--data", str(table.path)], file=table.id)
 
-    assert f"{TASK} the answer is there" in said(person)
+    assert f"{TASK} the question has ended" in said(person)
     refused = pages.post("/data/delete", urllib.parse.urlencode(delete), **person.cookie)
     assert "patients.csv is used for t1" in refused.text
     assert Files(desk).all() == [table]

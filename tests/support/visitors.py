@@ -25,6 +25,11 @@ class Visitor:
             fields["form_token"] = self.pages.people.form_token(self.session)
         return self.pages.post(path, urllib.parse.urlencode(fields), **self.headers())
 
+    def add(self, content, name="ward.csv"):
+        """Add a table, and return its ID."""
+        token = self.pages.people.form_token(self.session)
+        return self.pages.ask("PUT", f"/files?name={name}", content, X_Form_Token=token, **self.headers()).json["id"]
+
     def challenge(self):
         return self.pages.post("/login/challenge").json["challenge"].encode()
 

@@ -8,11 +8,11 @@ from typing import Any
 
 from fabric_fl.coordinator.mirror import Reading, mirrored_ledger
 from fabric_fl.coordinator.reports.records import find, find_record, needed_record
-from fabric_fl.coordinator.reports.tasks import TaskLine
+from fabric_fl.coordinator.reports.tasks import TaskLine, has_ended
 from fabric_fl.countingtask import KIND, counted_task, counting_ids, is_beside
 from fabric_fl.ledger.waiting import declined, missing
 from fl_chaincode.caller import Caller
-from fl_chaincode.records import Task
+from fl_chaincode.records import CANCELLED, Task
 
 
 @dataclass(frozen=True)
@@ -24,12 +24,14 @@ class BeingCounted:
         missing: Whose participant is not there yet.
         counted: Whether the totals are there.
         declined: Who of them has said that it does not take part.
+        has_ended: Whether it was ended before the totals were there.
     """
 
     task: dict[str, Any]
     missing: tuple[str, ...]
     counted: bool
     declined: tuple[str, ...] = ()
+    has_ended: bool = False
 
 
 def counts_for(reading: Reading, task: str) -> str | None:
@@ -49,7 +51,7 @@ def as_people_see(reading: Reading, lines: Iterable[TaskLine]) -> tuple[TaskLine
         if main is None:
             seen.append(line)
         elif find(reading, Task, main) is None:
-            seen.append(replace(line, id=main, state="counting"))
+            seen.append(replace(line, id=main, state=CANCELLED if has_ended(reading, main) else "counting"))
     return tuple(seen)
 
 
@@ -60,4 +62,6 @@ def being_counted(reading: Reading, caller: Caller, task: str) -> BeingCounted |
         return None
     ledger = mirrored_ledger(reading, caller)
     status = ledger.status(name)
+    if has_ended(reading, task):
+        return BeingCounted(status.task.to_json(), (), counted=False, has_ended=True)
     return BeingCounted(status.task.to_json(), missing(status), status.head.j > 0, declined(ledger, status))

@@ -17,6 +17,7 @@ from fabric_fl.coordinator.web.part import Participating
 from fabric_fl.coordinator.web.people import People, Person
 from fabric_fl.coordinator.web.rendering import environment
 from fabric_fl.coordinator.web.roles import for_role, held
+from fabric_fl.coordinator.web.service import Service
 from fabric_fl.desk.approvals import APPROVED, BY_CERTIFICATE, BY_PASSKEY, Approvals, Asked, Decision
 from fabric_fl.desk.decisions import declare_approved
 from fabric_fl.desk.folder import Desk
@@ -25,6 +26,7 @@ from fabric_fl.explain.leaving import REFUSED, TAKEN_BACK
 
 
 def approval_routes(
+    service: Service,
     people: People,
     pages: Pages,
     rules: Rules,
@@ -46,7 +48,7 @@ def approval_routes(
             "asked": asked,
             "decisions": decisions,
             "standing": newest if newest is not None and newest.what == APPROVED else None,
-            "has_ended": pages.has_ended(task),
+            "has_ended": service.has_ended(task),
             "is_decided": newest is not None and asked is not None and newest.asked.digest == asked.digest,
             "changes": _changes(asked, before),
             "before": before,

@@ -5,10 +5,10 @@ from __future__ import annotations
 import datetime
 import logging
 import time
-from collections import OrderedDict
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from starlette.concurrency import run_in_threadpool
@@ -18,23 +18,25 @@ from starlette.routing import Route
 
 from fabric_fl.coordinator.mirror import Reading
 from fabric_fl.coordinator.proposals import Verdict, judge
-from fabric_fl.coordinator.reports import members, names
-from fabric_fl.coordinator.reports.records import find, find_record
+from fabric_fl.coordinator.reports import has_ended, members
+from fabric_fl.coordinator.reports.records import find
 from fabric_fl.coordinator.web.door import form
 from fabric_fl.coordinator.web.organisation import Organisation
 from fabric_fl.coordinator.web.pages import Pages, logged_in
+from fabric_fl.coordinator.web.part import Participating
+from fabric_fl.coordinator.web.rendering import Remembered
 from fabric_fl.coordinator.web.roles import RoleMissing, for_role, held, require_signing
 from fabric_fl.coordinator.web.service import CopyMissing, Service
 from fabric_fl.countingtask import counting_ids, name_of
 from fabric_fl.data import Terms
 from fabric_fl.data.drafting import CATEGORY, DATE, NUMBER, YES_NO
 from fabric_fl.data.errors import TableError
-from fabric_fl.desk.apart import apart
+from fabric_fl.desk.apart import apart, seconds_for
 from fabric_fl.desk.choices import Choice, Choices
 from fabric_fl.desk.drafts import Draft, Drafts
 from fabric_fl.desk.files import Files
 from fabric_fl.desk.folder import Desk
-from fabric_fl.desk.parts import Parts
+from fabric_fl.desk.looking import look
 from fabric_fl.desk.people import ASKER, DATA_MANAGER
 from fabric_fl.errors import FabricFLError
 from fabric_fl.explain.planned import leaving, planned
@@ -42,7 +44,7 @@ from fabric_fl.ledger.names import in_words
 from fabric_fl.tasks.questions import Said, Understood, task_file, understand
 from fabric_fl.tasks.taskfile import TaskDraft, read_task_file
 from fl_chaincode.groups import LEAST
-from fl_chaincode.records import RUNNING, Head, Task
+from fl_chaincode.records import Task
 
 logger = logging.getLogger(__name__)
 
@@ -55,7 +57,7 @@ _WEEKS = 6
 
 
 def ask_routes(
-    service: Service, pages: Pages, organisation: Organisation, desk: Desk, *, joins: bool = False
+    service: Service, pages: Pages, organisation: Organisation, desk: Desk, taking: Participating | None = None
 ) -> list[Route]:
     """Return the addresses under which a question is written and sent.
 
@@ -64,9 +66,9 @@ def ask_routes(
         pages: Renders them.
         organisation: In whose name it is sent.
         desk: Where questions and tables lie.
-        joins: Whether the organisation can take part from here, too.
+        taking: Lets the organisation take part from here, too; None if it cannot.
     """
-    asking = _Asking(service, pages, organisation, desk, joins=joins)
+    asking = _Asking(service, pages, organisation, desk, taking)
     return [
         Route("/ask", for_role(ASKER, asking.begin), methods=["POST"]),
         Route("/ask/{draft}", for_role(ASKER, asking.show), methods=["GET"]),
@@ -80,15 +82,17 @@ def ask_routes(
 class _Asking:
     """The pages of one organisation's questions."""
 
-    def __init__(self, service: Service, pages: Pages, organisation: Organisation, desk: Desk, *, joins: bool) -> None:
+    def __init__(
+        self, service: Service, pages: Pages, organisation: Organisation, desk: Desk, taking: Participating | None
+    ) -> None:
         self._service = service
         self._pages = pages
         self._organisation = organisation
         self._drafts = Drafts(desk)
         self._files = Files(desk)
         self._choices = Choices(desk)
-        self._joins = joins
-        self._understood: OrderedDict[tuple[str, str], Understood] = OrderedDict()
+        self._taking = taking
+        self._read = Remembered(_KEPT)
 
     async def begin(self, request: Request) -> Response:
         """Begin a question about a table that lies at the desk."""
@@ -99,18 +103,17 @@ class _Asking:
         said = Said(missing=self._choices.nothing)
         return RedirectResponse(f"/ask/{self._drafts.begin(file.id, file.name, who.name, said).id}", 303)
 
-    def show(self, request: Request) -> Response:
+    async def show(self, request: Request) -> Response:
         """Show the question with its blanks, and the columns as they were understood."""
         draft = self._own(request)
-        with self._service.reading() as reading:
-            known = names(reading)
-        values: dict[str, Any] = {"names": known, "live": False, "draft": draft, "problem": None, "seen": None}
-        values["kinds"] = _KINDS
+        if draft.task:
+            return RedirectResponse(f"/tasks/{draft.task}", 303)
+        values: dict[str, Any] = {"live": False, "draft": draft, "problem": None, "seen": None, "kinds": _KINDS}
         try:
-            values["seen"] = self._understand(draft)
+            values["seen"] = await self._understand(draft)
         except TableError as error:
             values["problem"] = self._files.find(draft.file).named(error)
-        return HTMLResponse(self._pages.render("ask.html", request, values))
+        return HTMLResponse(await run_in_threadpool(self._pages.render, "ask.html", request, values))
 
     async def said(self, request: Request) -> Response:
         """Take what somebody has said of the question."""
@@ -118,32 +121,28 @@ class _Asking:
         self._drafts.keep(replace(draft, said=_said(draft.said, fields)))
         return RedirectResponse(f"/ask/{draft.id}{'/plan' if fields.get('next') else ''}", 303)
 
-    def plan(self, request: Request) -> Response:
-        """Show the plan in sentences, whom to ask, and what the contract would say."""
+    async def plan(self, request: Request) -> Response:
+        """Show the plan in sentences, whom to ask, and what would stop the question later."""
         draft = self._own(request)
-        seen = self._understand(draft)
-        if not seen.schema:
+        if draft.task or not (seen := await self._understand(draft)).schema:
             return RedirectResponse(f"/ask/{draft.id}", 303)
         with self._service.reading() as reading:
             known = [participant for participant in members(reading).participants if participant.status == "active"]
-            draft = self._filled(draft, [participant.msp_id for participant in known])
-            made = self._made(reading, draft, seen)
-            verdict = self._judged(reading, draft, made)
-            record = Task.from_json({**made.spec, "sponsor": self._service.caller.msp_id})
-            values = {
-                "names": names(reading),
-                "live": False,
-                "draft": draft,
-                "seen": seen,
-                "participants": known,
-                "sentences": planned(record),
-                "leaving": leaving(Terms.from_text(made.spec["data"])),
-                "verdict": verdict,
-                "signs": self._organisation.signs,
-                "file": str(self._drafts.folder(draft.id) / "task.yaml"),
-                "fewest": LEAST,
-            }
-        return HTMLResponse(self._pages.render("plan.html", request, values))
+        draft = self._filled(draft, [participant.msp_id for participant in known])
+        made, verdict = await self._checked(draft, seen)
+        values = {
+            "live": False,
+            "draft": draft,
+            "seen": seen,
+            "participants": known,
+            "sentences": planned(self._record(made)),
+            "leaving": leaving(Terms.from_text(made.spec["data"])),
+            "verdict": verdict,
+            "signs": self._organisation.signs,
+            "file": str(self._drafts.folder(draft.id) / "task.yaml"),
+            "fewest": LEAST,
+        }
+        return HTMLResponse(await run_in_threadpool(self._pages.render, "plan.html", request, values))
 
     async def sent(self, request: Request) -> Response:
         """Take whom to ask, until when, and a message; send the question where this is wanted."""
@@ -159,8 +158,8 @@ class _Asking:
         self._drafts.keep(draft)
         if not fields.get("send"):
             return RedirectResponse(f"/ask/{draft.id}/plan", 303)
-        task = await run_in_threadpool(self._send, draft)
-        goes_on = self._joins and DATA_MANAGER in held(request)  # with the same table
+        task = draft.task or await self._send(draft)  # the button may be pressed twice
+        goes_on = self._taking is not None and DATA_MANAGER in held(request)  # with the same table
         return RedirectResponse(f"/tasks/{task}{'/part' if goes_on else ''}", 303)
 
     async def forget(self, request: Request) -> Response:
@@ -171,17 +170,16 @@ class _Asking:
             self._drafts.delete(draft.id)
         return RedirectResponse("/", 303)
 
-    def _send(self, draft: Draft) -> str:
-        """Create the task, or the one in which everybody counts first; return the name by which people know it."""
-        if draft.task:  # pressed twice
-            return draft.task
+    async def _send(self, draft: Draft) -> str:
+        """Send a question if nothing would stop it later; return the name by which people know it."""
         require_signing(self._organisation)
-        seen = self._understand(draft)
-        with self._service.reading() as reading:
-            made = self._made(reading, draft, seen)
-            verdict = self._judged(reading, draft, made)
+        made, verdict = await self._checked(draft, await self._understand(draft))
         if not verdict.accepted:
             raise FabricFLError(verdict.message, code=verdict.code, remedy=verdict.remedy)
+        return await run_in_threadpool(self._create, draft, made)
+
+    def _create(self, draft: Draft, made: TaskDraft) -> str:
+        """Create the task, or the one with its initial counts."""
         self._drafts.keep(replace(draft, task=made.spec["id"]))  # first, so that a page that is killed goes on with it
         try:
             task = self._organisation.create(made)
@@ -200,13 +198,41 @@ class _Asking:
             raise _not_his()
         return draft
 
-    def _understand(self, draft: Draft) -> Understood:
-        key = (draft.file, repr(draft.said))
-        if key not in self._understood:
-            self._understood[key] = apart(understand, self._files.find(draft.file).path, draft.said)
-            while len(self._understood) > _KEPT:
-                self._understood.popitem(last=False)
-        return self._understood[key]
+    async def _understand(self, draft: Draft) -> Understood:
+        file = self._files.find(draft.file)
+        read = partial(apart, understand, file.path, draft.said, seconds=seconds_for(file.size))
+        understood: Understood = await self._read.get((file.id, repr(draft.said)), read)
+        return understood
+
+    async def _checked(self, draft: Draft, seen: Understood) -> tuple[TaskDraft, Verdict]:
+        """Return the task, and whether the contract accepts it and the analyst's own table gets through it."""
+
+        def judged() -> tuple[TaskDraft, Verdict]:
+            with self._service.reading() as reading:
+                made = self._made(reading, draft, seen)
+                return made, self._judged(reading, draft, made)
+
+        made, verdict = await run_in_threadpool(judged)
+        if not verdict.accepted or self._taking is None:
+            return made, verdict
+        key = (draft.file, repr(draft.said), len(draft.asked), self._service.news.number)
+        try:
+            await self._read.get(key, partial(self._rehearse, self._taking, draft, made))
+        except TableError as error:
+            named = self._files.find(draft.file).named(error)
+            message = f"your own table could not take part: {named.message}"
+            return made, Verdict(False, False, named.code, message, named.remedy)
+        return made, verdict
+
+    def _rehearse(self, taking: Participating, draft: Draft, made: TaskDraft) -> None:
+        """Match the analyst's table as the page for taking part will, and run its part."""
+        file, schema = self._files.find(draft.file), Terms.from_text(made.spec["data"]).schema
+        known = dict(self._choices.known)
+        table = apart(look, file.path, schema, draft.said.reading, known, seconds=seconds_for(file.size))
+        taking.rehearse(self._record(made), file, table.reading)
+
+    def _record(self, made: TaskDraft) -> Task:
+        return Task.from_json({**made.spec, "sponsor": self._service.caller.msp_id})
 
     def _filled(self, draft: Draft, active: list[str]) -> Draft:
         """Return a draft with whom to ask, and until when: everybody, within some weeks."""
@@ -236,32 +262,25 @@ class _Asking:
 def go_on(service: Service, desk: Desk, organisation: Organisation) -> None:
     """Create the tasks of questions that were sent, and whose page ended before everybody had counted.
 
-    What belongs to a question that has its answer is deleted.
-
     Args:
-        service: Tells which tasks have ended.
+        service: Tells which tasks exist.
         desk: Where the questions lie.
         organisation: In whose name.
     """
-    drafts, read = Drafts(desk), {wish.file for wish in Parts(desk, desk.profile).wishes()}
+    drafts = Drafts(desk)
     for draft in drafts.all():
-        head = _head(service, draft.task) if draft.task else None
-        if head is not None and head.status != RUNNING:
-            if draft.file not in read:  # curves may be drawn from it; whoever keeps that participation deletes it
-                Files(desk).delete(draft.file)
-            drafts.delete(draft.id)
-        elif draft.task and head is None:
+        if draft.task and _is_missing(service, draft.task):
             try:
                 organisation.create(read_task_file(drafts.folder(draft.id) / "task.yaml"))
             except FabricFLError as error:
                 logger.warning("%s is not created: %s", draft.task, error)
 
 
-def _head(service: Service, task: str) -> Head | None:
-    """Return where a task stands, once the copy of the ledger is made; None where it is not there (yet)."""
+def _is_missing(service: Service, task: str) -> bool:
+    """Return whether an open question still lacks its task, once the copy of the ledger is made."""
     while True:
         with suppress(CopyMissing), service.reading() as reading:
-            return find_record(reading, Head, task)
+            return find(reading, Task, task) is None and not has_ended(reading, task)
         time.sleep(_LOOK_S)
 
 

@@ -16,6 +16,7 @@ from fabric_fl.coordinator.web.pages import Pages, person
 from fabric_fl.coordinator.web.roles import held
 from fabric_fl.coordinator.web.service import Service
 from fabric_fl.countingtask import counting_ids, is_beside
+from fabric_fl.desk import approvals
 from fabric_fl.desk.approvals import Approvals, Decision
 from fabric_fl.desk.drafts import Draft, Drafts
 from fabric_fl.desk.folder import Desk
@@ -63,7 +64,7 @@ def home_route(service: Service, pages: Pages, organisation: Organisation, desk:
                 "newest": _newest(reading, pages),
                 "asks": desk is not None and ASKER in held(request),
                 "signs": organisation.signs,
-                "to_approve": Approvals(desk).waiting() if desk is not None and APPROVER in held(request) else [],
+                "to_approve": _waiting(desk, reading) if desk is not None and APPROVER in held(request) else [],
                 "refusals": [] if desk is None or who is None else _refusals(desk, reading, it, who.name),
                 "drafts": [] if desk is None or who is None else _open(desk, who.name),
             }
@@ -75,6 +76,11 @@ def home_route(service: Service, pages: Pages, organisation: Organisation, desk:
 def _open(desk: Desk, name: str) -> list[Draft]:
     """Return the questions that somebody has begun and not sent."""
     return [draft for draft in Drafts(desk).all() if draft.person == name and not draft.task][:3]
+
+
+def _waiting(desk: Desk, reading: Reading) -> list[approvals.Asked]:
+    """Return the requests for approval whose question is still open."""
+    return [asked for asked in Approvals(desk).waiting() if not reports.has_ended(reading, asked.task)]
 
 
 def _refusals(desk: Desk, reading: Reading, it: reports.Overview, name: str) -> list[Decision]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import zipfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, replace
 from typing import Any
@@ -26,15 +26,17 @@ from fabric_fl.coordinator.web.service import Service
 from fabric_fl.countingtask import counting_ids
 from fabric_fl.data import ReadingOptions, TableError, Terms
 from fabric_fl.data.options import and_also
-from fabric_fl.desk.apart import SECONDS, apart
+from fabric_fl.desk.apart import apart, seconds_for
 from fabric_fl.desk.approvals import BY_CERTIFICATE, Approvals
 from fabric_fl.desk.approvals import needed as approval_needed
-from fabric_fl.desk.asking import Part, ask
+from fabric_fl.desk.asking import Part, ask, require_open
 from fabric_fl.desk.choices import Choice, Choices
+from fabric_fl.desk.drafts import Drafts
 from fabric_fl.desk.files import BroughtFile, FileRefused, Files
 from fabric_fl.desk.folder import Desk
+from fabric_fl.desk.leaving import warnings_before_joining
 from fabric_fl.desk.looking import look
-from fabric_fl.desk.parts import DONE, NEEDS, Keeper, PartError, Parts, State
+from fabric_fl.desk.parts import DONE, NEEDS, WAITS, Keeper, PartError, Parts, State
 from fabric_fl.desk.people import DATA_MANAGER, House
 from fabric_fl.desk.seen import Seen
 from fabric_fl.errors import FabricFLError
@@ -49,9 +51,9 @@ from hlf.profile import ParticipantFile
 _FILE, _COLUMNS, _APPROVAL, _RUNS = "Your file", "Your columns", "Approval", "It runs by itself"
 _ABSENT = "-"
 """Chosen for a column that the table does not have."""
-_HOLDOUT = "0.2"
-_BYTES_A_SECOND = 2 << 20
-"""So much of a table is read at least."""
+_HOLDOUT = 0.2
+_STARTS = 3
+"""A participation that was started this often counts as failed, even if it left no message."""
 
 
 class Participating:
@@ -71,7 +73,7 @@ class Participating:
 
     def __init__(self, desk: Desk, settings: ParticipantFile) -> None:
         self.desk = desk
-        self.settings = settings
+        self.settings = replace(settings, stores={}, store_options={})  # processes that read tables get no credentials
         self.choices = Choices(desk)
         self.files = Files(desk)
         self.parts = Parts(desk, settings.private)
@@ -97,10 +99,43 @@ class Participating:
         wish = self.parts.wish(task)
         with suppress(PartError) if unapproved else nullcontext():
             self.parts.end(task)
-        if wish is not None and wish.file and not self.parts.need(wish.file):
-            self.files.delete(wish.file)
-            if (choice := self.choices.of(task)).file == wish.file:
-                self.choices.keep(task, replace(choice, file=""))
+        if wish is not None and wish.file:
+            self._release(task, wish.file)
+
+    def forget_ended(self, has_ended: Callable[[str], bool]) -> None:
+        """Delete the tables and drafts of questions that have ended, with or without a result."""
+        for wish in self.parts.wishes():
+            state = self.parts.state(wish.task)
+            is_idle = state is not None and state.name in (NEEDS, WAITS)
+            has_failed = (state is not None and state.last is not None) or len(wish.processes) >= _STARTS
+            if is_idle and has_failed and has_ended(wish.task):
+                self.stop(wish.task)
+        for task, choice in self.choices.with_tables().items():
+            if has_ended(task):
+                self._release(task, choice.file)
+        drafts = Drafts(self.desk)
+        for draft in drafts.all():
+            if draft.task and has_ended(draft.task) and self._release(draft.task, draft.file):
+                drafts.delete(draft.id)
+
+    def _release(self, task: str, file: str) -> bool:
+        """Delete a question's table unless a participation still reads it. Return whether it is deleted."""
+        if self.parts.need(file):
+            return False
+        self.files.delete(file)
+        if (choice := self.choices.of(task)).file == file:
+            self.choices.keep(task, replace(choice, file=""))
+        return True
+
+    def rehearse(self, task: Task, file: BroughtFile, reading: ReadingOptions) -> tuple[str, ...]:
+        """Run the organisation's own part without sending anything. Return what it should know before it joins.
+
+        Raises:
+            TableError: `participant run` would stop with this error.
+        """
+        share = _HOLDOUT if holds_out(task.to_json()) else None
+        arguments = (task, file.path, share, reading, self.settings)
+        return apart(warnings_before_joining, *arguments, seconds=seconds_for(file.size))
 
     def ask(
         self, ledger: FLLedger, task: str, question: Asked, file: BroughtFile | None, table: Seen | None, by: str
@@ -111,7 +146,7 @@ class Participating:
         part = Part(
             self.settings,
             file.path if file else None,
-            held_out if share is None else float(share),
+            held_out if share is None else share,
             ReadingOptions() if table is None else table.reading,
             is_log=question.brings == LOG,
         )
@@ -158,7 +193,7 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
             terms, known = question.terms, taking.choices.known
             schema = terms.schema if terms.crossing is None else terms.crossing.schema_of(terms.schema, me)
             key = (file.id, question.record["data"], repr(choice.said), repr(known))
-            seconds = SECONDS + file.size / _BYTES_A_SECOND
+            seconds = seconds_for(file.size)
             table = await looked.get(
                 key, lambda: apart(look, file.path, schema, choice.said, dict(known), seconds=seconds)
             )
@@ -168,14 +203,29 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
             return file, None, file.named(error)
         return file, table, None
 
+    async def rehearsed(
+        question: Asked, file: BroughtFile | None, table: Seen | None
+    ) -> tuple[tuple[str, ...], FabricFLError | None]:
+        """Return what to know before joining with a table that is matched, or what would stop it later."""
+        if file is None or table is None or not table.is_ready:
+            return (), None
+        task = Task.from_json(question.record)
+        key = (file.id, task.id, repr(table.reading), service.news.number)  # other analyses may have begun since
+        try:
+            return await looked.get(key, lambda: taking.rehearse(task, file, table.reading)), None
+        except TableError as error:
+            return (), file.named(error)
+
     async def show(request: Request) -> Response:
         task = request.path_params["task"]
         with service.reading() as reading:
             question, names = asked(reading, task), reports.names(reading)
             status = reports.task_report(reading, service.caller, question.record["id"])
             is_missing = me in missing(mirrored_ledger(reading, service.caller).status(question.record["id"]))
+            has_ended = reports.has_ended(reading, task)
         choice, state = taking.choices.of(task), taking.parts.state(task)
-        file, table, problem = (None, None, None) if state is not None else await seen(question, choice)
+        file, table, problem = (None, None, None) if state is not None or has_ended else await seen(question, choice)
+        warnings, obstacle = await rehearsed(question, file, table)
         values = {
             "names": names,
             "live": state is not None,
@@ -197,6 +247,9 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
             "seen": table,
             "shown": "" if table is None else shown(table),
             "problem": problem,
+            "warnings": warnings,
+            "obstacle": obstacle,
+            "has_ended": has_ended,
             "look_again": "again" in request.query_params,
         }
         return HTMLResponse(await run_in_threadpool(pages.render, "part.html", request, values))
@@ -230,7 +283,8 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
         is_shown = table is None or form.get("shown") == shown(table)
         needs_file = question.brings not in (NOTHING, PROGRAM)
         is_ready = (table is None or table.is_ready) and (file is not None or not needs_file)
-        if "begin" not in form or problem is not None or not is_shown or not is_ready:
+        begins = "begin" in form and problem is None and is_shown and is_ready
+        if not begins or (await rehearsed(question, file, table))[1] is not None:
             return RedirectResponse(f"{request.url.path}?again", 303)
         await run_in_threadpool(begin, request, task, question, file, table)
         return RedirectResponse(request.url.path, 303)
@@ -238,10 +292,13 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
     def begin(request: Request, task: str, question: Asked, file: BroughtFile | None, table: Seen | None) -> None:
         require_signing(organisation)
         who = logged_in(request).name
+        require_open(organisation.connected.ledger, task)
         if taking.needs_approval:
             taking.ask(organisation.connected.ledger, task, question, file, table, who)
-        words = [*arguments(question, file, table), "--profile", str(taking.desk.profile.absolute())]
-        taking.parts.begin(task, words, person=who, file=file.id if file else "")
+        words = [*arguments(question, file), "--profile", str(taking.desk.profile.absolute())]
+        taking.parts.begin(
+            task, words, person=who, file=file.id if file else "", reading=table.reading if table else None
+        )
         if table is not None:
             taking.choices.remember(table.reading)
         taking.keeper.wake()
@@ -360,8 +417,8 @@ def shown(table: Seen) -> str:
     return json.dumps([sorted(table.reading.arguments()), table.complete])
 
 
-def arguments(question: Asked, file: BroughtFile | None, table: Seen | None) -> list[str]:
-    """Return the options with which `participant run` takes part."""
+def arguments(question: Asked, file: BroughtFile | None) -> list[str]:
+    """Return the options that name the data for `participant run`."""
     if file is None or question.brings == NOTHING:
         return []
     if question.brings == LOG:
@@ -369,9 +426,7 @@ def arguments(question: Asked, file: BroughtFile | None, table: Seen | None) -> 
     words = ["--data", str(file.path)]
     if question.brings == ARRAYS:
         return [*words, "--holdout", str(file.path)] if _has_holdout(file) else words
-    if holds_out(question.record):
-        words += ["--holdout", _HOLDOUT]
-    return words if table is None else words + table.reading.arguments()
+    return [*words, "--holdout", str(_HOLDOUT)] if holds_out(question.record) else words
 
 
 def _has_holdout(file: BroughtFile) -> bool:

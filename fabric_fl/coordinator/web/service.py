@@ -15,7 +15,7 @@ from fabric_protos.common import common_pb2
 
 from fabric_fl.coordinator.mirror import Follower, Following, Mirror, Reading
 from fabric_fl.coordinator.mirror.follower import Blocks
-from fabric_fl.coordinator.reports import Finding
+from fabric_fl.coordinator.reports import Finding, has_ended
 from fabric_fl.errors import FabricFLError
 from fl_chaincode.caller import Caller
 from fl_chaincode.codec import Record
@@ -97,6 +97,12 @@ class Service:
             if not self.following.problem:
                 self._follower.renew()
             raise CopyMissing(f"the copy of the ledger cannot be read: {error}") from error
+
+    def has_ended(self, task: str) -> bool:
+        """Return whether a question has ended, as far as the copy knows."""
+        with contextlib.suppress(CopyMissing), self.reading() as reading:
+            return has_ended(reading, task)
+        return False
 
     def await_copy(self, record: Record) -> None:
         """Return when the copy has a record that was written just now, so that the next page shows it."""

@@ -129,7 +129,7 @@ def test_what_the_contract_would_refuse_is_said_before(doctor, question):
     doctor.post(f"{question}/plan", ask__Org2MSP="1")
     shown = text(doctor.get(f"{question}/plan"))
 
-    assert "It would be refused: only two would take part" in shown
+    assert "This question cannot be sent: only two would take part" in shown
     assert "Send the question" not in shown
     doctor.post(f"{question}/plan", ask__Org2MSP="1", ask__Org3MSP="1")
 
@@ -219,4 +219,5 @@ def test_a_page_goes_on_with_what_was_sent_before_it_was_ended(pages, doctor, qu
     drafts.keep(replace(draft, task="heart"))  # which has ended
     go_on(pages.service, Desk(pages.folder), organisation)
     assert organisation.created == ["therapy-relapse"]
+    pages.taking.forget_ended(pages.service.has_ended)
     assert draft.id not in [kept.id for kept in drafts.all()]

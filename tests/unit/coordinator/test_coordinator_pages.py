@@ -291,7 +291,7 @@ def test_counting_and_training_are_one_task(hospitals):
     text = read(hospitals, "/tasks/stroke")
     assert "2 of 3 are still missing." in text
     assert "fabric-fl participant run stroke --data FILE.csv --holdout 0.2 --profile FOLDER" in text
-    assert "Here the data of stroke was counted." in read(hospitals, "/tasks/stroke-data")
+    assert "The initial counts for stroke are collected in this task." in read(hospitals, "/tasks/stroke-data")
     assert hospitals.get("/api/v1/tasks").json["tasks"][0]["id"] == "stroke-data"
 
 

@@ -7,12 +7,14 @@ import json
 import random
 import re
 import urllib.parse
+from pathlib import Path
 
 import pytest
 from contract.contract_scenario import ORG1, ORG2
 from scenes import consortium
 from served_pages import ATTRIBUTES, ServedPages
 
+from fabric_fl.cli.owndata import reading_in
 from fabric_fl.coordinator.mirror import mirrored_ledger
 from fabric_fl.coordinator.web import part
 from fabric_fl.data import ReadingOptions
@@ -116,8 +118,11 @@ def test_somebody_matches_an_own_table_and_takes_part(pages):
     wish = pages.taking.parts.wish("stroke")
     assert wish.person == "user.org1"
     options = " ".join(wish.words)
-    for said in ("--holdout 0.2", "--yes died=2", "--level sex=w=female", "--missing entf.", "--column Status=died"):
-        assert said in options
+    assert "--holdout 0.2" in options
+    assert "entf." not in options  # every user of the computer reads a process's arguments
+    reading = " ".join(reading_in(Path(wish.words[wish.words.index("--reading") + 1])).arguments())
+    for said in ("--yes died=2", "--level sex=w=female", "--missing entf.", "--column Status=died"):
+        assert said in reading
 
     text = visitor.post(f"{PAGE}/end")
     assert "80 records" in text  # nothing that was said is lost
@@ -169,13 +174,14 @@ def test_the_next_table_needs_no_answers(pages):
     assert said.levels == {"sex": {"w": "female"}}
     pages.taking.choices.remember(said)
 
-    text = visitor.drop(patients(), task="heart")
+    (pages.taking.desk.parts / "stroke.match").unlink()  # as for a new question
+    text = visitor.drop(patients())
 
     assert "which one?" not in text
     assert "Which one means" not in text
     assert text.count(" fits ") == 5
     assert "“entf.” means not known. It is a value" in text
-    text = visitor.post("/tasks/heart/part", **visitor.fields(**{"value.1": "entf."}))
+    text = visitor.post(PAGE, **visitor.fields(**{"value.1": "entf."}))
     assert "not all cells fit: see below" in text
 
 

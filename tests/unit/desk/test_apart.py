@@ -1,6 +1,9 @@
 """What a table does to the process that reads it, it does to that process alone."""
 
+import os
+import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -24,3 +27,20 @@ def test_a_process_that_takes_too_much_or_never_ends_is_refused():
         apart(bytearray, 8 << 30)
     with pytest.raises(TableError, match="it took longer than"):
         apart(time.sleep, 3600, seconds=0.5)
+
+
+def test_temporary_files_are_deleted_whatever_the_process_did():
+    assert not os.path.lexists(apart(tempfile.mkdtemp))
+
+
+def busy(seconds):
+    began = time.time()
+    time.sleep(seconds)
+    return began, time.time()
+
+
+def test_no_more_than_two_tables_are_read_at_once():
+    with ThreadPoolExecutor(4) as pool:
+        spans = list(pool.map(lambda _: apart(busy, 0.3), range(4)))
+
+    assert max(sum(start <= moment < end for start, end in spans) for moment, _ in spans) <= 2

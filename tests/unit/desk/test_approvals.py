@@ -73,7 +73,7 @@ def test_the_page_says_what_stays_what_leaves_and_who_could_learn_more(desk, led
     page = asked(desk, ledger, part).statement
 
     assert page.title == "May Clinique Est take part in “lungs”?"
-    assert page.about == "St Mary asks. Uniklinik takes part. 60 records of export.csv are prepared."
+    assert page.about == "Asked by St Mary. Also invited: Uniklinik. 60 records of export.csv are prepared."
     assert "Columns that nobody asked for are never sent: name." in page.stays
     assert page.leaves[-1].startswith("Each of these is hidden with random numbers")
     told = dict(page.learn)

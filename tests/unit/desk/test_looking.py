@@ -155,3 +155,27 @@ def test_a_workbook_that_unpacks_to_a_gigabyte_is_refused_with_a_sentence(tmp_pa
 
     assert refused.value.code == "FL-DATA-SIZE"
     assert "cells" in refused.value.message
+
+
+def test_what_another_question_meant_by_a_word_or_unit_does_not_block_this_one(tmp_path):
+    choices = Choices(Desk(tmp_path))
+    columns = {"sex": "sex", "weight": "weight"}
+    choices.remember(ReadingOptions(columns, {"weight": "stone"}, yes={"sex": "w"}, levels={"sex": {"w": "f"}}))
+
+    seen = look(written(tmp_path, *rows()), SCHEMA, ReadingOptions(yes={"unused": "1"}), choices.known)
+
+    assert (seen.reading.levels, seen.reading.units, seen.reading.yes) == ({}, {}, {})
+
+
+def test_the_dates_between_which_a_time_was_counted_are_remembered(tmp_path):
+    choices = Choices(Desk(tmp_path))
+    choices.remember(ReadingOptions({"days": "time"}))
+    choices.remember(ReadingOptions({"OP": "time.since,age.until", "Kontakt": "time.until", "geb.": "age.since"}))
+    file = written(
+        tmp_path, *["13.2.1950;20.5.2010;30.5.2010;70;female;ja"] * 30, header="geb.;OP;Kontakt;weight;sex;death"
+    )
+
+    time, age, *_ = look(file, SCHEMA, ReadingOptions(), choices.known).lines
+
+    assert (time.since, time.until, time.shown[0]) == ("OP", "Kontakt", "10 days")
+    assert (age.since, age.until) == ("geb.", "OP")

@@ -1,6 +1,6 @@
 """Membership service providers: which certificates an organisation vouches for, and in which role.
 
-The rules are those of Fabric's X.509 MSP with NodeOUs (``msp/mspimpl*.go``). Time plays no part: a certificate
+The rules are those of Fabric's X.509 MSP (``msp/mspimpl*.go``). Time plays no part: a certificate
 that expired stays a valid signer of what it signed, and only a peer's and an orderer's entrances refuse it.
 Otherwise a block's validity would depend on when somebody looks at it.
 """
@@ -66,6 +66,8 @@ class MSP:
         intermediate_certs: CAs between the roots and the members.
         crls: Revocation lists; one counts only for the CA that signed it.
         ed25519_keys: Whether members may have Ed25519 keys, as Fabric allows from the channel capability V3_0 on.
+        node_ous: Whether a certificate's OU gives its role. Without NodeOUs, there are only members and `admins`.
+        admins: Certificates of administrators, whatever their OU.
     """
 
     def __init__(
@@ -77,6 +79,8 @@ class MSP:
         crls: Sequence[x509.CertificateRevocationList] = (),
         *,
         ed25519_keys: bool = False,
+        node_ous: bool = True,
+        admins: Sequence[x509.Certificate] = (),
     ) -> None:
         if not root_certs:
             raise ValueError(f"MSP {msp_id} needs at least one root certificate")
@@ -88,6 +92,8 @@ class MSP:
         self.tls_root_certs = tuple(tls_root_certs)
         self.intermediate_certs = tuple(intermediate_certs)
         self._ed25519_keys = ed25519_keys
+        self._node_ous = node_ous
+        self._admins = frozenset(admins)
         self._revoked: frozenset[tuple[bytes, int]] = frozenset()
         self._cached_chain = lru_cache(_CACHED_IDENTITIES)(self._build_chain)
         self.update_crls(crls)
@@ -118,7 +124,7 @@ class MSP:
         chain = self.chain(identity)
         if self._revoked and (chain[1].tbs_certificate_bytes, chain[0].serial_number) in self._revoked:
             raise InvalidIdentity("The certificate has been revoked")
-        if identity.role is None:
+        if self._node_ous and identity.role is None:
             raise InvalidIdentity(
                 "the identity must have a client, a peer, an orderer, or an admin OU role to be valid, "
                 f"exactly one of them. OUs: {list(identity.organizational_units)}, MSP: [{self.msp_id}]"
@@ -166,7 +172,9 @@ class MSP:
             self.validate(identity)
         except InvalidIdentity:
             return False
-        return role in ("member", identity.role)
+        if role == "admin" and identity.certificate in self._admins:
+            return True
+        return role == "member" or (self._node_ous and role == identity.role)
 
 
 class MSPManager:

@@ -129,7 +129,7 @@ def check_selection(
         yield Finding("selection", who, f"selected were {_names(round_.selected)}; it follows {_names(expected)}{told}")
         return
     for participant in everybody[: everybody.index(expected[-1])] if len(expected) == task.k else everybody:
-        if participant not in round_.selected and could[participant] is None:
+        if participant not in round_.selected and could[participant] is None and not about.is_executed:
             message = (
                 "was passed over, and this ledger's records do not tell whether it was active and had declared data "
                 "then; `fabric-fl audit verify FILE`, with an export, executes the selection itself"
@@ -217,7 +217,7 @@ def _scorers(records: RoundRecords, held: Settlement, about: Circumstances) -> I
         if organisation in records.model.attested_by:
             message = "attested with the quorum; its scores were left out of the settlement, without q votes to settle"
             yield Finding("scores", organisation, message)
-        else:
+        elif not about.is_executed:
             message = (
                 "is not a scorer, and this ledger's records do not tell whether it attested before the settlement; "
                 "`fabric-fl audit verify FILE`, with an export, executes the settlement itself"

@@ -34,9 +34,11 @@ class Circumstances:
     Args:
         ledger: Read, never written.
         task: The task.
+        is_executed: Whether every transaction was executed again, which settles what the records leave open.
     """
 
-    def __init__(self, ledger: FLLedger, task: Task) -> None:
+    def __init__(self, ledger: FLLedger, task: Task, *, is_executed: bool = False) -> None:
+        self.is_executed = is_executed
         self._ledger = ledger
         self._task = task
         self._active: dict[str, bool | None] = {}

@@ -77,7 +77,7 @@ def recompute(ledger: FLLedger, reader: BlobReader, about: Mapping[str, Any], di
         committed = [(round_.number, round_.j) for round_ in ledger.rounds(task) if round_.status == COMMITTED]
         models |= {number: ledger.model(task, j).digest for number, j in committed}
         if about["blobs"]:
-            replay = Replay(ledger, reader, task, directory)
+            replay = Replay(ledger, reader, task, directory, is_executed=True)
             for replayed in replay.rounds():
                 if isinstance(replayed, UncommittedRound):
                     uncommitted.append(replayed)

@@ -78,11 +78,15 @@ def replay_task(ledger: FLLedger, reader: BlobReader, task_id: str, directory: P
 class Replay:
     """One replay, round by round; args and errors are those of `replay_task`.
 
+    Pass `is_executed` if every transaction of the ledger was executed again, as for an export.
+
     Attributes:
         left: What is wrong with the task and belongs to none of its rounds; complete when the rounds are.
     """
 
-    def __init__(self, ledger: FLLedger, reader: BlobReader, task_id: str, directory: Path) -> None:
+    def __init__(
+        self, ledger: FLLedger, reader: BlobReader, task_id: str, directory: Path, *, is_executed: bool = False
+    ) -> None:
         self._ledger = ledger
         self._directory = directory
         self._task = task = ledger.task(task_id)
@@ -96,7 +100,7 @@ class Replay:
             message = f"what the task starts from is not a model: {error.message}"
             self._start = Start(task.model.initial, Finding("base", task.sponsor, message))
         self._means = Means(task, models, reader, layout, Weights(ledger, task_id))
-        self._about = Circumstances(ledger, task)
+        self._about = Circumstances(ledger, task, is_executed=is_executed)
         scores, self._head, self._held, self._recorded = _accounts(ledger, task)
         self._standings = Standings(task_id)
         self._settled = {scored.round: scored for scored in scores}

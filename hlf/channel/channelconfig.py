@@ -138,6 +138,13 @@ class ChannelConfig:
         absolute = path if path.startswith("/") else f"/Channel/Application/{path}"
         return self.policies.get(absolute, RejectPolicy())
 
+    def organization_path(self, msp_id: str) -> str | None:
+        """Return the path of a member's policies, which has its name and not its MSP id; None for a non-member."""
+        for name, group in sorted(self.config.channel_group.groups["Application"].groups.items()):
+            if _msp_config(group).name == msp_id:
+                return f"/Channel/Application/{name}"
+        return None
+
     def evaluate(self, path: str, identities: Sequence[Identity]) -> bool:
         """Tell whether identities whose signatures have been verified satisfy the policy at ``path``."""
         return self.policy(path).evaluate(identities, self.msps)
@@ -167,11 +174,14 @@ def _value(group: configtx_pb2.ConfigGroup, key: str, message_type: type[Message
     return unmarshal(message_type, group.values[key].value if key in group.values else b"")
 
 
+def _msp_config(group: configtx_pb2.ConfigGroup) -> Any:
+    return unmarshal(msp_config_pb2.FabricMSPConfig, _value(group, "MSP", msp_config_pb2.MSPConfig).config)
+
+
 def _read_msp(name: str, group: configtx_pb2.ConfigGroup, *, ed25519_keys: bool) -> MSP:
-    wrapper = _value(group, "MSP", msp_config_pb2.MSPConfig)
-    config = unmarshal(msp_config_pb2.FabricMSPConfig, wrapper.config)
-    if wrapper.type != 0 or not config.fabric_node_ous.enable:
-        raise InvalidChannelConfig(f"organisation {name}: only X.509 MSPs with NodeOUs are understood")
+    if _value(group, "MSP", msp_config_pb2.MSPConfig).type != 0:
+        raise InvalidChannelConfig(f"organisation {name}: only X.509 MSPs are supported")
+    config = _msp_config(group)
     try:
         return MSP(
             config.name,
@@ -180,6 +190,8 @@ def _read_msp(name: str, group: configtx_pb2.ConfigGroup, *, ed25519_keys: bool)
             [x509.load_pem_x509_certificate(pem) for pem in config.intermediate_certs],
             [x509.load_pem_x509_crl(pem) for pem in config.revocation_list],
             ed25519_keys=ed25519_keys,
+            node_ous=config.fabric_node_ous.enable,
+            admins=[x509.load_pem_x509_certificate(pem) for pem in config.admins],
         )
     except ValueError as error:
         raise InvalidChannelConfig(f"organisation {name}: {error}") from error

@@ -25,6 +25,7 @@ from fabric_protos.peer import (
 )
 from google.protobuf.message import Message
 
+from hlf import policydsl
 from hlf.channel import lifecycle_tx
 from hlf.channel.channelconfig import ChannelConfig
 from hlf.channel.policies import InvalidPolicy, Policy, SignedData
@@ -218,13 +219,23 @@ class TxValidator:
             return definition.validation_parameter
         owner = lifecycle_tx.implicit_collection_owner(collection)
         if owner is not None:
-            return lifecycle_tx.policy_reference(f"/Channel/Application/{owner}/Endorsement")
+            return self._organization_policy(owner)
         for config in definition.collection_config.config:
             static = config.static_collection_config
             if static.name == collection:
                 own: bytes = static.endorsement_policy.SerializeToString()
                 return own or definition.validation_parameter
         raise InvalidPolicy(f"no such collection '{collection}'")
+
+    def _organization_policy(self, msp_id: str) -> bytes:
+        """Return the policy of an organisation's implicit collection: its `Endorsement` policy, or else any member."""
+        path = self._config.organization_path(msp_id)
+        if path is None:
+            raise InvalidPolicy(f"no organisation of the channel has the MSP id '{msp_id}'")
+        if f"{path}/Endorsement" in self._config.policies:
+            return lifecycle_tx.policy_reference(f"{path}/Endorsement")
+        any_member = policy_pb2.ApplicationPolicy(signature_policy=policydsl.parse(f"OR('{msp_id}.member')"))
+        return bytes(any_member.SerializeToString())
 
 
 def _beyond_us(namespace: str, definition: lifecycle_tx.ChaincodeDefinition | None, snapshot: Snapshot) -> str | None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import datetime
 from collections.abc import Callable, Iterator
 
@@ -11,13 +12,15 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature, encode_dss_signature
 from cryptography.x509.oid import NameOID
-from devnet_ledgers import CHAINCODE, LedgerOnTrial, define, endorsed, event, genesis, organizations
+from devnet_ledgers import CHAINCODE, CHANNEL, LedgerOnTrial, define, endorsed, event, genesis, organizations
 from devnet_transactions import Layers, code_of, setting, signed, spoiled, writing
 from fabric_protos.common import common_pb2
 from fabric_protos.ledger.rwset import rwset_pb2
+from fabric_protos.msp import msp_config_pb2
 from fabric_protos.peer import policy_pb2, proposal_pb2, transaction_pb2
 
 from hlf import policydsl
+from hlf.channel.channelconfig import ChannelConfig
 from hlf.channel.lifecycle_tx import ChaincodeDefinition, implicit_collection
 from hlf.devnet.identity import Organization
 from hlf.identity import Identity, SigningIdentity
@@ -301,6 +304,28 @@ class TestEndorsement:
         assert approve("Org1MSP", ORG1.node, public=True) == "ENDORSEMENT_POLICY_FAILURE"
         assert approve("GhostMSP", ORG1.node) == "ENDORSEMENT_POLICY_FAILURE"
 
+    @pytest.mark.parametrize(("has_policy", "by_client"), [(True, "ENDORSEMENT_POLICY_FAILURE"), (False, "VALID")])
+    def test_its_collection_is_found_by_msp_id_whatever_its_name_is(
+        self, trial: LedgerOnTrial, has_policy: bool, by_client: str
+    ) -> None:
+        """If the organisation has no `Endorsement` policy, any of its members is enough."""
+        config = copy.deepcopy(trial.config.config)
+        groups = config.channel_group.groups["Application"].groups
+        groups["Nordklinik"].CopyFrom(groups["Org1MSP"])
+        del groups["Org1MSP"]
+        if not has_policy:
+            del groups["Nordklinik"].policies["Endorsement"]
+        renamed = LedgerOnTrial(trial.ledger, ChannelConfig.from_config(CHANNEL, config))
+        builder = RWSetBuilder()
+        builder.add_private_write("_lifecycle", implicit_collection("Org1MSP"), "k", b"v")
+
+        codes = [
+            code_of(renamed, endorsed(builder.serialize(), endorsers=[by], chaincode="_lifecycle", version="syscc"))
+            for by in (ORG1.node, ORG2.node, ORG1.client)
+        ]
+
+        assert codes == ["VALID", "ENDORSEMENT_POLICY_FAILURE", by_client]
+
     def test_definitions_need_a_majority(self, trial: LedgerOnTrial) -> None:
         results = writing("namespaces/metadata/evil", "_lifecycle")
         lifecycle = {"chaincode": "_lifecycle", "version": "syscc"}
@@ -331,3 +356,21 @@ def test_the_transaction_id_is_that_of_nonce_and_creator() -> None:
     layers = Layers.of(endorsed(writing()))
     expected = compute_tx_id(layers.signature_header.nonce, layers.signature_header.creator)
     assert layers.channel_header.tx_id == expected
+
+
+def test_an_organisation_without_node_ous_has_members_and_listed_administrators(trial: LedgerOnTrial) -> None:
+    config = copy.deepcopy(trial.config.config)
+    value = config.channel_group.groups["Application"].groups["Org1MSP"].values["MSP"]
+    outer = msp_config_pb2.MSPConfig.FromString(value.value)
+    inner = msp_config_pb2.FabricMSPConfig.FromString(outer.config)
+    inner.ClearField("fabric_node_ous")
+    inner.admins.append(ORG1.client.identity.certificate_pem)
+    value.value = msp_config_pb2.MSPConfig(config=inner.SerializeToString()).SerializeToString()
+
+    msp = ChannelConfig.from_config(CHANNEL, config).msps["Org1MSP"]
+
+    roles = [
+        [role for role in ("member", "admin", "client", "peer") if msp.satisfies(who.identity, role)]
+        for who in (ORG1.client, ORG1.admin, ORG1.node, ORG2.node)
+    ]
+    assert roles == [["member", "admin"], ["member"], ["member"], []]

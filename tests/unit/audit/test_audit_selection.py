@@ -11,6 +11,7 @@ from organisations import ORGANISATIONS, TASK
 from scripted_rounds import Script
 
 from fabric_fl.audit import TaskReplay, replay_task
+from fabric_fl.audit.coverage import recompute
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.ledger import FLLedger
 from fl_chaincode import hashes
@@ -50,6 +51,10 @@ def test_of_who_was_suspended_once_the_records_do_not_tell_whether_that_was_then
     (running,) = replay.uncommitted
     assert (running.status, running.findings) == ("open", ())
     assert [(finding.what, finding.organisation) for finding in running.undecided] == [("undecided", first)]
+    # For an export, every transaction has been executed again, so the question is settled.
+    reader = BlobReader(BlobStore(tmp_path / "auditor"), script.consortium.stores)
+    (running,) = recompute(script.ledger, reader, {"task": TASK, "blobs": True}, tmp_path / "export").uncommitted
+    assert (running.findings, running.undecided) == ((), ())
 
 
 def test_whose_data_were_declared_for_earlier_rounds_alone_was_not_passed_over(tmp_path: Path) -> None:

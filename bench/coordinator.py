@@ -15,9 +15,13 @@ import tempfile
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
+from types import SimpleNamespace
+from typing import Any, cast
 
 from fabric_fl.coordinator.mirror import Call, CopiedBlock, Mirror
+from fabric_fl.coordinator.web.home import home_route
+from fabric_fl.coordinator.web.members import member_routes
+from fabric_fl.coordinator.web.organisation import Organisation
 from fabric_fl.coordinator.web.pages import Pages
 from fabric_fl.coordinator.web.service import Service
 from fl_chaincode.caller import Caller
@@ -83,7 +87,8 @@ async def asked(service: Service, pages: Pages, path: str) -> float:
     async def send(message: Any) -> None:
         sent.append(message)
 
-    for route in pages.routes():
+    reader = cast(Organisation, SimpleNamespace(signs=False, members=None))  # all that these pages ask for
+    for route in (home_route(service, pages, reader, None), *member_routes(service, pages, reader), *pages.routes()):
         match, matched = route.matches({"type": "http", "method": "GET", "path": path, "root_path": ""})
         if match.value == 2:
             scope = {"type": "http", "method": "GET", "path": path, "query_string": b"", "headers": [], "state": {}}

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 _DOES = {
     "join": "waits for the others to join",
     "patients": "waits for new patients",
+    "selection": "waits for enough trainers",
     "update": "trains",
     "exchange": "computes with the others",
     "reveal": "trains",

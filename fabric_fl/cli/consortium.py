@@ -17,7 +17,21 @@ _BY_VOTES = tuple(kind for kind in MOTIONS if kind not in ON_THE_CHANNEL)
 
 @click.group()
 def consortium() -> None:
-    """Show the consortium, vote for motions."""
+    """Set up and show the consortium, vote on motions."""
+
+
+@consortium.command()
+@with_profile
+@with_output
+def init(profile: Path, out: Output) -> None:
+    """Record the consortium's members on a channel that you operate yourself; repeating it changes nothing.
+
+    The members are those in FL_CONSORTIUM of the contract's processes. You need the role admin. `network up` does this
+    automatically.
+    """
+    with open_session(profile) as session:
+        record = session.ledger.init_consortium()
+    out.text(f"The consortium's members are {', '.join(record.organisations)}.", record.to_json())
 
 
 @consortium.command()

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from fabric_fl.explain.best import BestModel
     from fabric_fl.ledger import FLLedger
     from fabric_fl.ledger.status import TaskStatus
+    from fabric_fl.ledger.waiting import Stopped
     from fl_chaincode.records import Task
 
 _COMMAND = "  fabric-fl "
@@ -116,7 +117,8 @@ def _tell_created(created: Task, out: Output, noise: str = "", read: Iterable[st
     _tell_notes(note for note in (opened_exactly(created), traffic_warning(created)) if note)
     told_reading = "; ".join(read or who_reads(created))
     begins = "starts when these have joined:" if created.joined else "is open for"
-    told = f"Task {created.id} {begins} {', '.join(created.trainers)}. Its {told_reading}. {trust(created)}. {noise}"
+    told = f"Task {created.id} {begins} {', '.join(created.trainers)}. In this task, {told_reading}."
+    told += f" {trust(created)}. {noise}"
     out.text(told.rstrip(), created.to_json())
 
 
@@ -235,7 +237,7 @@ def show(task: str, every: bool, profile: Path, out: Output) -> None:
     from fabric_fl.explain.revoked import revoked_data
     from fabric_fl.learning.kinds import kind_of
     from fabric_fl.ledger.names import all_of, named
-    from fabric_fl.ledger.waiting import declined
+    from fabric_fl.ledger.waiting import Stopped, declined, waits_or_stop
     from fabric_fl.ledger.weights import Weights
 
     with open_session(profile) as session:
@@ -244,7 +246,9 @@ def show(task: str, every: bool, profile: Path, out: Output) -> None:
         best = None if kind_of(status.task.model.kind).answers else best_model(session.ledger.scores(task))
         names = {participant.msp_id: participant.name for participant in session.ledger.participants()}
         noise = noise_told(session.ledger, status.task)
-        stuck = () if every or out.is_json else tuple(_stuck(session.ledger, status))
+        pending = waits_or_stop(session.ledger, status)
+        stop = next((wait for wait in pending if isinstance(wait, Stopped)), None)
+        stuck = () if every or out.is_json else tuple(_stuck(session.ledger, status, stop))
         revoked = [data.sentence for data in revoked_data(session.ledger, task)]
         left = declined(session.ledger, status)
     spec, head = status.task.to_json(), status.head.to_json()
@@ -254,6 +258,7 @@ def show(task: str, every: bool, profile: Path, out: Output) -> None:
     waits |= {"updates": privacy(status.task)} | ({"round": told} if told else {})
     waits |= {"noise": noise} if noise else {}
     waits |= {"ended": "too little privacy budget is left"} if status.head.stopped == "privacy" else {}
+    waits |= {"stopped without": ", ".join(stop.organisations)} if stop else {}
     waits |= {"revoked": " ".join(revoked)} if revoked else {}
     for warning in warnings(groups):
         click.echo(f"warning: {warning}", err=True)
@@ -264,12 +269,13 @@ def show(task: str, every: bool, profile: Path, out: Output) -> None:
     }
     rows = [(name, value if name in waits else _short(value)) for name, value in shown.items()]
     value = with_decimals({"task": spec, "head": head}) | ({"revoked": revoked} if revoked else {})
+    value |= {"stopped_without": list(stop.organisations)} if stop else {}
     if every or out.is_json:
         out.table(("FIELD", "VALUE"), rows, value)
         return
     if left:
         stuck = (all_of(left) + (" does" if len(left) == 1 else " do") + " not take part.", *stuck)
-    for line in _told_of(status, best, noise, stuck, revoked):
+    for line in _told_of(status, best, noise, (*("It " + str(wait) + "." for wait in pending), *stuck), revoked):
         click.echo(line if line.startswith(_COMMAND) else named(line, names))
 
 
@@ -343,27 +349,33 @@ def _told(draft: TaskDraft, plain: bool) -> TaskDraft:
     return draft.plain() if plain else draft
 
 
-def _stuck(ledger: FLLedger, status: TaskStatus) -> Iterator[str]:
+def _stuck(ledger: FLLedger, status: TaskStatus, stop: Stopped | None) -> Iterator[str]:
     """Yield since when a round waits that is not run again, because that would only ask the same, and a way out."""
-    task, round_ = status.task, status.round
-    absent = ledger.awaited(task.id, round_.number) if status.submitted else ()  # before, everybody is about to train
-    if not absent:
-        return
-    from fabric_fl.explain.following import next_name, without_command
+    from fabric_fl.explain.following import disclosure, next_name, without_command
     from fabric_fl.ledger import LedgerRefused
     from fl_chaincode.records import Round
     from hlf.gateway import EvaluateError
 
-    since = ""
-    with suppress(LedgerRefused, EvaluateError):  # a peer may keep no history
-        opened = next(ledger.history(Round.key_of(task.id, round_.number)))
-        since = f" since {datetime.fromtimestamp(opened.timestamp_ms / 1000, UTC):%Y-%m-%d %H:%M} UTC"
-    yield f"It waits{since}: " + all_of(absent) + " cannot be replaced in this task."
-    command = without_command(task, next_name(ledger, task.id), absent)
+    task, round_ = status.task, status.round
+    if stop is not None:
+        absent = stop.organisations
+    elif status.submitted and (absent := ledger.awaited(task.id, round_.number)):  # before, all are about to train
+        since = ""
+        with suppress(LedgerRefused, EvaluateError):  # a peer may keep no history
+            opened = next(ledger.history(Round.key_of(task.id, round_.number)))
+            since = f" since {datetime.fromtimestamp(opened.timestamp_ms / 1000, UTC):%Y-%m-%d %H:%M} UTC"
+        yield f"It waits{since}: " + all_of(absent) + " cannot be replaced in this task."
+    else:
+        return
+    following = next_name(ledger, task.id)
+    disclosed = disclosure(ledger, task, following, absent)
+    command = without_command(task, following, absent, accept=bool(disclosed))
     if command is not None:
         read = "; validators then read each update" if "--plain" in command else ""
         yield "To go on without " + all_of(absent) + f"{read}:"
         yield _COMMAND + runnable(command).removeprefix(_COMMAND.lstrip())
+    if disclosed:
+        yield disclosed
 
 
 def _told_of(
@@ -373,13 +385,10 @@ def _told_of(
     from fabric_fl.explain.masked import privacy
     from fabric_fl.explain.taskwords import sentences
     from fabric_fl.explain.validators import trust
-    from fabric_fl.ledger.waiting import waits
 
     task, head = status.task, status.head
     stands = f"{task.id} is {status.state}: {head.j} of {task.rounds} models are committed"
     yield f"{stands}." if status.finished else f"{stands}, round {status.round.number} is {status.round.status}."
-    for wait in waits(status):
-        yield "It " + str(wait) + "."
     yield from stuck
     if best is not None:
         yield f"{str(best).capitalize()}."

@@ -4,18 +4,21 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection
+from dataclasses import replace
 
 from fabric_fl.explain.duties import Button, command_line
 from fabric_fl.learning.kinds import kind_of
 from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.client import LONGEST_ID
+from fabric_fl.ledger.maskedtasks import MaskedTasks
+from fabric_fl.ledger.names import all_of
 from fl_chaincode.groups import LEAST
-from fl_chaincode.records import Task
+from fl_chaincode.records import MASKING, Task
 
 
 def newest_of(ledger: FLLedger, name: str) -> Task | None:
     """Return the newest task of a file that calls it by this name: `cancer-2` where there is one, or `cancer`."""
-    series = re.compile(rf"{re.escape(name)}(?:-([2-9]|[1-9][0-9]+))?")
-    numbered = {int(match[1] or 1): task for task in ledger.tasks() if (match := series.fullmatch(task.id))}
+    numbered = {number: task for task in ledger.tasks() if (number := _number(task.id, name))}
     return numbered[max(numbered)] if numbered else None
 
 
@@ -27,16 +30,48 @@ def next_name(ledger: FLLedger, name: str) -> str:
 
 def following_name(newest: str, name: str) -> str:
     """Return the id after that of the newest task of a file that calls it by this name."""
-    return f"{name}-{int(newest[len(name) + 1 :] or 1) + 1}"
+    return _numbered(name, _number(newest, name) + 1)
 
 
-def without_command(task: Task, name: str, absent: Collection[str]) -> str | None:
-    """Return the command that goes on without these trainers; None where models of this kind cannot."""
+def _numbered(name: str, number: int) -> str:
+    """Return the ID of a later task with this name; a long name is shortened to make room for the number."""
+    ending = f"-{number}"
+    return name[: LONGEST_ID - len(ending)] + ending
+
+
+def _number(task: str, name: str) -> int:
+    """Return the position of a task among those with this name, from 1; 0 if it is not one of them."""
+    match = re.search(r"-([2-9]|[1-9][0-9]+)$", task)
+    return int(match[1]) if match and task == _numbered(name, int(match[1])) else int(task == name)
+
+
+def disclosure(ledger: FLLedger, task: Task, name: str, absent: Collection[str]) -> str:
+    """Return which updates a continuation without these trainers would disclose, in sentences; "" if none."""
+    if task.masking is None or not _goes_on(task, absent) or _becomes_plain(task, absent):
+        return ""
+    trainers = tuple(trainer for trainer in task.trainers if trainer not in absent)
+    masking = replace(task.masking, groups=min(task.masking.groups, len(trainers) // LEAST), v=MASKING)
+    shown = MaskedTasks(ledger).shown(replace(task, id=name, trainers=trainers, masking=masking))
+    if not shown:
+        return ""
+    members = all_of([case.member for case in shown])
+    return (
+        f"Together with earlier totals, those of {name} would disclose the update of "
+        + members
+        + ". `--accept` confirms this, and each trainer must accept it, too."
+    )
+
+
+def without_command(task: Task, name: str, absent: Collection[str], *, accept: bool = False) -> str | None:
+    """Return the command that continues without these trainers; None if models of this kind cannot continue.
+
+    Pass `accept` if there is a `disclosure`, and show that sentence with the command.
+    """
     if not _goes_on(task, absent):
         return None
     options = [word for trainer in absent for word in ("--without", trainer)]
     plain = ["--plain"] if _becomes_plain(task, absent) else []
-    return command_line("task", "next", task.id, name, *options, *plain)
+    return command_line("task", "next", task.id, name, *options, *plain, *(["--accept"] if accept else []))
 
 
 def without_button(task: Task, name: str, absent: Collection[str]) -> Button | None:

@@ -9,7 +9,10 @@ from fabric_fl.explain.duties import command_line
 from fabric_fl.explain.revoked import revoked_data
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.names import capitalised, listed
-from fl_chaincode.records import ACTIVE, DISMISS, RUNNING, WITHDRAWN, Declaration, Head, Motion
+from fabric_fl.ledger.waiting import who_left
+from fl_chaincode.records import RUNNING, Declaration, Head
+
+__all__ = ["REFUSED", "TAKEN_BACK", "after_revocation", "after_withdrawal", "who_left"]
 
 REFUSED = (
     "The others read that this organisation does not take part, and need not wait for it. Nothing of its data is added"
@@ -18,16 +21,6 @@ REFUSED = (
 """What comes of refusing a question before one has taken part."""
 TAKEN_BACK = "Nothing more leaves this house for this question. What was added up stays added up."
 """What comes of taking that back afterwards."""
-
-
-def who_left(ledger: FLLedger) -> frozenset[str]:
-    """Return who has left for good: by itself, or dismissed by a majority."""
-    dismissed = {motion.subject for motion in ledger.records(Motion) if motion.kind == DISMISS and motion.carried}
-    return frozenset(
-        participant.msp_id
-        for participant in ledger.participants()
-        if participant.status == WITHDRAWN or (participant.status != ACTIVE and participant.msp_id in dismissed)
-    )
 
 
 def after_withdrawal(ledger: FLLedger, msp_id: str, store: str) -> Iterator[tuple[str, str]]:

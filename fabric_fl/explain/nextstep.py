@@ -31,13 +31,12 @@ from fabric_fl.explain.duties import (
     run_command,
     start_button,
 )
-from fabric_fl.explain.following import next_name, without_button, without_command
-from fabric_fl.explain.leaving import who_left
+from fabric_fl.explain.following import disclosure, next_name, without_button, without_command
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.names import all_of, called, organisations
 from fabric_fl.ledger.refusals import last_refusals
 from fabric_fl.ledger.status import Action, TaskStatus
-from fabric_fl.ledger.waiting import NewPatients, declined, waits
+from fabric_fl.ledger.waiting import Standstill, declined, stopped, waits, who_left
 from fl_chaincode.groups import LEAST
 from fl_chaincode.records import (
     ABORTED,
@@ -124,6 +123,9 @@ def next_steps(
         refused = declined(ledger, status)
         declines |= {(task, who) for who in refused}
         away = left.union(refused)
+        if left and (stop := stopped(ledger, status)) is not None:
+            steps.append(_go_on(ledger, status.task, stop.organisations, f"{name_of(status.task)} " + stop.told + "."))
+            continue
         steps += _processes(status, msp_id, runs, quiet_s, gone, away, started=started)
         steps += _left(ledger, status, left, away)
         if status.task.sponsor == msp_id and not status.finished and not status.cancel_wanted_by:
@@ -141,8 +143,10 @@ def _membership(ledger: FLLedger, me: str, participants: Mapping[str, Participan
     """Yield who is to register, and what ends a suspension."""
     try:
         members = ledger.consortium().organisations
-    except LedgerRefused:  # nobody has written it yet
+    except LedgerRefused:
         members = ()
+        why = "The ledger does not list the members yet. One organisation records them, once."
+        yield Step("set up the consortium", (me,), why, command_line("consortium", "init"))
     register = command_line("participant", "register", "NAME")
     unregistered = tuple(member for member in dict.fromkeys((me, *members)) if member not in participants)
     for missing in ((me,) if me in unregistered else (), tuple(member for member in unregistered if member != me)):
@@ -206,7 +210,7 @@ def _processes(
         here = Button("Take part here", "part", {}, f"/tasks/{name}/part")
         yield Step(what, (me,), f"{name} waits for " + called(me) + f" to {to}.", command, name, buttons=(here,))
     for wait in waits(status):
-        if isinstance(wait, NewPatients):  # nobody can hurry them
+        if isinstance(wait, Standstill):
             continue
         everybody = (wait.what == "join" and late) or overdue
         others = tuple(
@@ -246,20 +250,26 @@ def _left(ledger: FLLedger, status: TaskStatus, gone: frozenset[str], away: froz
                 f"start {name} without " + all_of(left), (task.sponsor,), why, _start(task.id), name, buttons=(button,)
             )
         return  # otherwise it is a choice, whether to wait for the others
-    following = next_name(ledger, task.id)
-    command, button = (
-        without_command(task, following, left),
-        without_button(task, following, left) or cancel_button(task.id),
-    )
+    yield _go_on(ledger, task, left, why)
+
+
+def _go_on(ledger: FLLedger, task: Task, left: tuple[str, ...], why: str) -> Step:
+    """Return the creator's step that continues a task without some organisations, or else cancels it."""
+    name, following = name_of(task), next_name(ledger, task.id)
+    disclosed = disclosure(ledger, task, following, left)
+    command = without_command(task, following, left, accept=bool(disclosed))
+    # No button accepts a disclosure.
+    button = (None if disclosed else without_button(task, following, left)) or cancel_button(task.id)
     if command is not None:
         what = f"go on with {name} without " + all_of(left)
+        why += " " + disclosed if disclosed else ""
     elif task.masking is not None and len(set(task.trainers) - set(left)) < LEAST:
         what = f"end {name}, and ask again with another organisation in place of " + all_of(left)
         why += " A masked task needs at least three organisations."
     else:
         what = f"end {name}, and create another task without " + all_of(left)
     command = command or command_line("task", "cancel", task.id)
-    yield Step(what, (task.sponsor,), why, command, name, buttons=(button,))
+    return Step(what, (task.sponsor,), why, command, name, buttons=(button,))
 
 
 def _start(task: str) -> str:

@@ -144,7 +144,7 @@ def _refusal(error: GatewayError) -> LedgerRefused | None:
 
 COMMANDS = {
     "attestations:Read": "ledger list attestation",
-    "consortium:Init": "network up",
+    "consortium:Init": "consortium init",
     "consortium:Motions": "consortium motions",
     "consortium:Read": "consortium show",
     "declarations:List": "participant declarations",

@@ -7,11 +7,13 @@ from collections.abc import Container
 from dataclasses import dataclass
 
 from fabric_fl.ledger.calls import LedgerRefused
+from fabric_fl.ledger.client import FLLedger
 from fabric_fl.ledger.names import Sentence, all_of, in_words, joined
 from fabric_fl.ledger.records import RecordCalls
 from fabric_fl.ledger.status import TaskStatus
 from fl_chaincode.decision import current_attestations
-from fl_chaincode.records import OPEN, WAITING, Decline
+from fl_chaincode.groups import whole
+from fl_chaincode.records import ACTIVE, DISMISS, OPEN, WAITING, WITHDRAWN, Decline, Motion
 from fl_chaincode.series import RENEWED
 
 _LEAST = 10
@@ -32,7 +34,7 @@ class Wait:
     """Something that is still to come.
 
     Attributes:
-        what: join, patients, update, exchange, reveal or result.
+        what: join, patients, selection, update, exchange, reveal or result.
         organisations: From whom.
     """
 
@@ -45,7 +47,31 @@ class Wait:
 
 
 @dataclass(frozen=True)
-class NewPatients(Wait):
+class Standstill(Wait):
+    """A wait that no organisation can end by starting its job. On its own: too few trainers can be selected."""
+
+    def __str__(self) -> str:
+        return self.told
+
+    @property
+    def told(self) -> Sentence:
+        """What the task does, as the end of a sentence, without a full stop."""
+        return Sentence("waits, because too few of its trainers can be selected")
+
+
+@dataclass(frozen=True)
+class Stopped(Standstill):
+    """A task that can never continue, because `organisations` have left the consortium."""
+
+    @property
+    def told(self) -> Sentence:
+        """What the task does, as the end of a sentence, without a full stop."""
+        which = "which has" if len(self.organisations) == 1 else "which have"
+        return "has stopped: it cannot continue without " + all_of(self.organisations) + f", {which} left"
+
+
+@dataclass(frozen=True)
+class NewPatients(Standstill):
     """A study that is repeated, once three organisations that took part before have new patients.
 
     Attributes:
@@ -58,16 +84,13 @@ class NewPatients(Wait):
     last: str = ""
     least: int = 0
 
-    def __str__(self) -> str:
-        return self.told
-
     @property
     def told(self) -> Sentence:
         """What the task does, as the end of a sentence, and another one without its full stop."""
         patients = f"{in_words(self.least)} new patients"
-        have = all_of(self.renewed) + (f" has {patients}" if len(self.renewed) == 1 else f" have {patients}")
+        have = "has" if len(self.renewed) == 1 else "have"
+        known = all_of(self.renewed) + f" {have} {patients}" if self.renewed else f"nobody has {patients} yet"
         left = _LEFT[RENEWED - len(self.renewed)]
-        known = have if self.renewed else f"nobody has {patients} yet"
         return joined("", ("waits: ", known, f", and {left} needed. Until then {self.last} is the newest table"))
 
 
@@ -82,6 +105,8 @@ def waits(status: TaskStatus) -> tuple[Wait, ...]:
             renewal = status.renewal
             return (NewPatients("patients", renewal.awaited, renewal.renewed, renewal.last, least),)
         return (Wait("join", tuple(status.absent)),) if status.absent else ()
+    if len(round_.selected) < round_.min_updates and not status.ending:
+        return (Standstill("selection", tuple(each for each in status.task.trainers if each not in round_.selected)),)
     if status.exchange is not None and status.exchange.missing:
         return (Wait("exchange", status.exchange.missing),)
     if round_.status == OPEN:
@@ -89,6 +114,37 @@ def waits(status: TaskStatus) -> tuple[Wait, ...]:
     revealing = _wait("reveal", round_.included or round_.set or (), status.reveals)
     attested = {attestation.organisation for attestation in current_attestations(round_, status.attestations)}
     return revealing or _wait("result", round_.validators, attested)
+
+
+def stopped(ledger: FLLedger, status: TaskStatus) -> Stopped | None:
+    """Return the departed organisations without which a task can never continue; None if it can, or is ending."""
+    if status.finished or status.ending:
+        return None
+    task, round_, left = status.task, status.round, who_left(ledger)
+    if len(set(round_.validators) - left) < round_.q:
+        return Stopped("result", tuple(each for each in round_.validators if each in left))
+    remaining = [each for each in task.trainers if each not in left]
+    usable = whole(task.groups, remaining) if task.groups else remaining
+    can_finish_round = len(round_.usable([*{*status.submitted, *remaining} & {*round_.selected}])) >= round_.min_updates
+    if len(remaining) < len(task.trainers) and len(usable) < task.min_updates and not can_finish_round:
+        return Stopped("selection", tuple(each for each in task.trainers if each in left))
+    return None
+
+
+def waits_or_stop(ledger: FLLedger, status: TaskStatus) -> tuple[Wait, ...]:
+    """Return why a task has stopped, or else what its round waits for."""
+    stop = stopped(ledger, status)
+    return waits(status) if stop is None else (stop,)
+
+
+def who_left(ledger: FLLedger) -> frozenset[str]:
+    """Return the organisations that have left for good: by withdrawing, or dismissed by a majority."""
+    dismissed = {motion.subject for motion in ledger.records(Motion) if motion.kind == DISMISS and motion.carried}
+    return frozenset(
+        participant.msp_id
+        for participant in ledger.participants()
+        if participant.status == WITHDRAWN or (participant.status != ACTIVE and participant.msp_id in dismissed)
+    )
 
 
 def missing(status: TaskStatus) -> tuple[str, ...]:

@@ -10,13 +10,15 @@ from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.names import called, joined, named
 from fabric_fl.ledger.refusals import Refusal, last_refusals
 from fabric_fl.ledger.status import TaskStatus
-from fabric_fl.ledger.waiting import NewPatients, Wait, waits
+from fabric_fl.ledger.waiting import NewPatients, Standstill, Stopped, Wait, stopped, waits
 
 Listener = Callable[[str], None]
 """Is given a sentence such as "heart waits for Hospital 2 (Org2MSP) to join"."""
 
 _SOON_S = 5.0
 """Within a round everybody waits for others all the time: only what lasts so long is worth a line."""
+_CHECK_S = 30.0
+"""Seconds between two checks whether the task needs an organisation that has left."""
 
 
 class Announcer:
@@ -36,6 +38,8 @@ class Announcer:
         self._since = 0.0
         self._told = False
         self._looked = 0
+        self._stop: Stopped | None = None
+        self._next_check = time.monotonic() + _SOON_S
         self._refusals: set[Refusal] = set()
 
     def look(self, status: TaskStatus, refused: Iterable[Refusal] = ()) -> None:
@@ -51,6 +55,8 @@ class Announcer:
             self._looked = number
             self._tell_refusals(status, last_refusals(self._ledger, status))
         self._tell_refusals(status, hopeless)
+        if self._has_stopped(status):
+            return
         now = tuple(wait for wait in map(self._of_others, waits(status)) if wait.organisations)
         if hopeless:  # nobody will attest this round
             now = tuple(wait for wait in now if wait.what != "result")
@@ -64,6 +70,16 @@ class Announcer:
                 told += ". When your table has new ones, stop this program and start it again"
             self._tell(with_names(f"{name_of(status.task)} " + told, self._ledger))
 
+    def _has_stopped(self, status: TaskStatus) -> bool:
+        """Return whether the task can never continue, and report it once. The ledger is asked only now and then."""
+        if time.monotonic() >= self._next_check:
+            before, self._stop = self._stop, stopped(self._ledger, status)
+            self._next_check = time.monotonic() + _CHECK_S
+            if self._stop not in (None, before):
+                advice = ". This job ends when the task is cancelled; `fabric-fl todo` shows its creator what to do"
+                self._tell(with_names(f"{name_of(status.task)} " + str(self._stop) + advice, self._ledger))
+        return self._stop is not None
+
     def _tell_refusals(self, status: TaskStatus, refused: Iterable[Refusal]) -> None:
         for refusal in refused:
             if refusal not in self._refusals:
@@ -71,7 +87,7 @@ class Announcer:
                 self._tell(with_names(f"{name_of(status.task)}, " + str(refusal), self._ledger))
 
     def _of_others(self, wait: Wait) -> Wait:
-        if isinstance(wait, NewPatients):  # of which the own organisation may bring some
+        if isinstance(wait, Standstill):  # this job cannot end it, so it concerns this organisation too
             return wait
         return Wait(
             wait.what, tuple(organisation for organisation in wait.organisations if organisation != self._msp_id)

@@ -282,7 +282,11 @@ def _read(path: Path) -> dict[str, Any] | None:
     except ValueError:
         fields = None
     if not isinstance(fields, dict):
-        remedy = "Restore it from a backup, or remove the round's folder: the others go on without what it held."
+        remedy = "Restore this file from a backup."
+        if path.name not in (_MASKING, _HORIZON):  # a task's folder has the key of its masks
+            remedy += (
+                f" Without a backup, delete the folder {path.parent}: the others continue without that round's work."
+            )
         raise JournalError(f"{path} does not hold a JSON object", remedy=remedy)
     return fields
 

@@ -15,7 +15,7 @@ from fl_chaincode.errors import FLError
 from fl_chaincode.records import WAITING
 from fl_chaincode.validation import specification
 
-_ACCEPTED = "`fabric-fl task create FILE --accept` creates it all the same; its members then accept it, too."
+_ACCEPTED = "To create it anyway, repeat the command with `--accept`; its trainers must then accept it, too."
 
 
 def require_hidden(ledger: FLLedger, spec: Mapping[str, Any], ending: str | None = None) -> tuple[str, ...]:

@@ -9,10 +9,10 @@ from fabric_fl.blobs import BlobStore
 from fabric_fl.explain.best import number_to_use
 from fabric_fl.learning.worth import initial_model, is_judged, judged_number, worth_spec
 from fabric_fl.ledger import FLLedger, LedgerRefused
-from fabric_fl.ledger.client import with_newest_masks
+from fabric_fl.ledger.client import LONGEST_ID, with_newest_masks
 from fabric_fl.ledger.maskedtasks import MaskedTasks
 from fabric_fl.ledger.names import all_of, listed, named
-from fabric_fl.worthtask import worth_of
+from fabric_fl.worthtask import worth_id, worth_of
 from fl_chaincode import canonical
 from fl_chaincode.records import CANCELLED, RUNNING, WAITING, Task
 from fl_chaincode.validation import specification
@@ -51,6 +51,8 @@ def left_out(ledger: FLLedger, task: Task) -> str:
     """
     if not _is_due(ledger, task):
         return ""
+    if len(worth_id(task.id)) > LONGEST_ID:
+        return f"The comparison for all together is left out: its ID would exceed {LONGEST_ID} characters."
     judging = worth_of(ledger.find_task, task.id)
     if judging is None:  # which model it is about plays no part here
         spec = with_newest_masks(worth_spec(task, 1), None)

@@ -53,5 +53,5 @@ def require_unnamed(ledger: FLLedger, spec: Mapping[str, Any]) -> None:
             raise NamedError(
                 f"{column.name} tells {', '.join(named)} apart: everybody would read what single organisations have",
                 remedy=f"Leave {column.name} out of the model's columns: each organisation has a level of its own. "
-                "`fabric-fl task create FILE --accept` creates it all the same.",
+                "To create it anyway, repeat the command with `--accept`.",
             )

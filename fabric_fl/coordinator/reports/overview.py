@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from fabric_fl.coordinator.mirror import Following, Reading, mirrored_ledger
 from fabric_fl.coordinator.reports.tasks import running
 from fabric_fl.coordinator.reports.todo import Duty, duties
-from fabric_fl.ledger.waiting import Wait, declined, waits
+from fabric_fl.ledger.waiting import Wait, declined, waits_or_stop
 from fl_chaincode.caller import Caller
 from fl_chaincode.records import ACTIVE, DISPUTED
 
@@ -75,7 +75,7 @@ def overview(reading: Reading, caller: Caller, following: Following, findings: S
                 status.round.status,
                 status.head.j,
                 status.task.rounds,
-                waits(status),
+                waits_or_stop(ledger, status),
                 declined(ledger, status),
             )
         )

@@ -30,8 +30,10 @@ class LedgerCollector(Collector):
         yield _gauge("fabric_fl_ledger_height", "Blocks that were read.", following.height)
         yield _gauge("fabric_fl_ledger_behind", "Blocks that are still to be read.", following.behind)
         yield _gauge("fabric_fl_ledger_reachable", "Whether the ledger answers.", int(not following.problem))
-        problems = sum(bool(finding.problem) for finding in self._service.findings)
-        yield _gauge("fabric_fl_network_problems", "What `fabric-fl doctor` finds.", problems)
+        checks = [finding.what for finding in self._service.findings if finding.problem]
+        yield _gauge("fabric_fl_network_problems", "What `fabric-fl doctor` finds.", len(checks))
+        about = "Jobs that have ended while their task runs, and tasks that cannot continue."
+        yield _gauge("fabric_fl_job_problems", about, checks.count("jobs"))
         with self._service.reading() as reading:
             yield from _rounds(reading)
 

@@ -159,7 +159,7 @@ def test_creating_a_task_publishes_its_model_and_locks_its_budget(call, created,
 def test_creating_the_same_task_again_changes_nothing(call, created, task_file):
     assert call("task", "create", task_file).stdout == (
         "Task task-1 is open for Org1MSP, Org2MSP, Org3MSP. "
-        "Its updates are plain: Org1MSP, Org2MSP, Org3MSP can read each of them, never the data. "
+        "In this task, updates are plain: Org1MSP, Org2MSP, Org3MSP can read each of them, never the data. "
         "Org1MSP, Org2MSP, Org3MSP check it: any two of these three together can commit a wrong model.\n"
     )
     assert created["Org1MSP"].balance("Org1MSP") == 10

@@ -27,7 +27,10 @@ def create(clients, **changes):
 def test_whoever_has_not_registered_is_told_so_first_and_the_others_wait_for_them():
     chain = MemoryLedger(ORGANISATIONS)
     first, second = chain.client("Org1MSP"), chain.client("Org2MSP")
-    assert [step.command for step in next_steps(first, "Org1MSP")] == ["fabric-fl participant register NAME"]
+    assert [step.command for step in next_steps(first, "Org1MSP")] == [
+        "fabric-fl consortium init",
+        "fabric-fl participant register NAME",
+    ]
 
     first.init_consortium()
     second.register("Hospital 2")

@@ -114,3 +114,15 @@ def test_three_of_five_read_that_their_task_has_ended_and_why_nobody_adds_up_wha
         for path in ("/tasks/some", "/tasks/some/report"):
             assert told in unescape(pages.get(path).text)
         assert "is left out" not in pages.get("/tasks/all").text
+
+
+def test_a_task_with_the_longest_id_runs_and_says_why_its_benefit_is_not_computed(hospitals):
+    name = "x" * 63
+
+    assert hospitals.train(name, FIVE[:3]) == ["", "", ""]
+
+    assert hospitals.heard["Org1MSP"][-1].endswith("is left out: its ID would exceed 63 characters.")
+    organisation = Organization.create("org1", "Org1MSP", client_attributes=ATTRIBUTES)
+    with ServedPages(hospitals.chain, hospitals.folder, organisation) as pages:
+        for path in ("/", "/todo", *(f"/tasks/{name}{end}" for end in ("", "/report", "/rounds/1", "/pay"))):
+            assert pages.get(path).status == 200, path

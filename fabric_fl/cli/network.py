@@ -11,10 +11,11 @@ import click
 
 from fabric_fl import network as networks
 from fabric_fl.cli.output import Output, aligned, with_output
-from fabric_fl.cli.pasting import home_option, runnable
+from fabric_fl.cli.pasting import home_option, runnable, with_runnable
 from fabric_fl.network import Consortium, ExternalChaincode, NetworkStatus
 from fabric_fl.network.fabric import exchange, renewal, sharing
-from fabric_fl.network.home import shown
+from fabric_fl.network.home import Home, shown
+from fabric_fl.network.plan import Plan, load_asked
 
 _CONSORTIUM = Path("network/consortium.yaml")
 
@@ -58,10 +59,17 @@ def up(
     home: Path,
     out: Output,
 ) -> None:
-    """Start what does not run yet; return when every organisation's gateway endorses."""
+    """Start what does not run yet; return when every organisation's gateway endorses.
+
+    Without options, an existing network starts with the options of its last `up`.
+    """
     if consortium and orgs:
         raise click.UsageError("--orgs and --consortium exclude each other.")
-    wanted = _consortium(consortium, orgs)
+    place = Home.at(home)
+    last = load_asked(place) if place.record.exists() else None
+    wanted = _consortium(consortium, orgs, last)
+    if last is not None and not (consortium or orgs or engine or chaincodes or memory):
+        memory, chaincodes = last.memory, last.chaincodes
     running = networks.up(
         wanted,
         home=home,
@@ -69,7 +77,7 @@ def up(
         memory=memory,
         chaincodes=chaincodes,
         here=here,
-        any_ports=not here and consortium is None and wanted.has_customary_ports,
+        any_ports=consortium is None and wanted.has_customary_ports,
         tell=lambda line: click.echo(line, err=True),
     )
     profiles = [shown(profile) for profile in running.profiles()]
@@ -96,7 +104,7 @@ def first_commands(profile: str, channel: str) -> list[str]:
 
 
 @network.command()
-@click.option("--wipe", is_flag=True, help="Delete the network's state too: ledger, keys, blobs.")
+@click.option("--wipe", is_flag=True, help="Also delete the ledger, CAs, keys, private folders and blobs, permanently.")
 @_home
 @with_output
 def down(wipe: bool, home: Path, out: Output) -> None:
@@ -109,7 +117,7 @@ def down(wipe: bool, home: Path, out: Output) -> None:
 @_home
 @with_output
 def status(home: Path, out: Output) -> None:
-    """Show what runs, where, and whether every gateway endorses; exit code 1 when not."""
+    """Show processes, gateways and jobs that have ended too early; exit code 1 if a gateway does not endorse."""
     now = networks.status(home)
     if out.is_json:
         out.value(_status_record(now))
@@ -184,6 +192,20 @@ def share(file: Path, home: Path, out: Output) -> None:
     )
 
 
+@network.command()
+@click.argument("folder", type=click.Path(path_type=Path, file_okay=False))
+@with_output
+def package(folder: Path, out: Output) -> None:
+    """Write the contract's package and its external builder to FOLDER, for a channel that you operate yourself.
+
+    Prints the package ID, which is the same at all organisations that have the same version of fabric-fl.
+    """
+    from fabric_fl.network.fabric.package import write_for_peers
+
+    package_id = write_for_peers(folder)
+    out.text(package_id, {"folder": str(folder), "package_id": package_id})
+
+
 @network.command("import")
 @click.argument("files", nargs=-1, required=True, type=click.Path(path_type=Path, dir_okay=False, exists=True))
 @_home
@@ -206,12 +228,12 @@ def import_(files: tuple[Path, ...], home: Path, out: Output) -> None:
         out.line("\n".join(lines), vars(received) | {"file": str(file), "fingerprint": fingerprint})
 
 
-def _consortium(path: Path | None, organisations: int | None) -> Consortium:
+def _consortium(path: Path | None, organisations: int | None, last: Plan | None) -> Consortium:
     if organisations:
         return Consortium.default(organisations)
     if path or _CONSORTIUM.exists():
         return networks.load_consortium(path or _CONSORTIUM)
-    return Consortium.default()
+    return Consortium.default() if last is None else last.consortium
 
 
 def _status_record(now: NetworkStatus) -> dict[str, object]:
@@ -220,6 +242,7 @@ def _status_record(now: NetworkStatus) -> dict[str, object]:
         "engine": now.plan.engine,
         "channel": now.plan.consortium.channel,
         "processes": [vars(process) for process in now.processes],
+        "jobs": [vars(finding) for finding in now.jobs],
         "organisations": [
             {
                 "name": organisation.name,
@@ -260,3 +283,5 @@ def _print_status(now: NetworkStatus) -> None:
     ]
     for line in [*aligned(rows), "", *aligned(rows_of_organisations)]:
         click.echo(line)
+    for finding in now.jobs:
+        click.echo(f"\nproblem  {finding.problem}\n         {with_runnable(finding.remedy)}")

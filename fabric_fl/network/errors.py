@@ -45,9 +45,7 @@ class PortTakenError(NetworkError):
 
 class NetworkChangedError(NetworkError):
     code = "FL-NETWORK-CHANGED"
-    remedy = (
-        "Ask for the network that exists, choose another --home, or delete it with `fabric-fl network down --wipe`."
-    )
+    remedy = "Use the settings with which this network was started, or choose another --home for a new one."
 
 
 class NoNetworkError(NetworkError):

@@ -187,11 +187,11 @@ class Newcomer:
         return request.entry.msp_id in known and (self.profile(request) / "connection.json").exists()
 
     def _take_parts(self, network: ExistingNetwork, own: str) -> None:
-        """Keep what the invitation says of the members; the first block only if it founds what consortium.yaml says."""
+        """Keep what the invitation says of the members; the first block only if it agrees with that."""
         plan, topology, layout = network.plan, network.topology, network.layout
         if not layout.genesis.exists():
             for part in self._invitation.parts:
-                exchange.keep(part, topology, layout)
+                exchange.keep(part, topology, layout, is_current=False)
             genesis = base64.b64decode(self._invitation.genesis)
             exchange.keep_genesis(genesis, plan, topology, layout, network.tools)
         clients.write_folders(plan.consortium, topology, network.home, [own])  # `peer` finds its configuration there

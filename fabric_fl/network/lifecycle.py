@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import datetime
+import os
 import re
 import shutil
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -13,7 +14,9 @@ from pathlib import Path
 from fabric_fl.network import leftovers, readiness
 from fabric_fl.network.consortium import CHAINCODE_NAME, HOST_AND_PORT, Address, Consortium, address_rule
 from fabric_fl.network.devnet import DEVNET
+from fabric_fl.network.doctor import jobs
 from fabric_fl.network.doctor.certificates import ending
+from fabric_fl.network.doctor.finding import Finding
 from fabric_fl.network.engine import choose_engine, remember_programs
 from fabric_fl.network.errors import ConsortiumError, PortTakenError
 from fabric_fl.network.home import Home
@@ -46,12 +49,18 @@ class RunningNetwork:
 
 @dataclass(frozen=True)
 class NetworkStatus:
-    """What runs. `endorses` says for each organisation "" or why its gateway does not."""
+    """The state of a network.
+
+    Attributes:
+        endorses: By organisation: "", or why its gateway does not endorse.
+        jobs: Training jobs that have ended too early, and tasks that cannot continue.
+    """
 
     home: Path
     plan: Plan
     processes: Sequence[ProcessStatus]
     endorses: dict[str, str]
+    jobs: Sequence[Finding] = ()
 
 
 def up(
@@ -71,12 +80,13 @@ def up(
     Args:
         consortium: Who takes part; a port 0 is chosen by the first `up` and stays.
         home: Directory for all that the network writes.
-        engine: fabric or devnet; None leaves it to ENGINE and to what is installed.
+        engine: fabric or devnet; None leaves it to ENGINE, then to the last `up`, then to what is installed.
         memory: Keep the ledger off the disk.
         chaincodes: Chaincode processes that others run.
         tell: Is given lines for people.
         timeout_s: How long everything together may take to endorse.
-        here: The organisations whose part runs on this machine, where others run theirs; empty for all.
+        here: The organisations whose part runs on this machine, if others run theirs elsewhere. If empty: those
+            of the last `up`, and all for a new network.
         any_ports: Whether what is new in `consortium` may take other ports where another process listens on its own.
 
     Raises:
@@ -87,7 +97,14 @@ def up(
         NotReadyError: It did not endorse in time.
     """
     place = Home.at(home)
-    chosen, notice = choose_engine(engine, home=place)
+    environ = dict(os.environ)
+    if place.record.exists():
+        known = load(place)
+        here = here or known.here
+        for variable, value in (("ENGINE", known.engine), ("FABRIC_RUNTIME", known.runtime)):
+            environ[variable] = environ.get(variable) or value
+    any_ports = any_ports and not here  # other machines know the ports
+    chosen, notice = choose_engine(engine, environ, place)
     _check_chaincodes(consortium, chaincodes)
     _check_here(consortium, here)
     asked = Plan(chosen.name, consortium, memory, tuple(chaincodes), runtime=chosen.runtime, here=tuple(here))
@@ -123,7 +140,7 @@ def up(
         write_participant_files(place, plan, tell)
         supervisor.prepare(programs, tell)
         chosen.bring_up(plan, place, programs, supervisor, tell)
-        readiness.wait_until_ready(place, plan, timeout_s, supervisor.what_cannot_start)
+        readiness.wait_until_ready(place, plan, timeout_s, supervisor.what_cannot_start, tell)
         readiness.found_consortium(place, plan)
         newcomers = [each for each in plan.organisations if before and each.msp_id not in before.msp_ids]
         if newcomers:
@@ -164,7 +181,7 @@ def status(home: str | Path = ".network") -> NetworkStatus:
     plan = load(place)
     processes = runner_of(place).processes()
     if processes:
-        return NetworkStatus(place.root, plan, processes, readiness.probe(place, plan))
+        return NetworkStatus(place.root, plan, processes, readiness.probe(place, plan), jobs.problems(place, plan))
     why = "supervisord has ended, its processes have not" if leftovers.find(place) else "the network is down"
     return NetworkStatus(place.root, plan, [], {organisation.name: why for organisation in plan.organisations})
 

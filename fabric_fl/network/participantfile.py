@@ -45,6 +45,8 @@ def write_participant_files(home: Home, plan: Plan, tell: Callable[[str], None] 
             continue
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         bucket = organisation.blobs if driver_of(organisation.blobs or "") else None  # a web server takes nothing
+        if bucket is None:  # A web server for the blobs cannot start without the folder.
+            (path.parent / "blobs").mkdir(exist_ok=True)
         write_participant_file(
             path.parent, organisation.msp_id, consortium.channel, consortium.chaincode, stores, bucket or "blobs"
         )

@@ -83,7 +83,9 @@ def settle(home: Home, asked: Plan) -> Plan:
     known, plan = _read(home)
     if not _continues(known, asked):
         difference = "; ".join(_differences(known, asked))
-        raise NetworkChangedError(f"{shown(home.root)} holds another network: {difference}", remedy=_remedy(home))
+        raise NetworkChangedError(
+            f"{shown(home.root)} holds another network: {difference}", remedy=_remedy(home, known)
+        )
     decided = {organisation.name: organisation for organisation in plan.consortium.organisations}
     consortium = dataclasses.replace(
         asked.consortium,
@@ -165,7 +167,7 @@ def _read(home: Home) -> tuple[Plan, Plan]:
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise NetworkError(
             f"{home.record} cannot be read: {error!r}",
-            remedy=f"Restore it, or delete the network with {home.command('network', 'down', '--wipe')}.",
+            remedy="Restore this file from a backup. Keep the rest of the directory: it holds the keys and the ledger.",
         ) from error
 
 
@@ -200,10 +202,13 @@ def _said(value: object) -> str:
     return str(value)
 
 
-def _remedy(home: Home) -> str:
+def _remedy(home: Home, known: Plan) -> str:
+    undo = "A network keeps the members and settings of its first `up`. Undo the change"
+    if known.here:  # The directory holds a company's CA and keys, which the channel's other members rely on.
+        return f"{undo}, then run {home.command('network', 'up')}."
     beside = Home(home.root.with_name(f"{home.root.name}-2"))
-    return (
-        "A network keeps the members and settings of its first `up`. Ask for the same again; or start the new one "
-        f"beside it with {beside.command('network', 'up')}; or delete the old one, with all that it holds, with "
-        f"{home.command('network', 'down', '--wipe')}."
-    )
+    remedy = f"{undo}, or start a second network with {beside.command('network', 'up')}."
+    if known.engine == "devnet":
+        wipe = home.command("network", "down", "--wipe")
+        remedy += f" If the old one was only a trial, {wipe} permanently deletes its ledger, keys and models."
+    return remedy

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from concurrent.futures import ThreadPoolExecutor
 
 from fabric_fl.errors import FabricFLError
@@ -17,25 +17,29 @@ _PAUSE_SECONDS = 0.1
 _OTHER_MEMBERS = ("FL-CONFLICT", "FL-CONSORTIUM-OUTSIDE")
 
 
-def endorse_with_all(home: Home, consortium: Consortium, organisation: Organisation) -> str:
+def endorse_with_all(
+    home: Home, consortium: Consortium, organisation: Organisation, without: Collection[str] = ()
+) -> str:
     """Return "" when the organisation's gateway had a transaction endorsed by all, else what went wrong.
 
     The transaction, `consortium:Init`, is not submitted: endorsing it changes nothing. While the consortium's members
     on the ledger are others than those of the channel, the contract refuses it; then reading has to be endorsed by all.
+    The organisations whose MSP ids are in `without` are not asked.
     """
     from hlf.gateway import EndorseError, connect
 
+    endorsers = [msp_id for msp_id in consortium.msp_ids if msp_id not in without]
     try:
         with connect(home.organisation(organisation.name)) as gateway:
             contract = gateway.network(consortium.channel).contract(consortium.chaincode)
             try:
-                contract.new_proposal("consortium:Init", endorsing_organizations=consortium.msp_ids).endorse(
+                contract.new_proposal("consortium:Init", endorsing_organizations=endorsers).endorse(
                     timeout=_PROBE_SECONDS
                 )
             except EndorseError as error:
                 if not any(code in str(error) for code in _OTHER_MEMBERS):
                     raise
-                contract.new_proposal("consortium:Read", endorsing_organizations=consortium.msp_ids).endorse(
+                contract.new_proposal("consortium:Read", endorsing_organizations=endorsers).endorse(
                     timeout=_PROBE_SECONDS
                 )
     except (FabricFLError, OSError) as error:
@@ -52,24 +56,55 @@ def probe(home: Home, plan: Plan) -> dict[str, str]:
         return {organisation.name: answer for organisation, answer in zip(plan.organisations, answers, strict=True)}
 
 
-def wait_until_ready(home: Home, plan: Plan, timeout_s: float, died: Callable[[], str]) -> None:
-    """Return when every gateway here had a transaction endorsed by all.
+def committed_definition(home: Home, plan: Plan) -> tuple[int, dict[str, bool]]:
+    """Return the sequence of the contract's definition and who has approved it; 0 and nobody if no gateway answers."""
+    from fabric_protos.peer.lifecycle import lifecycle_pb2
+
+    from hlf.gateway import connect
+
+    consortium = plan.consortium
+    arguments = lifecycle_pb2.QueryChaincodeDefinitionArgs(name=consortium.chaincode).SerializeToString()
+    for organisation in plan.organisations:
+        try:
+            with connect(home.organisation(organisation.name)) as gateway:
+                contract = gateway.network(consortium.channel).contract("_lifecycle")
+                answer = contract.evaluate("QueryChaincodeDefinition", arguments)
+        except (FabricFLError, OSError):
+            continue
+        definition = lifecycle_pb2.QueryChaincodeDefinitionResult.FromString(answer)
+        return definition.sequence, dict(definition.approvals)
+    return 0, {}
+
+
+def _not_upgraded(home: Home, plan: Plan) -> list[Organisation]:
+    """Return the organisations on other machines that have not approved an upgrade of the contract."""
+    sequence, approvals = committed_definition(home, plan) if plan.here else (0, {})
+    others = [each for each in plan.consortium.organisations if each not in plan.organisations]
+    return [each for each in others if sequence > 1 and approvals.get(each.msp_id) is False]
+
+
+def wait_until_ready(
+    home: Home, plan: Plan, timeout_s: float, died: Callable[[], str], tell: Callable[[str], None] = lambda _: None
+) -> None:
+    """Return when every gateway here had a transaction endorsed by all, except those that have yet to upgrade.
 
     Args:
         home: Where the organisations' profiles lie.
         plan: With the ports decided.
         timeout_s: How long to wait.
         died: Says which program cannot start, "" while all can: then nobody needs to wait any longer.
+        tell: Receives a line for each organisation that has yet to upgrade.
 
     Raises:
         NotReadyError: It names the organisations whose gateway does not endorse, and why.
     """
     deadline = time.monotonic() + timeout_s
     dead = ""
+    late = _not_upgraded(home, plan)
 
     def wait(organisation: Organisation) -> str:
         nonlocal dead
-        while problem := endorse_with_all(home, plan.consortium, organisation):
+        while problem := endorse_with_all(home, plan.consortium, organisation, [each.msp_id for each in late]):
             dead = dead or died()
             if dead or time.monotonic() > deadline:
                 return f"{organisation.name}: {problem}"
@@ -84,6 +119,11 @@ def wait_until_ready(home: Home, plan: Plan, timeout_s: float, died: Callable[[]
         raise NotReadyError(
             f"after {timeout_s:.0f} s not every gateway endorses. {'. '.join(problems)}",
             remedy=f"{home.command('network', 'logs')} shows what the processes say; `up` again waits again.",
+        )
+    for organisation in late:
+        tell(
+            f"{organisation.name} has yet to upgrade the contract. Its peers do not endorse until it has installed "
+            "this version of fabric-fl and run `fabric-fl network up`."
         )
 
 

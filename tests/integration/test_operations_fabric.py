@@ -95,7 +95,7 @@ def test_every_peer_and_orderer_tells_its_health_and_its_metrics(folder: Path) -
             told[name] = answer.read().decode()
 
     page = PAGE.read_text()
-    for metric, name in (("ledger_blockchain_height", "peer0-org2"), ("consensus_etcdraft_is_leader", "orderer1")):
+    for metric, name in (("ledger_blockchain_height", "peer0-org2"), ("consensus_etcdraft_active_nodes", "orderer1")):
         assert f"`{metric}`" in page
         assert f'\n{metric}{{channel="fl"}} ' in told[name]
 

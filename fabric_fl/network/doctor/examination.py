@@ -12,7 +12,7 @@ from pathlib import Path
 from fabric_fl.errors import FabricFLError
 from fabric_fl.network import readiness
 from fabric_fl.network.consortium import Address
-from fabric_fl.network.doctor import certificates, disk, ledger, policy, programs, stores
+from fabric_fl.network.doctor import certificates, disk, jobs, ledger, policy, programs, stores
 from fabric_fl.network.doctor.finding import Finding
 from fabric_fl.network.engine import CLIENT_PROGRAMS, FABRIC_PROGRAMS
 from fabric_fl.network.fabric.layout import Layout
@@ -61,10 +61,18 @@ def examine(home: str | Path = ".network") -> Iterator[Check]:
         return
     yield _check("processes", lambda: stopped(place, supervisor))
     yield _check("clocks", lambda: ledger.skewed(ledger.clocks(place, plan), datetime.datetime.now(datetime.UTC)))
-    yield _check("heights", lambda: ledger.behind(ledger.heights(place, plan)))
-    yield _check("approvals", lambda: ledger.unapproved(ledger.approvals(place, plan), consortium.chaincode))
-    yield _check("endorsement", lambda: ledger.silent(readiness.probe(place, plan), place))
+    if plan.engine == "fabric":
+        yield _check("orderers", lambda: ledger.without_quorum(ledger.orderers(place, plan), place))
+    heights = ledger.heights(place, plan)
+    yield _check("heights", lambda: ledger.behind(heights))
+    approvals = ledger.approvals(place, plan)
+    yield _check("approvals", lambda: ledger.unapproved(approvals, consortium.chaincode))
+    others = [
+        each for each in consortium.organisations if each not in plan.organisations and approvals.get(each.msp_id)
+    ]
+    yield _check("endorsement", lambda: ledger.silent(readiness.probe(place, plan), place, others, heights))
     yield _check("blob stores", lambda: _stores(place, plan))
+    yield _check("jobs", lambda: jobs.problems(place, plan))
 
 
 def _disks(place: Home, plan: Plan) -> list[Finding]:

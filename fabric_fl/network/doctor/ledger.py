@@ -1,23 +1,30 @@
-"""What the network itself says: heights, approvals, clocks, endorsement."""
+"""What the network itself says: heights, orderers, approvals, clocks, endorsement."""
 
 from __future__ import annotations
 
 import datetime
 import email.utils
+import http.client
+import re
 import ssl
 import urllib.error
 import urllib.request
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 from fabric_protos.common import ledger_pb2
-from fabric_protos.peer.lifecycle import lifecycle_pb2
 
 from fabric_fl.errors import FabricFLError
+from fabric_fl.network.consortium import Organisation
 from fabric_fl.network.doctor.finding import Finding
+from fabric_fl.network.doctor.stores import NO_BLOB
+from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.metrics import channel_metrics
+from fabric_fl.network.fabric.topology import settled
 from fabric_fl.network.home import Home
 from fabric_fl.network.plan import Plan
-from hlf.gateway import connect
+from fabric_fl.network.readiness import committed_definition
 from hlf.gateway.peer import ask
 from hlf.machine import outside
 from hlf.profile import ConnectionProfile
@@ -56,27 +63,73 @@ def unapproved(approvals: Mapping[str, bool], chaincode: str) -> list[Finding]:
     ]
 
 
-def silent(problems: Mapping[str, str], home: Home | None = None) -> list[Finding]:
+def silent(
+    problems: Mapping[str, str],
+    home: Home | None = None,
+    others: Sequence[Organisation] = (),
+    answering: Collection[str] = (),
+) -> list[Finding]:
     """Find gateways through which not every organisation endorses.
 
     Args:
         problems: "" or what went wrong, by organisation.
         home: The network's directory; .network by default.
+        others: The organisations on other machines that have approved the contract.
+        answering: The names of the peers that answer when they are asked directly.
     """
     place = home or Home.at(".network")
     status, up = place.command("network", "status"), place.command("network", "up")
     return [
         Finding(
             f"through the gateway of {name} not every organisation endorses: {problem}",
-            f"{status} shows which process is missing, {up} starts it.",
+            " ".join(
+                _remedy_for(other, answering)
+                for other in others
+                if re.search(rf"\b{re.escape(other.msp_id)}\b", problem)
+            )
+            or f"{status} shows which process is missing, {up} starts it.",
         )
         for name, problem in problems.items()
         if problem
     ]
 
 
+def _remedy_for(other: Organisation, answering: Collection[str]) -> str:
+    """Return what to do about an organisation on another machine that does not endorse."""
+    peer, doctor = f"peer0-{other.name}", f"ask {other.name} to run `fabric-fl doctor`"
+    if peer not in answering:
+        return f"{peer} does not answer: check the connection to {other.peers[0]}, and {doctor}."
+    # Fabric's gossip ignores a peer whose start time is earlier than the one that it has seen before.
+    return (
+        f"{peer} answers, but does not endorse: {doctor}. If its clock was set back, "
+        f"it must wait as long as the clock was ahead, and then restart {peer}."
+    )
+
+
+def without_quorum(metrics: Mapping[str, Mapping[str, float]], home: Home) -> list[Finding]:
+    """Find orderers that have no leader, or know that other orderers are missing.
+
+    Args:
+        metrics: By orderer, as `orderers` returns them.
+        home: The network's directory.
+    """
+    findings = []
+    for name, values in metrics.items():
+        active, size = (int(values.get(f"consensus_etcdraft_{what}", 0)) for what in ("active_nodes", "cluster_size"))
+        if active < size:
+            problem = (
+                f"{name} reports that only {active} of {size} orderers are active"
+                if active
+                else f"{name} has no leader, so it accepts no transactions"
+            )
+            logs = home.command("network", "logs", name)
+            remedy = f"{logs} shows which orderers it cannot reach. Check that they run, and the connections to them."
+            findings.append(Finding(problem, remedy))
+    return findings
+
+
 def skewed(clocks: Mapping[str, datetime.datetime], now: datetime.datetime) -> list[Finding]:
-    """Find CAs whose clock is apart from this machine's by more than a minute."""
+    """Find servers whose clock is apart from this machine's by more than a minute."""
     return [
         Finding(
             f"the clock of {name} is {abs((clock - now).total_seconds()):.0f} s apart from this machine's",
@@ -107,33 +160,44 @@ def heights(home: Home, plan: Plan) -> dict[str, int]:
 
 def approvals(home: Home, plan: Plan) -> dict[str, bool]:
     """Return who has approved the committed definition, as the first gateway that answers says."""
-    consortium = plan.consortium
-    arguments = lifecycle_pb2.QueryChaincodeDefinitionArgs(name=consortium.chaincode).SerializeToString()
-    for organisation in plan.organisations:
-        try:
-            with connect(home.organisation(organisation.name)) as gateway:
-                contract = gateway.network(consortium.channel).contract("_lifecycle")
-                answer = contract.evaluate("QueryChaincodeDefinition", arguments)
-        except (FabricFLError, OSError):
-            continue
-        return dict(lifecycle_pb2.QueryChaincodeDefinitionResult.FromString(answer).approvals)
-    return {}
+    return committed_definition(home, plan)[1]
+
+
+def orderers(home: Home, plan: Plan) -> dict[str, dict[str, float]]:
+    """Return the metrics of each of Fabric's orderers on this machine."""
+    topology = settled(plan.consortium, Layout.of(home))
+    own = topology.part(plan.here) if plan.here else topology
+    return {orderer.name: channel_metrics(orderer.operations, plan.consortium.channel) for orderer in own.orderers}
 
 
 def clocks(home: Home, plan: Plan) -> dict[str, datetime.datetime]:
-    """Return the time of each organisation's CA; those that do not answer are left out."""
-    times = {}
-    for organisation in plan.organisations:
+    """Return the current time of the CAs on this machine and of the other members' web servers for blobs.
+
+    Servers that do not answer are left out.
+    """
+    servers: dict[str, tuple[str, ssl.SSLContext | None]] = {}
+    for organisation in plan.consortium.organisations:
+        if organisation in plan.organisations:
+            with suppress(FabricFLError, OSError):
+                authority = ConnectionProfile.load(home.organisation(organisation.name)).authority
+                context = ssl.create_default_context(cadata=(authority.tls_ca_certs or b"").decode())
+                servers[f"{organisation.name}'s CA"] = f"{authority.url}/cainfo", context
+        elif organisation.blobs and organisation.blobs.startswith(("http://", "https://")):
+            servers[f"{organisation.name}'s blob server"] = f"{organisation.blobs.rstrip('/')}/{NO_BLOB}", None
+    with ThreadPoolExecutor(max(1, len(servers))) as pool:
+        leads = dict(zip(servers, pool.map(lambda server: _lead(*server), servers.values()), strict=True))
+    now = datetime.datetime.now(datetime.UTC)
+    return {name: now + lead for name, lead in leads.items() if lead is not None}
+
+
+def _lead(url: str, context: ssl.SSLContext | None) -> datetime.timedelta | None:
+    """Return how far a web server's clock is ahead of this machine's; None if the server does not report its time."""
+    try:
         try:
-            authority = ConnectionProfile.load(home.organisation(organisation.name)).authority
-            context = ssl.create_default_context(cadata=(authority.tls_ca_certs or b"").decode())
-            request = urllib.request.Request(f"{authority.url}/cainfo")  # noqa: S310 -- https, as the profile's reader sees to
-            with outside.open_url(request, 5, context) as answer:
-                said = answer.headers.get("Date")
-        except urllib.error.HTTPError as error:
-            said = error.headers.get("Date")
-        except (FabricFLError, OSError):
-            continue
-        if said:
-            times[f"{organisation.name}'s CA"] = email.utils.parsedate_to_datetime(said)
-    return times
+            answer = outside.open_url(urllib.request.Request(url), 5, context)  # noqa: S310 -- http or https
+        except urllib.error.HTTPError as error:  # an error page has a date, too
+            answer = error
+        with answer:
+            return email.utils.parsedate_to_datetime(answer.headers.get("Date")) - datetime.datetime.now(datetime.UTC)
+    except (OSError, http.client.HTTPException, ValueError, TypeError):
+        return None

@@ -12,7 +12,7 @@ from fabric_fl.network.home import Home, shown
 from fabric_fl.stores import store_of
 from hlf.profile import ParticipantFile
 
-_NOTHING = "0" * 64
+NO_BLOB = "0" * 64
 """No blob has this digest; a store that answers says so."""
 _AT_ONCE = 16
 
@@ -68,9 +68,9 @@ def silent(participants: Mapping[Path, ParticipantFile], members: Sequence[str],
 
 def _ask(store: BlobStore) -> None:
     if not store.is_directory:
-        store.has(_NOTHING)
+        store.has(NO_BLOB)
         return
     try:
-        store.path(_NOTHING, 0)
+        store.path(NO_BLOB, 0)
     except BlobMissingError:
         return

@@ -19,6 +19,8 @@ from fabric_fl.network.fabric.topology import Orderer, Peer, Topology
 from fabric_fl.network.home import Home
 
 _STALLED_SECONDS = 90.0  # longer than a peer waits for private data that a block names and nobody has any more
+_SECONDS_PER_BLOCK = 1.0  # generous: a peer on a busy machine fetched 15 blocks a second
+_NOT_A_MEMBER_YET = "access denied"
 _TELL_SECONDS = 10.0
 _PAUSE_SECONDS = 0.2
 
@@ -101,34 +103,52 @@ class Admission:
             newest: int = common_pb2.Block.FromString(path.read_bytes()).header.number
         return newest + 1
 
-    def catch_up(self, peer: Peer, height: int, tell: Callable[[str], None]) -> None:
-        """Return when a peer has so many blocks, however long that takes while it fetches some.
+    def catch_up(
+        self, peer: Peer, height: int, tell: Callable[[str], None], reported: Callable[[], float | None] = lambda: None
+    ) -> None:
+        """Return when a peer has enough blocks, however long that takes, provided that it makes progress.
 
-        What it says of chaincodes before is out of date.
+        Until then, what it says about chaincodes is out of date.
+
+        Args:
+            peer: The peer to wait for.
+            height: How many blocks it needs.
+            tell: Receives lines about the progress.
+            reported: Returns the height in the peer's metrics, if available. A newcomer's peer rejects its own
+                administrator until it has the block that admits the organisation.
 
         Raises:
-            NotReadyError: It has got none for a while.
+            NotReadyError: It has received no block for a while.
         """
         environment = admin_environment(self._home, peer)
-
-        def ask() -> str:
-            return self._tools.run("peer", "channel", "getinfo", "-c", self._channel, environment=environment)
-
         fetched = 0
         progress = told = time.monotonic()
         while True:
-            answer = until_it_works(ask, progress + _STALLED_SECONDS, self._died)
-            now: int = json.loads(answer.partition("Blockchain info:")[2])["height"]
-            if now >= height:
-                return
+            patience = _STALLED_SECONDS
+            try:
+                answer = self._tools.run("peer", "channel", "getinfo", "-c", self._channel, environment=environment)
+            except ToolError as error:
+                if dead := self._died():
+                    raise NotReadyError(dead) from error
+                now, why = int(reported() or 0), f": {error.message}"
+                if not now and _NOT_A_MEMBER_YET in error.output:  # its progress cannot be seen
+                    patience += height * _SECONDS_PER_BLOCK
+            else:
+                now, why = json.loads(answer.partition("Blockchain info:")[2])["height"], ""
+                if now >= height:
+                    return
             moment = time.monotonic()
             if now > fetched:
                 fetched, progress = now, moment
-            if moment > progress + _STALLED_SECONDS:
-                raise NotReadyError(f"{peer.name} has {now} of the channel's {height} blocks and gets no more")
+            if moment > progress + patience:
+                raise NotReadyError(
+                    f"{peer.name} has {fetched} of the channel's {height} blocks and gets no more{why}",
+                    remedy=f"{self._home.command('network', 'logs', peer.name)} shows why. Then repeat this command.",
+                )
             if moment > told + _TELL_SECONDS:
                 told = moment
-                tell(f"{peer.name} fetches the channel's blocks: it has {now} of {height}.")
+                count = f"it has {fetched} of {height}" if fetched else f"there are {height}"
+                tell(f"{peer.name} fetches the channel's blocks: {count}.")
             time.sleep(_PAUSE_SECONDS)
 
     def _osnadmin(self, orderer: Orderer, verb: str, *arguments: str | Path) -> tuple[int, str]:

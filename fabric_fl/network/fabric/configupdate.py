@@ -130,13 +130,6 @@ def renew_orderer(host: str, port: int, certificate: bytes) -> Change:
     return change
 
 
-def forget_orderers(config: configtx_pb2.Config) -> None:
-    """Leave out the orderers' TLS certificates, to compare configurations of different years."""
-    with _consenters(config) as consenters:
-        for consenter in consenters:
-            consenter.client_tls_cert = consenter.server_tls_cert = b""
-
-
 @contextmanager
 def _consenters(config: configtx_pb2.Config) -> Iterator[Sequence[configuration_pb2.Consenter]]:
     """Yield the orderers as the configuration lists them, and write back what is made of them."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 from fabric_fl.network.chaincode import chaincode_programs
@@ -21,9 +22,10 @@ from fabric_fl.network.fabric.enrolment import (
 )
 from fabric_fl.network.fabric.genesis import write_genesis
 from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.metrics import channel_metrics
 from fabric_fl.network.fabric.package import Package, package, rules_digest
 from fabric_fl.network.fabric.tools import Tools, nodes_version
-from fabric_fl.network.fabric.topology import Authority, Topology, names_of, settled
+from fabric_fl.network.fabric.topology import Authority, Peer, Topology, names_of, settled
 from fabric_fl.network.home import Home
 from fabric_fl.network.plan import Plan
 from fabric_fl.network.program import Program
@@ -155,7 +157,11 @@ class FabricEngine:
                 node.result()
             if own.peers:
                 height = admission.height(own.peers[0], topology)
-                list(pool.map(lambda peer: admission.catch_up(peer, height, tell), own.peers))
+
+                def reported(peer: Peer) -> float | None:
+                    return channel_metrics(peer.operations, plan.consortium.channel).get("ledger_blockchain_height")
+
+                list(pool.map(lambda peer: admission.catch_up(peer, height, tell, partial(reported, peer)), own.peers))
 
 
 def _own(plan: Plan, topology: Topology) -> Topology:

@@ -2,13 +2,13 @@
 
 An organisation's part says who it is: the root of its certificates, and the TLS certificates of its orderers, which
 stand in the channel's configuration. The founder's also holds the channel's first block, which nobody has to believe:
-whoever receives it renders the configuration from consortium.yaml and the parts, and takes it only if both are equal.
+every other founder renders the configuration from consortium.yaml and the parts, and accepts the block only if both are
+equal. A newcomer cannot do that, because the channel may have changed since, and checks the founders' certificates.
 """
 
 from __future__ import annotations
 
 import base64
-import dataclasses
 import datetime
 import hashlib
 import json
@@ -18,16 +18,17 @@ from typing import Any
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
+from fabric_protos.common import common_pb2, configtx_pb2
 
 from fabric_fl.network.errors import ExchangeError
-from fabric_fl.network.fabric import configupdate
 from fabric_fl.network.fabric.configupdate import config_of
 from fabric_fl.network.fabric.enrolment import whole
 from fabric_fl.network.fabric.genesis import make_genesis
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.tools import Tools
-from fabric_fl.network.fabric.topology import ORDERER_ORGANISATION, Authority, Topology
+from fabric_fl.network.fabric.topology import Authority, Topology
 from fabric_fl.network.plan import Plan
+from hlf.channel.channelconfig import ChannelConfig, InvalidChannelConfig
 from hlf.machine.wholefile import write_whole
 from hlf.mspdir import make_private, write_msp_dir
 
@@ -149,14 +150,22 @@ def _read(content: bytes) -> dict[str, Any]:
     return dict(document)
 
 
-def keep(part: Mapping[str, Any], topology: Topology, layout: Layout) -> None:
+def keep(part: Mapping[str, Any], topology: Topology, layout: Layout, *, is_current: bool = True) -> None:
     """Write down what another organisation shares.
+
+    Args:
+        part: As `part_of` returns it.
+        topology: The network's nodes.
+        layout: Where their files are.
+        is_current: Whether the part comes from its owner. Another member passes on the copy that it once received, in
+            which the orderers' certificates may have expired: their owner renews them with the same key.
 
     Raises:
         ExchangeError: It is not valid, or another certificate is here under that name.
     """
     owner = topology.authority(part["organisation"])
     root = _certificate(part["root"], f"{owner.organisation}'s root")
+    _check_current(root, f"{owner.organisation}'s root")
     orderers = topology.orderers_of(owner.organisation)
     if part["msp_id"] != owner.msp_id or set(part["orderers"]) != {each.name for each in orderers}:
         raise ExchangeError(f"{owner.organisation} has another MSP id or other orderers than consortium.yaml says")
@@ -168,7 +177,10 @@ def keep(part: Mapping[str, Any], topology: Topology, layout: Layout) -> None:
         raise ExchangeError(f"{owner.organisation}'s root is not the certificate of an authority")
     files = {layout.ca_certificate(owner.name): part["root"]}
     for each in orderers:
-        _check_issued(_certificate(part["orderers"][each.name], each.name), root, each.name)
+        certificate = _certificate(part["orderers"][each.name], each.name)
+        _check_issued(certificate, root, each.name)
+        if is_current:
+            _check_current(certificate, each.name)
         files[_tls_certificate(each.name, layout)] = part["orderers"][each.name]
     for path, text in files.items():
         if path.exists() and path.read_text() != text:
@@ -185,12 +197,14 @@ def keep(part: Mapping[str, Any], topology: Topology, layout: Layout) -> None:
 
 def _certificate(text: str, whose: str) -> x509.Certificate:
     try:
-        certificate = x509.load_pem_x509_certificate(text.encode())
+        return x509.load_pem_x509_certificate(text.encode())
     except ValueError as error:
         raise ExchangeError(f"{whose} is not a certificate") from error
+
+
+def _check_current(certificate: x509.Certificate, whose: str) -> None:
     if certificate.not_valid_after_utc < datetime.datetime.now(datetime.UTC):
         raise ExchangeError(f"{whose} has ended on {certificate.not_valid_after_utc:%Y-%m-%d}")
-    return certificate
 
 
 def _check_issued(certificate: x509.Certificate, root: x509.Certificate, whose: str) -> None:
@@ -201,7 +215,7 @@ def _check_issued(certificate: x509.Certificate, root: x509.Certificate, whose: 
 
 
 def keep_genesis(block: bytes, plan: Plan, topology: Topology, layout: Layout, tools: Tools) -> None:
-    """Take the channel's first block, if it founds what consortium.yaml and the parts say.
+    """Store the channel's first block, if it agrees with consortium.yaml and the parts.
 
     Raises:
         ExchangeError: It does not.
@@ -218,25 +232,41 @@ def keep_genesis(block: bytes, plan: Plan, topology: Topology, layout: Layout, t
             remedy="Import those, then this file again.",
         )
     founded = config_of(block)
-    members = founded.channel_group.groups["Application"].groups
-    consortium = plan.consortium
-    newcomer = not any(organisation.msp_id in members for organisation in plan.organisations)
-    if newcomer:
-        # the older members founded the channel without it, with the certificates that their orderers had then
-        older = tuple(organisation for organisation in consortium.organisations if organisation.msp_id in members)
-        consortium = dataclasses.replace(consortium, organisations=older)
+    if any(each.msp_id in founded.channel_group.groups["Application"].groups for each in plan.organisations):
+        _check_agreed(founded, plan, topology, layout, tools)
+    else:
+        _check_founders(block, plan, topology, layout)
+    write_whole(layout.genesis, block)
+
+
+def _check_agreed(founded: configtx_pb2.Config, plan: Plan, topology: Topology, layout: Layout, tools: Tools) -> None:
+    """Check, for a founder, that the first block holds exactly the agreed configuration."""
     rendered = layout.root / "rendered.block"
-    part = topology.part({ORDERER_ORGANISATION, *(organisation.name for organisation in consortium.organisations)})
-    make_genesis(tools, consortium, part, layout, rendered)
-    expected = config_of(rendered.read_bytes())
-    if newcomer:
-        founded, expected = (
-            configupdate.changed(config, configupdate.forget_orderers) for config in (founded, expected)
-        )
-    if founded != expected:
+    make_genesis(tools, plan.consortium, topology, layout, rendered)
+    if founded != config_of(rendered.read_bytes()):
         raise ExchangeError(
             "the first block holds another configuration than consortium.yaml and the parts here give",
             remedy="Do not join: compare consortium.yaml, the fingerprints of all parts and the versions of Fabric.",
         )
     rendered.unlink()
-    write_whole(layout.genesis, block)
+
+
+def _check_founders(block: bytes, plan: Plan, topology: Topology, layout: Layout) -> None:
+    """Check, for a newcomer, the channel's name and the root certificates of the founders that are still members.
+
+    Everything else may have changed since: members, orderers, policies and Fabric's capabilities.
+    """
+    remedy = "Do not join yet: ask the sender for a new file, and compare its fingerprint or the six words."
+    try:
+        founded = ChannelConfig.from_block(common_pb2.Block.FromString(block))
+    except InvalidChannelConfig as error:
+        raise ExchangeError(f"the first block cannot be read: {error}", remedy=remedy) from error
+    remaining = [authority for authority in topology.authorities if authority.msp_id in founded.msps.msps]
+    if not remaining or founded.channel_id != plan.consortium.channel:
+        raise ExchangeError("the first block belongs to another channel than consortium.yaml describes", remedy=remedy)
+    for authority in remaining:
+        root = x509.load_pem_x509_certificate(layout.ca_certificate(authority.name).read_bytes())
+        if founded.msps[authority.msp_id].root_certs != (root,):
+            raise ExchangeError(
+                f"the first block has another root certificate of {authority.organisation}", remedy=remedy
+            )

@@ -7,12 +7,16 @@ import hashlib
 import importlib.util
 import io
 import json
+import shutil
 import tarfile
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from fabric_fl.network.errors import NetworkError
+
 VERSION = "1.0"
+BUILDER = Path(__file__).parent / "ccaas_builder"
 _RULES = ("fl_chaincode", "hlf.chaincode")
 
 
@@ -63,6 +67,23 @@ def rules_digest() -> str:
             content = path.read_bytes()
             digest.update(f"{module}/{path.relative_to(root).as_posix()} {len(content)}\n".encode() + content)
     return digest.hexdigest()
+
+
+def write_for_peers(folder: Path) -> str:
+    """Write the contract's package, `fl.tgz`, and the external builder, `ccaas_builder`; return the package's id.
+
+    Raises:
+        NetworkError: The folder cannot be written.
+    """
+    contract = package("fl", rules_digest())
+    try:
+        shutil.copytree(BUILDER, folder / BUILDER.name, dirs_exist_ok=True)
+        (folder / "fl.tgz").write_bytes(contract.content)
+    except OSError as error:
+        raise NetworkError(
+            f"cannot write to {folder}: {error.strerror or error}", remedy="Name a folder that you can write to."
+        ) from error
+    return contract.id
 
 
 def _json(value: Mapping[str, str]) -> bytes:

@@ -11,12 +11,12 @@ from fabric_fl.network.fabric import caconfig, ordererconfig, peerconfig
 from fabric_fl.network.fabric.caconfig import REGISTRAR
 from fabric_fl.network.fabric.enrolment import secret_of
 from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.package import BUILDER
 from fabric_fl.network.fabric.topology import Topology
 from fabric_fl.network.program import Program
 from hlf.mspdir import make_private, write_private
 
 SERVERS = ("fabric-ca-server", "orderer", "peer")
-_BUILDER = Path(__file__).with_name("ccaas_builder")
 _LOGGING = {
     "FABRIC_LOGGING_SPEC": "gossip=error:comm.grpc.server=warning:grpc=error:info",
     # Fabric's own colours every line, also in a file
@@ -26,7 +26,7 @@ _LOGGING = {
 
 def write_configurations(topology: Topology, layout: Layout, version: tuple[int, int]) -> None:
     """Write every node's configuration, for Fabric of this major and minor version, and the external builder."""
-    shutil.copytree(_BUILDER, layout.builder, dirs_exist_ok=True)
+    shutil.copytree(BUILDER, layout.builder, dirs_exist_ok=True)
     for path in [layout.builder, *layout.builder.rglob("*")]:
         path.chmod(0o700)  # not every installer of Python packages leaves scripts executable
     for authority in topology.authorities:

@@ -1,22 +1,29 @@
 """What the doctor finds, and the remedy for each."""
 
 import datetime
+import http.server
 import json
 import socket
 import stat
-from contextlib import closing
+import threading
+import time
+from contextlib import closing, suppress
 from dataclasses import replace
 
 import pytest
 from click.testing import CliRunner
+from specifications import specification
 
 from fabric_fl.cli import main
+from fabric_fl.errors import FabricFLError
 from fabric_fl.network import Address, Consortium, Plan
-from fabric_fl.network.doctor import certificates, disk, ledger, policy, programs, stores
+from fabric_fl.network.doctor import certificates, disk, jobs, ledger, policy, programs, stores
 from fabric_fl.network.doctor.examination import taken
 from fabric_fl.network.engine import FABRIC_PROGRAMS
+from fabric_fl.network.fabric.metrics import channel_metrics
 from fabric_fl.network.home import Home
 from fabric_fl.network.plan import keep, settle
+from fabric_fl.roles.job import only_job
 from hlf.clientfiles import write_participant_file
 from hlf.devnet.ca.authority import CertificateAuthority
 from hlf.profile import ParticipantFile
@@ -139,6 +146,81 @@ def test_a_gateway_that_does_not_endorse_is_found_with_what_it_said():
     assert problems(ledger.silent({"org1": "", "org2": "UNAVAILABLE: no peers"})) == [
         "through the gateway of org2 not every organisation endorses: UNAVAILABLE: no peers"
     ]
+
+
+def test_the_remedy_depends_on_whether_the_other_companys_peer_answers():
+    others = Consortium.default(3).organisations[1:]
+    problem = {"org1": "failed to find any endorsing peers for org(s): Org3MSP"}
+
+    (cut,) = ledger.silent(problem, None, others, {"peer0-org2"})
+    (unseen,) = ledger.silent(problem, None, others, {"peer0-org2", "peer0-org3"})
+
+    assert cut.remedy.startswith("peer0-org3 does not answer: check the connection to localhost:7071")
+    assert unseen.remedy.endswith("and then restart peer0-org3.")
+
+
+@pytest.fixture
+def server():
+    """A web server whose clock is ten minutes ahead, and which has only the metrics of an orderer."""
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def date_time_string(self, timestamp=None):
+            return super().date_time_string(time.time() + 600)
+
+        def do_GET(self):
+            self.send_response(200 if self.path == "/metrics" else 404)
+            self.end_headers()
+            self.wfile.write(b'# HELP height\nheight{channel="fl"} 1.234567e+06\nheight{channel="other"} 7\n')
+
+    with http.server.HTTPServer(("127.0.0.1", 0), Handler) as running:
+        threading.Thread(target=running.serve_forever, args=(0.01,), daemon=True).start()
+        yield Address("127.0.0.1", running.server_port)
+        running.shutdown()
+
+
+def test_a_company_compares_its_clock_with_the_other_companies_blob_servers(tmp_path, server):
+    first, second = Consortium.default(2).organisations
+    consortium = replace(Consortium.default(2), organisations=(first, replace(second, blobs=f"http://{server}")))
+
+    clocks = ledger.clocks(Home.at(tmp_path), Plan("fabric", consortium, here=("org1",)))
+
+    (problem,) = problems(ledger.skewed(clocks, datetime.datetime.now(datetime.UTC)))
+    assert problem.startswith("the clock of org2's blob server is ")
+
+
+def test_the_metrics_of_one_channel_are_read(server):
+    assert channel_metrics(server, "fl") == {"height": 1_234_567}
+
+
+def test_an_orderer_without_a_leader_and_missing_orderers_are_found():
+    metrics = {
+        f"orderer{active}": {"consensus_etcdraft_active_nodes": active, "consensus_etcdraft_cluster_size": 3}
+        for active in (0, 2, 3)
+    }
+    assert problems(ledger.without_quorum(metrics | {"does not answer": {}}, Home.at(".network"))) == [
+        "orderer0 has no leader, so it accepts no transactions",
+        "orderer2 reports that only 2 of 3 orderers are active",
+    ]
+
+
+def test_a_job_is_reported_when_it_has_ended_before_its_task(clients, tmp_path):
+    ledger_ = clients["Org1MSP"]
+    ledger_.create_task(specification(id="heart", start="joined"))
+
+    def found():
+        return list(jobs.problems_of(ledger_, "Org1MSP", tmp_path, tmp_path))
+
+    assert found() == [], "it may run on another machine"
+    with suppress(FabricFLError), only_job(tmp_path, "heart"):
+        assert found() == []
+        raise FabricFLError("the disk is full", code="FL-JOURNAL", remedy="Make room.")
+
+    (finding,) = found()
+    assert finding.problem.startswith("the job of Org1MSP has ended, but heart is still running. It ended on ")
+    assert finding.problem.endswith("with FL-JOURNAL: the disk is full")
+    assert finding.remedy.startswith("Make room. Start the job again")
+    ledger_.decline_task("heart")
+    assert found() == []
 
 
 def test_a_disk_is_found_from_nine_tenths_on_and_named_once(tmp_path):

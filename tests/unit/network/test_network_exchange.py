@@ -1,8 +1,10 @@
 """What organisations on machines of their own give each other, and what of it is refused."""
 
 import base64
+import datetime
 import json
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -18,6 +20,8 @@ from fabric_fl.network.home import Home
 from fabric_fl.network.plan import Plan, keep, settle
 from hlf import protoutil
 from hlf.devnet.ca.authority import CertificateAuthority, certificate_pem, subject_name
+from hlf.devnet.genesis import genesis_block
+from hlf.devnet.identity import Organization
 
 DEFAULT = Consortium.default(3)
 CONSORTIUM = replace(
@@ -164,6 +168,55 @@ def test_a_second_first_block_is_refused(founded):
 
     with pytest.raises(ExchangeError, match="another first block is here already"):
         other.unpack(founder.pack())
+
+
+@pytest.fixture
+def newcomer(machines):
+    """org3 joins a channel that org1 and org2 founded, with org9, which has left since."""
+    founders = [Organization.create(name, f"{name.capitalize()}MSP") for name in ("org1", "org2", "org9")]
+    machine = machines[2]
+    for other, founder in zip(machines[:2], founders, strict=False):
+        machine.unpack(other.pack())
+        machine.write(machine.layout.ca_certificate(f"ca-{other.name}"), certificate_pem(founder.msp().root_certs[0]))
+
+    def take(channel="fl", members=founders):
+        anchors = {member.msp_id: ("elsewhere", 2) for member in members}
+        block = genesis_block(channel, members, members[0], orderer_address=("elsewhere", 1), anchor_peers=anchors)
+        exchange.keep_genesis(block.SerializeToString(), machine.plan, TOPOLOGY, machine.layout, machine.tools)
+
+    return take, founders, machine.layout.genesis
+
+
+def test_a_newcomer_takes_a_first_block_with_former_members_and_other_settings(newcomer):
+    take, _, file = newcomer
+    take()
+    assert file.exists()
+
+
+def test_a_newcomer_refuses_the_first_block_of_another_channel(newcomer):
+    take, founders, file = newcomer
+    with pytest.raises(ExchangeError, match="belongs to another channel"):
+        take(channel="other")
+    with pytest.raises(ExchangeError, match="belongs to another channel"):
+        take(members=founders[2:])
+    with pytest.raises(ExchangeError, match="another root certificate of org2"):
+        take(members=[founders[0], Organization.create("org2", "Org2MSP")])
+    assert not file.exists()
+
+
+def test_a_newcomer_takes_the_members_copy_of_an_expired_orderer_certificate(machines, monkeypatch):
+    class Later(datetime.datetime):
+        @classmethod
+        def now(cls, tz=None):
+            return super().now(tz) + datetime.timedelta(days=11 * 365)  # these test certificates last ten years
+
+    (part,) = json.loads(machines[1].pack())["parts"]
+    monkeypatch.setattr(exchange, "datetime", SimpleNamespace(datetime=Later, UTC=datetime.UTC))
+
+    with pytest.raises(ExchangeError, match="orderer0-org2 has ended"):
+        exchange.keep(part, TOPOLOGY, machines[0].layout)
+    exchange.keep(part, TOPOLOGY, machines[0].layout, is_current=False)
+    assert machines[0].lacking() == ["org3"]
 
 
 def change(content, act):

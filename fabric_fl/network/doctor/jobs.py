@@ -1,0 +1,70 @@
+"""Find training jobs that have ended too early, and tasks that cannot continue."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from fabric_fl.errors import FabricFLError
+from fabric_fl.network.doctor.finding import Finding
+from fabric_fl.network.home import Home, shown
+from fabric_fl.network.plan import Plan
+
+if TYPE_CHECKING:
+    from fabric_fl.ledger import FLLedger
+
+
+def problems(home: Home, plan: Plan) -> list[Finding]:
+    """Return the findings about the jobs and tasks of the organisations on this machine."""
+    from fabric_fl.ledger import FLLedger
+    from hlf.gateway import connect
+    from hlf.profile import ConnectionProfile
+
+    findings: dict[str, Finding] = {}
+    for organisation in plan.organisations:
+        folder = home.organisation(organisation.name)
+        with suppress(FabricFLError, OSError):  # other checks report a missing profile and a peer that is down
+            profile = ConnectionProfile.load(folder)
+            with connect(profile) as gateway:
+                ledger = FLLedger.on(gateway.network(plan.consortium.channel), plan.consortium.chaincode, patience=0)
+                for finding in problems_of(ledger, profile.msp_id, folder, profile.participant.private):
+                    findings.setdefault(finding.problem, finding)
+    return list(findings.values())
+
+
+def problems_of(ledger: FLLedger, msp_id: str, folder: Path, private: Path) -> Iterator[Finding]:
+    """Yield the findings about the running tasks of one organisation.
+
+    Args:
+        ledger: The contract.
+        msp_id: The organisation.
+        folder: Its folder, for `--profile`.
+        private: Its private folder. A job that has never run from this folder is not reported.
+    """
+    from fabric_fl.countingtask import is_beside, name_of
+    from fabric_fl.explain.duties import command_line
+    from fabric_fl.ledger.waiting import declined, stopped, who_left
+    from fabric_fl.roles.job import runs
+    from fabric_fl.roles.lastword import said
+    from fl_chaincode.records import RUNNING, Head
+
+    if msp_id in who_left(ledger):
+        return
+    todo = f"`{command_line('todo', '--profile', shown(folder))}`"
+    for head in [head for head in ledger.records(Head) if head.status == RUNNING]:
+        status = ledger.status(head.task)
+        task, name = status.task, name_of(status.task)
+        # Jobs leave the optional tasks for benefit and curves on purpose if another member does not join them.
+        if is_beside(task) or msp_id not in (task.sponsor, *task.trainers, *status.round.validators):
+            continue
+        if (stop := stopped(ledger, status)) is not None:
+            yield Finding(f"{name} {stop}", f"{todo} shows how its creator can continue or cancel it.")
+        elif runs(private, task.id) is False and msp_id not in declined(ledger, status):
+            problem = f"the job of {msp_id} has ended, but {name} is still running"
+            last = said(private, task.id)
+            if last is not None and last.code:
+                problem += f". It ended on {last.at} UTC with {last.code}: {last.message}"
+            remedy = f"Start the job again: it continues where it stopped. {todo} shows the command."
+            yield Finding(problem, f"{last.remedy} {remedy}".lstrip() if last is not None else remedy)

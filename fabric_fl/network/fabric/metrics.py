@@ -1,0 +1,28 @@
+"""Read the Prometheus metrics of a peer or orderer on this machine."""
+
+from __future__ import annotations
+
+import http.client
+import re
+import urllib.request
+
+from fabric_fl.network.consortium import Address
+from hlf.machine import outside
+
+_SECONDS = 5.0
+
+
+def channel_metrics(operations: Address, channel: str) -> dict[str, float]:
+    """Return the metrics that a node reports for a channel, by name; none if the node does not answer.
+
+    Args:
+        operations: The node's operations address.
+        channel: The channel's name.
+    """
+    try:
+        with outside.open_url(urllib.request.Request(f"http://{operations}/metrics"), _SECONDS) as answer:
+            text = answer.read().decode(errors="replace")
+    except (OSError, http.client.HTTPException):
+        return {}
+    samples = re.findall(rf'^(\w+){{channel="{re.escape(channel)}"}} ([0-9][0-9.e+-]*)$', text, re.MULTILINE)
+    return {name: float(value) for name, value in samples}

@@ -31,10 +31,13 @@ def await_counts(
         profile: The sponsor's folder.
         again: The command that goes on where this one was interrupted.
     """
+    from fabric_fl.roles.outage import LedgerOutage
+
     told: str | None = None
+    outage = LedgerOutage(ledger, lambda text: click.echo(text, err=True))
     try:
-        while (ready := counted()) is None:
-            now = "\n".join(missing_lines(ledger, msp_id, name, profile))
+        while (ready := outage.outlast(counted)) is None:
+            now = outage.outlast(lambda: "\n".join(missing_lines(ledger, msp_id, name, profile)))
             if now != told:
                 click.echo(now, err=True)
                 told = now

@@ -125,7 +125,8 @@ def stopped(ledger: FLLedger, status: TaskStatus) -> Stopped | None:
         return Stopped("result", tuple(each for each in round_.validators if each in left))
     remaining = [each for each in task.trainers if each not in left]
     usable = whole(task.groups, remaining) if task.groups else remaining
-    can_finish_round = len(round_.usable([*{*status.submitted, *remaining} & {*round_.selected}])) >= round_.min_updates
+    expected = [each for each in round_.selected if each in status.submitted or each in remaining]
+    can_finish_round = len(round_.usable(expected)) >= round_.min_updates
     if len(remaining) < len(task.trainers) and len(usable) < task.min_updates and not can_finish_round:
         return Stopped("selection", tuple(each for each in task.trainers if each in left))
     return None

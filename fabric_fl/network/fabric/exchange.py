@@ -232,7 +232,9 @@ def keep_genesis(block: bytes, plan: Plan, topology: Topology, layout: Layout, t
             remedy="Import those, then this file again.",
         )
     founded = config_of(block)
-    if any(each.msp_id in founded.channel_group.groups["Application"].groups for each in plan.organisations):
+    members = founded.channel_group.groups["Application"].groups
+    # A machine that runs only orderers has no member here, and is a founder, too.
+    if not plan.organisations or any(organisation.msp_id in members for organisation in plan.organisations):
         _check_agreed(founded, plan, topology, layout, tools)
     else:
         _check_founders(block, plan, topology, layout)

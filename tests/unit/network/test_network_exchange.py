@@ -142,6 +142,9 @@ def test_a_first_block_with_another_configuration_is_refused(founded):
 
     with pytest.raises(ExchangeError, match=r"another configuration than consortium\.yaml and the parts here give"):
         other.unpack(founder.pack())
+    other.plan = replace(other.plan, here=("orderer",))
+    with pytest.raises(ExchangeError, match="another configuration"):
+        other.unpack(founder.pack())
 
     assert not other.layout.genesis.exists()
 

@@ -1,9 +1,12 @@
 """A job waits while the ledger is unavailable, whichever call the outage interrupts."""
 
+from unittest.mock import Mock
+
 import grpc
 import pytest
 from organisations import TASK, Consortium
 
+from fabric_fl.cli.counting import await_counts
 from fabric_fl.ledger import FLLedger
 from fabric_fl.roles import outage
 from fabric_fl.roles.lastword import said
@@ -69,6 +72,14 @@ def test_a_job_ends_if_the_ledger_has_never_answered_and_records_why(consortium)
     with consortium.participant("Org1MSP", ledger=ledger) as me, pytest.raises(EvaluateError):
         me.run(TASK)
     assert said(consortium.folder / "Org1MSP" / "private", TASK).message == "connection refused"
+
+
+def test_the_creator_waits_for_the_initial_counts_through_an_outage(consortium, monkeypatch, tmp_path):
+    monkeypatch.setattr(outage, "_LOOK_S", 0)
+    consortium.create_task()
+    counted = Mock(side_effect=[EvaluateError("connection refused", **UNAVAILABLE), "the draft"])
+
+    assert await_counts(counted, consortium.ledgers["Org1MSP"], "Org1MSP", TASK, tmp_path, "") == "the draft"
 
 
 @pytest.fixture

@@ -18,7 +18,7 @@ class ExamplesMissingError(FabricFLError):
     """The package with the examples' data is not installed."""
 
     code = "FL-EXAMPLE-DATA"
-    remedy = "Install it: pip install 'fabric-fl[examples]'."
+    remedy = "Install it: python -m fabric_fl.extras examples"
 
 
 @dataclass(frozen=True)

@@ -1,16 +1,33 @@
-"""How the extras are installed: pip cannot meet the pins that some of their libraries publish, but takes a list."""
+"""How to add an extra, such as TensorFlow Federated, to the environment in which fabric-fl is installed."""
 
 from __future__ import annotations
 
+import re
+from importlib.metadata import PackageNotFoundError, requires
 from pathlib import Path
 
 from hlf.machine.installing import package_command
 
+_LISTS = {
+    "ca": Path(__file__).parents[2] / "hlf" / "ca.txt",
+    "tff": Path(__file__).with_name("tff.txt"),
+    "web": Path(__file__).with_name("web.txt"),
+}
+"""Extras that are installed from a list of tested versions: pip cannot meet the pins that their libraries publish."""
+EXTRAS = (*_LISTS, "examples", "notebook", "s3", "torch")
+
+
+def pip_arguments(extra: str) -> tuple[str, ...]:
+    """Return what follows `pip install` for an extra. It never names fabric-fl, which no package index has."""
+    if extra in _LISTS:
+        return "--no-deps", "-r", str(_LISTS[extra])
+    try:
+        declared = requires("fabric-fl") or []
+    except PackageNotFoundError:  # The checkout is on the path, and is not installed.
+        return (f"{Path(__file__).parents[2]}[{extra}]",)
+    return tuple(line.partition(";")[0].strip() for line in declared if re.search(f"extra == ['\"]{extra}['\"]", line))
+
 
 def install_command(extra: str) -> str:
-    """Return the command that adds an extra to the environment that runs, as a person types it.
-
-    Args:
-        extra: tff or web.
-    """
-    return package_command("--no-deps", "-r", str(Path(__file__).with_name(f"{extra}.txt")))
+    """Return the command that adds one of `EXTRAS` to the environment that runs, as a person types it."""
+    return package_command(*pip_arguments(extra))

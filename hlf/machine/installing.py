@@ -14,7 +14,12 @@ def package_command(*packages: str) -> str:
     Args:
         packages: Their names, or pip's options that name them.
     """
-    command: tuple[str, ...] = (sys.executable, "-m", "pip", "install", *packages)
-    if importlib.machinery.PathFinder.find_spec("pip") is None:  # as in an environment that uv made
-        command = ("uv", "pip", "install", *packages, "--python", sys.executable)
+    command = package_words(*packages)
     return subprocess.list2cmdline(command) if sys.platform == "win32" else shlex.join(command)
+
+
+def package_words(*packages: str) -> tuple[str, ...]:
+    """Return the same command as a program and its arguments."""
+    if importlib.machinery.PathFinder.find_spec("pip") is None:  # as in an environment that uv made
+        return ("uv", "pip", "install", *packages, "--python", sys.executable)
+    return (sys.executable, "-m", "pip", "install", *packages)

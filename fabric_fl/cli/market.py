@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.payment import earlier, paid, with_request_id
+from fabric_fl.cli.payment import wallet_of, with_request_id
 from fabric_fl.cli.session import open_session, with_profile
 
 if TYPE_CHECKING:
@@ -33,18 +33,8 @@ def market() -> None:
 @with_output
 def offer(amount: int, price: int, currency: str, terms: str, request_id: str, profile: Path, out: Output) -> None:
     """Offer AMOUNT tokens for PRICE in the smallest unit of CURRENCY, as in 40 1000 EUR for ten euros."""
-    from fl_chaincode.records import Offer
-
     with open_session(profile) as session:
-        before = earlier(session, Offer, session.msp_id, request_id)
-        record = paid(
-            session,
-            amount,
-            before,
-            lambda entries: session.ledger.make_offer(
-                request_id, entries, amount=amount, price=price, currency=currency, terms=terms
-            ),
-        )
+        record = wallet_of(session).offer(amount, price, currency, terms, request_id)
     out.text(_told(record), record.to_json())
 
 

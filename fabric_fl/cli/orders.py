@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.payment import earlier, paid, with_request_id
+from fabric_fl.cli.payment import wallet_of, with_request_id
 from fabric_fl.cli.session import open_session, with_profile
 
 if TYPE_CHECKING:
@@ -32,25 +32,8 @@ def orders() -> None:
 @with_output
 def place(provider: str, service: str, quantity: int, job: str, request_id: str, profile: Path, out: Output) -> None:
     """Order QUANTITY units of PROVIDER's SERVICE for JOB at its present price, and lock what they cost."""
-    from fl_chaincode.records import Order
-
     with open_session(profile) as session:
-        before = earlier(session, Order, session.msp_id, request_id)
-        listed = session.ledger.prices(provider)
-        record = paid(
-            session,
-            listed.services.get(service, 0) * quantity,
-            before,
-            lambda entries: session.ledger.place_order(
-                request_id,
-                entries,
-                provider=provider,
-                service=service,
-                version=before["version"] if before else listed.version,
-                quantity=quantity,
-                job=job,
-            ),
-        )
+        record = wallet_of(session).order(provider, service, quantity, job, request_id)
     out.text(_told(record), record.to_json())
 
 

@@ -1,4 +1,4 @@
-"""What the commands that move tokens share: the name of a request, and the entries that pay for it."""
+"""What the commands that move tokens share: the name of a request, and the organisation's wallet."""
 
 from __future__ import annotations
 
@@ -10,10 +10,9 @@ import click
 
 if TYPE_CHECKING:
     from fabric_fl.cli.session import Session
-    from fl_chaincode.codec import Record
+    from fabric_fl.ledger.wallet import Wallet
 
 F = TypeVar("F", bound=Callable[..., Any])
-T = TypeVar("T")
 
 
 def with_request_id(command: F) -> F:
@@ -26,28 +25,8 @@ def with_request_id(command: F) -> F:
     return option(command)
 
 
-def earlier(session: Session, kind: type[Record], *key: str) -> dict[str, Any] | None:
-    """Return the record that an earlier request of this name has left, which a repetition must agree with."""
-    from fabric_fl.ledger import LedgerRefused
+def wallet_of(session: Session) -> Wallet:
+    """Return the wallet of the session's organisation."""
+    from fabric_fl.ledger.wallet import Wallet
 
-    try:
-        return session.ledger.record(kind.key_of(*key))
-    except LedgerRefused as error:
-        if error.code != "FL-RECORD-UNKNOWN":
-            raise
-        return None
-
-
-def paid(
-    session: Session,
-    amount: int,
-    before: dict[str, Any] | None,
-    pay: Callable[[tuple[str, ...]], T],
-    owner: str | None = None,
-) -> T:
-    """Return what `pay` returns for entries that cover an amount; a repetition names the ones of before."""
-    from fabric_fl.ledger.paying import pay_from
-
-    if before is not None:
-        return pay(tuple(before["inputs"]))
-    return pay_from(session.ledger, owner or session.msp_id, amount, pay)
+    return Wallet(session.ledger, session.msp_id)

@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.payment import earlier, paid, with_request_id
+from fabric_fl.cli.payment import wallet_of, with_request_id
 from fabric_fl.cli.session import open_session, with_profile
 
 
@@ -56,11 +56,8 @@ def issue(to: str, amount: int, request_id: str, profile: Path, out: Output) -> 
 @with_output
 def transfer(to: str, amount: int, request_id: str, profile: Path, out: Output) -> None:
     """Pay AMOUNT tokens of the organisation's own to TO."""
-    from fl_chaincode.records import Transfer
-
     with open_session(profile) as session:
-        before = earlier(session, Transfer, session.msp_id, request_id)
-        record = paid(session, amount, before, lambda entries: session.ledger.transfer(request_id, entries, to, amount))
+        record = wallet_of(session).transfer(to, amount, request_id)
     out.text(f"{amount} tokens paid to {to} (request {request_id}).", record.to_json())
 
 
@@ -104,15 +101,6 @@ def allowance(owner: str, spender: str, profile: Path, out: Output) -> None:
 @with_output
 def transfer_from(owner: str, to: str, amount: int, request_id: str, profile: Path, out: Output) -> None:
     """Pay AMOUNT tokens of OWNER, who has approved it, to TO."""
-    from fl_chaincode.records import Spending
-
     with open_session(profile) as session:
-        before = earlier(session, Spending, session.msp_id, request_id)
-        record = paid(
-            session,
-            amount,
-            before,
-            lambda entries: session.ledger.transfer_from(request_id, owner, entries, to, amount),
-            owner,
-        )
+        record = wallet_of(session).transfer_from(owner, to, amount, request_id)
     out.text(f"{amount} tokens of {owner} paid to {to} (request {request_id}).", record.to_json())

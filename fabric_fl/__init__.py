@@ -13,14 +13,25 @@ from hlf.machine import moved
 
 if TYPE_CHECKING:
     from fabric_fl.errors import FabricFLError
-    from fabric_fl.participant import CommittedModel, Participant
+    from fabric_fl.participant import CommittedModel, Participant, connect
+    from fabric_fl.sdk.local import LocalNetwork, local_network
+    from fabric_fl.sdk.result import Result
 
-__all__ = ["CommittedModel", "FabricFLError", "Participant"]
+__all__ = ["CommittedModel", "FabricFLError", "LocalNetwork", "Participant", "Result", "connect", "local_network"]
 __version__ = "0.2.0"
 
 moved.install(MOVED)
 __getattr__ = loader(
-    __name__, {"CommittedModel": "participant", "FabricFLError": "errors", "Participant": "participant"}
+    __name__,
+    {
+        "CommittedModel": "participant",
+        "FabricFLError": "errors",
+        "LocalNetwork": "sdk.local",
+        "Participant": "participant",
+        "Result": "sdk.result",
+        "connect": "participant",
+        "local_network": "sdk.local",
+    },
 )
 
 

@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from fabric_fl.aggregation import BlobFile, Layout, ModelBlob, read_model, state_size
+from fabric_fl.aggregation import BlobFile, Layout, ModelBlob, Tensors, read_model, state_size
 from fabric_fl.blobs import BlobReader, BlobUnavailableError
 from fabric_fl.ledger import FLLedger
 from fl_chaincode.records import Model, Task
@@ -15,6 +15,32 @@ _GRACE_S = 10.0  # models are published after their commit: who is quicker than 
 _LOOK_S = 0.05
 _BEYOND = 20
 """How many records are remembered besides those within the horizon."""
+
+
+@dataclass(frozen=True)
+class CommittedModel:
+    """A model that the ledger holds as committed.
+
+    Attributes:
+        task: the task it belongs to.
+        number: how many models of this task are committed up to it; 0 is the initial one.
+        digest: SHA-256 of its blob, as on the ledger.
+        weights: its tensors, float32, in the model's order.
+        tensors: the same, under the name that they have in the `model` of a trainer's methods.
+    """
+
+    task: Task
+    number: int
+    digest: str
+    weights: ModelBlob
+
+    @property
+    def tensors(self) -> Tensors:
+        """See above."""
+        return self.weights.tensors
+
+    def __repr__(self) -> str:
+        return f"CommittedModel({self.task.id!r}, number={self.number}, digest={self.digest[:12]}…)"
 
 
 @dataclass(frozen=True)

@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING, Any, Self
 
 from fabric_fl.countingtask import name_of
 from fabric_fl.errors import FabricFLError
+from fabric_fl.explain.history import history_rows
 from fabric_fl.explain.outcome import guesses, outcome, terms_of
 from fabric_fl.learning.kinds import kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.waiting import waits
-from fabric_fl.millionths import NUM_EXAMPLES
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -38,7 +38,7 @@ class NotebookPackageError(FabricFLError):
     """A package for tables or plots is not installed."""
 
     code = "FL-NOTEBOOK-PACKAGE"
-    remedy = "Install it: pip install 'fabric-fl[notebook]'."
+    remedy = "Install it: python -m fabric_fl.extras notebook"
 
 
 def in_cell() -> bool:
@@ -91,16 +91,10 @@ def history(ledger: FLLedger, task: str) -> pd.DataFrame:
         import pandas as pd
     except ImportError as error:
         raise NotebookPackageError("a history is a DataFrame, and pandas is not installed") from error
-    rows = []
-    for scored in ledger.scores(task).rounds:
-        metrics = dict(scored.settlement.metrics) if scored.settlement is not None else {}
-        examples = metrics.pop(NUM_EXAMPLES, None)
-        rows.append(
-            {"model": scored.j, "round": scored.round}
-            | {name: value / 1e6 for name, value in sorted(metrics.items())}
-            | ({} if examples is None else {"examples": examples // 10**6})
-            | {"organisations": len(scored.included or ())}
-        )
+    rows = history_rows(ledger, task)
+    for row in rows:
+        row["organisations"] = len(row.pop("trainers"))
+        del row["digest"]
     return pd.DataFrame(rows, columns=None if rows else ["model", "round", "organisations"]).set_index("model")
 
 

@@ -2,10 +2,9 @@
 
 Example::
 
-    with Participant.connect(".network/org1", trainer=TFFTrainer((x, y), holdout=(x_val, y_val))) as me:
-        me.register("the city hospital")
-        model = me.run("task-1")
-        print(me.evaluate(model))
+    with fabric_fl.connect(".network/org1") as me:
+        result = me.train("task-1", (x, y), holdout=0.2)
+    print(result.scores)
 """
 
 from __future__ import annotations
@@ -13,40 +12,47 @@ from __future__ import annotations
 import contextlib
 import logging
 import math
+import os
 import shlex
 import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from copy import deepcopy
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self
 
 from fabric_fl import notebook
-from fabric_fl.aggregation import AggregationWorker, ModelBlob, Tensors
+from fabric_fl.aggregation import AggregationWorker
 from fabric_fl.blobs import BlobReader, BlobStore, BlobUnavailableError, StoreWaitError
 from fabric_fl.countingtask import KIND as COUNTS
-from fabric_fl.countingtask import counting_of, in_threes, name_of
+from fabric_fl.countingtask import counting_of, in_threes, name_of, newest_record
 from fabric_fl.data import Terms
 from fabric_fl.errors import FabricFLError
 from fabric_fl.explain.best import number_to_use
 from fabric_fl.explain.leaving import who_left
-from fabric_fl.learning import DataError, LearningError, ModelError, Trainer, TrainingTask
+from fabric_fl.learning import DataError, LearningError, NoData, Trainer, TrainingTask
 from fabric_fl.learning.alone import best_alone
+from fabric_fl.learning.choosing import trainer_for_task
 from fabric_fl.learning.comparison import Comparison, compared
 from fabric_fl.learning.firstschemas import FirstSchemas
+from fabric_fl.learning.holding import Holding
 from fabric_fl.learning.judged import Judged
 from fabric_fl.learning.kinds import kind_of, part_of, require_kind, trainer_in
 from fabric_fl.learning.policy import decide
-from fabric_fl.learning.prediction import like_input, predict, predict_table
+from fabric_fl.learning.prediction import like_input, predict, predict_arrays, predict_table, takes_arrays
 from fabric_fl.learning.tables import OwnRules, OwnTable
+from fabric_fl.learning.torch.recipe import KIND as TORCH
 from fabric_fl.learning.trainer import offered
 from fabric_fl.learning.worth import judged_number, prepare, worth_results
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.creators import signed_call
 from fabric_fl.ledger.status import TaskStatus
+from fabric_fl.ledger.wallet import Wallet
+from fabric_fl.models import CommittedModel
 from fabric_fl.notebook import TaskBar, in_cell
 from fabric_fl.roles.announcer import Announcer, Listener, awaits_creation, with_names
 from fabric_fl.roles.copies import forget_ended_copies
@@ -65,23 +71,30 @@ from fabric_fl.roles.settler import SettlerRole
 from fabric_fl.roles.spending import Spending, SpentFile
 from fabric_fl.roles.trainer import TrainerRole
 from fabric_fl.roles.validator import ValidatorRole
+from fabric_fl.sdk.creation import Creator
+from fabric_fl.sdk.errors import UnknownNameError
+from fabric_fl.sdk.modules import module_builder
+from fabric_fl.sdk.result import Result
 from fabric_fl.stores import NamedStores, own_store
 from fabric_fl.tasks.counting import require_not_ended
 from fabric_fl.tasks.curves import curves_task
 from fabric_fl.tasks.judging import judging_task, left_out
+from fabric_fl.tasks.resolving import msp_id_of
+from fabric_fl.tasks.taskfile import TaskFileError
 from fabric_fl.worthtask import KIND as WORTH
-from fl_chaincode.records import CANCELLED, OPEN, RUNNING, SUSPENDED, WITHDRAWN, Task
-from hlf.gateway import GatewayError, connect
+from fl_chaincode.records import CANCELLED, OPEN, RUNNING, SUSPENDED, WITHDRAWN, Offer, Order, Task, Transfer
+from hlf.gateway import GatewayError
+from hlf.gateway import connect as connect_gateway
 from hlf.gateway.membership import is_dismissed
 from hlf.gateway.peer import ask
 from hlf.gateway.roots import ChannelRoots
-from hlf.profile import ConnectionProfile
+from hlf.profile import ConnectionProfile, ProfileError
 
 if TYPE_CHECKING:
     import pandas as pd
     from matplotlib.axes import Axes
 
-__all__ = ["CommittedModel", "NotNamedError", "Participant"]
+__all__ = ["CommittedModel", "NotNamedError", "Participant", "connect"]
 
 logger = logging.getLogger(__name__)
 
@@ -98,30 +111,23 @@ class NotNamedError(FabricFLError):
     remedy = "Ask the task's sponsor, or take its models alone: `fabric-fl models fetch TASK --out FILE`."
 
 
-@dataclass(frozen=True)
-class CommittedModel:
-    """A model that the ledger holds as committed.
+def connect(profile: str | Path | None = None, **options: Any) -> Participant:
+    """Connect as one organisation.
 
-    Attributes:
-        task: the task it belongs to.
-        number: how many models of this task are committed up to it; 0 is the initial one.
-        digest: SHA-256 of its blob, as on the ledger.
-        weights: its tensors, float32, in the model's order.
-        tensors: the same, under the name that they have in the `model` of a trainer's methods.
+    Args:
+        profile: The organisation's folder, as `fabric-fl network up` writes it; FABRIC_FL_PROFILE by default.
+        options: As `Participant.connect` takes them.
+
+    Raises:
+        ProfileError: No folder is named, or a file in it is missing or malformed.
     """
-
-    task: Task
-    number: int
-    digest: str
-    weights: ModelBlob
-
-    @property
-    def tensors(self) -> Tensors:
-        """See above."""
-        return self.weights.tensors
-
-    def __repr__(self) -> str:
-        return f"CommittedModel({self.task.id!r}, number={self.number}, digest={self.digest[:12]}…)"
+    folder = profile or os.environ.get("FABRIC_FL_PROFILE")
+    if not folder:
+        raise ProfileError(
+            "no organisation's folder is named",
+            remedy='Pass one, as in connect(".network/org1"), or set FABRIC_FL_PROFILE.',
+        )
+    return Participant.connect(folder, **options)
 
 
 class Participant:
@@ -136,7 +142,7 @@ class Participant:
         private: the private folder, which holds the journals.
         store: the organisation's own blob store, which the others read.
         others: the other organisations' stores, by MSP id.
-        trainer: trains and evaluates on the organisation's data.
+        trainer: trains and evaluates on the organisation's data in `run`; `train` makes one.
         on_step: called after each durable step as (step, task, round).
         on_wait: called with a sentence that says for whom a task waits, at once and whenever that changes; it is logged
             where nobody listens.
@@ -149,6 +155,7 @@ class Participant:
         spent: where the organisation keeps what it has spent of its privacy budgets; without it only the ledger knows.
 
     Attributes:
+        profile: the organisation's folder; None if `connect` did not make this object.
         has_left: whether `run` has ended because this organisation left the network, or was dismissed.
     """
 
@@ -160,7 +167,7 @@ class Participant:
         private: Path,
         store: BlobStore,
         others: Mapping[str, BlobStore],
-        trainer: Trainer,
+        trainer: Trainer | None = None,
         on_step: Observer | None = None,
         on_wait: Listener | None = None,
         worker: AggregationWorker | None = None,
@@ -176,14 +183,10 @@ class Participant:
         self._store = store
         self._others = others
         self._reader = BlobReader(store, others, msp_id)
-        self._trainer = trainer
-        keep_in = offered(trainer, "keep_in")
-        if keep_in is not None:
-            keep_in(private / ".training")  # no task has such an id
-        if rules is not None and self.table is not None:
-            self.table.rules = rules
-        if self.table is not None:
-            self.table.first = FirstSchemas(private)
+        self.profile: Path | None = None
+        self._rules = rules
+        self._made = contextlib.ExitStack()  # closes the trainer that `train` has made
+        self._use(NoData() if trainer is None else trainer)
         self._on_step: Observer = on_step or (lambda _step, _task, _round: None)
         self._on_wait: Listener = on_wait or logger.warning
         self._resources = contextlib.ExitStack()
@@ -195,13 +198,16 @@ class Participant:
         self._sharers: list[str] = []
         self.spending = Spending(msp_id, ledger, spent, self._on_wait)
         self._worker = worker or self._resources.enter_context(AggregationWorker())
+        self._resources.push(self._made)
+        self.creator = Creator(msp_id, ledger, store, self._reader, self._on_wait)
+        self._wallet = Wallet(ledger, msp_id)
 
     @classmethod
     def connect(
         cls,
         organisation: str | Path,
         *,
-        trainer: Trainer,
+        trainer: Trainer | None = None,
         on_step: Observer | None = None,
         masked_only: bool = False,
         on_wait: Listener | None = None,
@@ -210,7 +216,7 @@ class Participant:
 
         Args:
             organisation: the folder with ``connection.json``, ``msp`` and ``participant.json``.
-            trainer: trains and evaluates on the organisation's data.
+            trainer: trains and evaluates on the organisation's data in `run`; `train` makes one.
             on_step: called after each durable step as (step, task, round).
             masked_only: refuse to train where validators would read this organisation's updates; ``participant.json``
                 may say it for good.
@@ -222,7 +228,7 @@ class Participant:
         profile = ConnectionProfile.load(organisation)
         settings = profile.participant
         with contextlib.ExitStack() as resources:
-            gateway = resources.enter_context(connect(profile))
+            gateway = resources.enter_context(connect_gateway(profile))
             roots = ChannelRoots(profile, settings.channel)
             me = cls(
                 settings.msp_id,
@@ -248,12 +254,139 @@ class Participant:
                 rules=OwnRules(settings.least, settings.alone, settings.copies),
                 spent=SpentFile.of(profile),
             )
+            me.profile = profile.folder
             me._resources.push(resources.pop_all())
         return me
 
     def register(self, name: str, description: str = "") -> None:
         """Record this organisation on the ledger; repeating it changes nothing."""
         self.ledger.register(name, description)
+
+    def create_task(self, id: str, model: Any = None, *, accept: bool = False, **fields: Any) -> Task:  # noqa: A002
+        """Create a task, and lock its reward budget. Repeating the call changes nothing.
+
+        The task is masked only if `masking` is given. By default all registered organisations train.
+
+        Args:
+            id: The task's name: small letters, digits and hyphens.
+            model: A Keras model, a function that returns one, or a `model_fn` of TensorFlow Federated; a
+                `torch.nn.Module`, with `input`, the shape of one example; the result of `describe_mlp`; or the `model`
+                field of a task file, such as `{"kind": "logistic"}`.
+            accept: Create it although, together with other tasks, it reveals a single organisation's update.
+            fields: Those of a task file, with the same checks; see docs/tasks.md. Also `loss`, `client_optimizer` and
+                `server_optimizer`, as names or objects. A compiled model or a `model_fn` brings its own.
+
+        Returns:
+            The task. If `data` names a schema whose records must be counted first, the task that counts them: this
+            object's `train` then creates the task itself.
+
+        Raises:
+            TaskFileError: A field is unknown or wrong.
+            ModelError: A task cannot express the model, its loss or an optimizer.
+            LedgerRefused: Tokens are missing, or the contract rejects the task.
+        """
+        return self.creator.create(id, model, fields, accept=accept)
+
+    def train(
+        self,
+        task: str,
+        data: Any = None,
+        *,
+        holdout: Any = None,
+        stop: threading.Event | None = None,
+        accept: bool = False,
+        without_noise: bool = False,
+        progress: bool | None = None,
+        approval: str | None = None,
+        **options: Any,
+    ) -> Result:
+        """Take part in a task until it has ended, with the trainer that its kind of model needs.
+
+        `evaluate` and `compare` then use the same data. After any interruption, the same call continues.
+
+        Args:
+            task: ID of the task.
+            data: A pair (features, labels) of arrays, a `tf.data.Dataset`, TFF's `ClientData`, a PyTorch data set, or
+                for a task with a schema a table. Without data, the trainer that was given to `connect` is used; without
+                either, the organisation only validates.
+            holdout: Data that are never trained on, or a share of `data` such as 0.2. The organisation scores the
+                others' updates on them, and scores nobody without.
+            stop: See `run`.
+            accept: See `run`.
+            without_noise: See `run`.
+            progress: See `run`.
+            approval: See `run`.
+            options: For the trainer, such as `class_weight`, `reading`, or a PyTorch `model`.
+
+        Raises:
+            FabricFLError: As `run`; or the data do not fit the task.
+        """
+        record = self._ledger_outage.outlast(partial(newest_record, self.ledger, task), stop)
+        has_trainer = data is None and holdout is None and not options
+        if record.id != task:  # The kind of model is not known until the records are counted.
+            if not has_trainer:
+                reading = {name: value for name, value in options.items() if name == "reading"}
+                self._use_new(record, data, holdout, reading)
+            shown = in_cell() if progress is None else progress
+            if self._counted_first(task, stop, accept, shown, approval) is not None:
+                return self.result(record.id)
+            table, record = self.table, self.ledger.task(task)
+            if not has_trainer:
+                self._use_new(record, data, holdout, options, table)
+        elif not has_trainer:
+            self._use_new(record, data, holdout, options)
+        model = self.run(
+            task, stop=stop, accept=accept, without_noise=without_noise, progress=progress, approval=approval
+        )
+        if not self.has_left and not (stop is not None and stop.is_set()) and (benefit := self.worth(task)):
+            self._on_wait(benefit)
+        return self._result(model)
+
+    def result(self, task: str) -> Result:
+        """Return a task's last committed model, scores and history, without taking part.
+
+        `results`, with an s, returns the table of an analysis.
+
+        Raises:
+            LedgerRefused: There is no such task.
+        """
+        return self._result(self.latest(task))
+
+    def balance(self, organisation: str | None = None) -> int:
+        """Return the tokens of this organisation, or of another one by its name or MSP ID."""
+        return self.ledger.balance(self.msp_id if organisation is None else self._msp_id_of(organisation))
+
+    def transfer(self, to: str, tokens: int, *, request_id: str | None = None) -> Transfer:
+        """Pay tokens to an organisation, by its name or MSP ID. With the same `request_id`, a repetition pays once."""
+        return self._wallet.transfer(self._msp_id_of(to), tokens, request_id)
+
+    def order(
+        self, provider: str, service: str, quantity: int, *, job: str | None = None, request_id: str | None = None
+    ) -> Order:
+        """Order units of a provider's service at its listed price, and lock the tokens; see docs/market.md.
+
+        Args:
+            provider: Its name or MSP ID.
+            service: A name from its price list.
+            quantity: Units of the service.
+            job: What the order is for, in a line; the service by default.
+            request_id: Names the order, so that a repetition orders once.
+        """
+        return self._wallet.order(self._msp_id_of(provider), service, quantity, job or service, request_id)
+
+    def offer(
+        self, tokens: int, price: int, currency: str = "EUR", *, terms: str = "", request_id: str | None = None
+    ) -> Offer:
+        """Offer tokens for money, and lock them; see docs/market.md.
+
+        Args:
+            tokens: How many are for sale.
+            price: For all of them, in the currency's smallest unit: 1000 is ten euros.
+            currency: Three letters of ISO 4217.
+            terms: How the money is to be paid, in a line.
+            request_id: Names the offer, so that a repetition offers once.
+        """
+        return self._wallet.offer(tokens, price, currency, terms, request_id)
 
     def run(
         self,
@@ -465,18 +598,23 @@ class Participant:
         """Predict the target of new records, which are written as in this organisation's own file.
 
         Args:
-            model: Of a task that says what columns mean.
-            record: One record, as values by header; or a DataFrame, a file, or a database cursor after its query.
+            model: A committed model.
+            record: One record, as values by header; or a DataFrame, a file, or a database cursor after its query. If
+                the task has no schema, an array with the features of each example.
 
         Returns:
+            For an array the model's outputs.
             For one record probabilities of `yes` and `no` or of a category's levels, or a number by the target's name.
             For a DataFrame another one with these as columns, and the same rows. For a file or a cursor lists by name,
             and under `row` where each record stands. NaN stands where a record lacks a value that the model needs.
 
         Raises:
-            LearningError: The task has no schema, or a record does not fit it.
+            LearningError: A record does not fit the task.
         """
         task, table = TrainingTask.from_spec(model.task), offered(self._trainer, "table")
+        if takes_arrays(task, record):
+            own = {"net": self.module(model)} if task.kind == TORCH else {}  # which may have no factory
+            return predict_arrays(task, model.weights, record, **own)
         reading = table.reading if table is not None else None
         if isinstance(record, Mapping):
             return predict(task, model.weights, record, reading)
@@ -496,19 +634,12 @@ class Participant:
         return decide(TrainingTask.from_spec(model.task), model.weights, state)
 
     def module(self, model: CommittedModel) -> Any:
-        """Return a `torch.nn.Module` with a committed model's weights, in `eval()`.
+        """Return a committed model in its own library: a Keras model, a `torch.nn.Module`, or a `SavedModel`.
 
         Raises:
-            ModelError: The trainer has no modules, or the task has another one than it.
+            ModelError: The task's PyTorch module is not known here, and its factory is not allowed.
         """
-        module = offered(self._trainer_in(model.task), "module")
-        if module is None:
-            raise ModelError(
-                f"models of the kind {model.task.model.kind} are not PyTorch modules here",
-                code="FL-MODEL-KIND",
-                remedy="Connect with a TorchTrainer, or export the model: `fabric-fl models export TASK --out FILE`.",
-            )
-        return module(TrainingTask.from_spec(model.task), model.weights)
+        return self._builder(model.task)(model)
 
     def compare(self, task: str, number: int | None = None) -> Comparison:
         """Compare a committed model with one that this organisation trains on its own data alone.
@@ -595,7 +726,7 @@ class Participant:
         return comparison, judged
 
     def results(self, task: str) -> Any:
-        """Return what a study has found, as a pandas DataFrame with all digits.
+        """Return the table of an analysis as a pandas DataFrame with all digits; `result` returns model and scores.
 
         Its `attrs` have the title, single numbers such as the AIC as `facts`, and the `notes`.
 
@@ -636,6 +767,41 @@ class Participant:
     ) -> None:
         self.close()
 
+    def _use(self, trainer: Trainer) -> None:
+        self._trainer = trainer
+        keep_in = offered(trainer, "keep_in")
+        if keep_in is not None:
+            keep_in(self._private / ".training")  # no task has such an id
+        if self.table is not None:
+            self.table.rules = self._rules or self.table.rules
+            self.table.first = FirstSchemas(self._private)
+
+    def _use_new(
+        self, task: Task, data: Any, holdout: Any, options: Mapping[str, Any], table: OwnTable | None = None
+    ) -> None:
+        """Make a trainer for a task. It takes over a `table` that was read before: a cursor can be read only once."""
+        if task.id in self.creator.modules and data is not None:
+            options = {"model": deepcopy(self.creator.modules[task.id]), **options}
+        trainer = trainer_for_task(task, data, holdout, options)
+        if type(table) is OwnTable and isinstance(trainer, Holding):
+            trainer.table = table
+        self._made.close()
+        self._made.callback(trainer.close)
+        self._use(trainer)
+
+    def _builder(self, task: Task) -> Callable[[CommittedModel], Any]:
+        """Return what makes a task's models in their own library, also after `close`."""
+        return module_builder(task, self._trainer, self.creator.modules.get(task.id))
+
+    def _result(self, model: CommittedModel) -> Result:
+        return self._ledger_outage.outlast(partial(Result.read, self.ledger, model, self._builder(model.task)))
+
+    def _msp_id_of(self, name: str) -> str:
+        try:
+            return msp_id_of(name, self.ledger.participants(), "organisation")
+        except TaskFileError as error:
+            raise UnknownNameError(error.message, remedy=error.remedy) from None
+
     def _shares_store(self) -> bool:
         """Return whether another organisation's blobs lie in the own store, too; then nothing may be deleted there."""
         owners = [other for other, store in self._others.items() if other != self.msp_id and store.is_same(self._store)]
@@ -671,6 +837,7 @@ class Participant:
         """
         waiting, dismissal = stop or threading.Event(), Dismissal(self._left_on_ledger, self._is_dismissed)
         find = partial(self._ledger_outage.outlast, partial(self.ledger.find_task, task), stop)
+        self._ledger_outage.outlast(partial(self.creator.create_if_counted, task), stop)
         if not self.has_left and find() is None:
             self._ledger_outage.outlast(partial(require_not_ended, self.ledger, counting), stop)
             self._on_wait(awaits_creation(task, counting.sponsor, self.ledger))
@@ -679,6 +846,7 @@ class Participant:
                 self._end(counting)
             elif waiting.wait(_POLL_S):
                 return False
+            self._ledger_outage.outlast(partial(self.creator.create_if_counted, task), stop)
         return not self.has_left
 
     @property

@@ -68,18 +68,12 @@ def create(file: Path, wait: bool, plain: bool, accept: bool, profile: Path, out
     from fabric_fl.explain.duties import command_line
     from fabric_fl.explain.reading import who_reads
     from fabric_fl.ledger.maskedtasks import MaskedTasks
-    from fabric_fl.tasks.creating import require_funds
-    from fabric_fl.tasks.hidden import require_hidden
-    from fabric_fl.tasks.naming import require_unnamed
-    from fabric_fl.tasks.resolving import resolve
+    from fabric_fl.tasks.creating import checked_draft
 
     draft = _told(read_task_file(file), plain)
     with open_session(profile) as session:
-        draft = resolve(session.ledger, draft)
-        require_funds(session.ledger, session.msp_id, draft)
-        if not accept:
-            _tell_notes(require_hidden(session.ledger, draft.spec))
-            require_unnamed(session.ledger, draft.spec)
+        draft, notes = checked_draft(session.ledger, session.msp_id, draft, accept=accept)
+        _tell_notes(notes)
 
         def count() -> TaskDraft | None:
             return count_data(session.ledger, session.store, session.reader, draft)

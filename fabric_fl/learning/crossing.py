@@ -48,18 +48,18 @@ class NoData:
         raise _no_data(task)
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
-        """Refuse: there is nothing to measure on."""
-        raise _no_data(task)
+        """Refuse: there is nothing to measure on. A validator then recomputes results, and scores nobody."""
+        raise _no_data(task, "FL-DATA-HOLDOUT")
 
     def close(self) -> None:
         """Nothing was started."""
 
 
-def _no_data(task: TrainingTask) -> DataError:
+def _no_data(task: TrainingTask, code: str = "FL-DATA-TYPE") -> DataError:
     return DataError(
         f"{task.id or 'this task'} learns from everybody's data, and none was given",
-        code="FL-DATA-TYPE",
-        remedy="Name the table: `--data FILE.csv`, or NumpyTrainer('FILE.csv') in a program.",
+        code=code,
+        remedy="Name the table: `--data FILE.csv`, or `me.train(task, data)` in a program.",
     )
 
 

@@ -54,6 +54,13 @@ def to_keras(task: Task, model: ModelBlob) -> Any:
     return with_named_inputs(network, terms, task.model.loss)
 
 
+def keras_module(task: Task, model: ModelBlob) -> Any:
+    """Return a committed Keras model in the Keras that is installed; see `to_keras`."""
+    if task.data is None and has_keras_3():
+        return build_keras_3_model(task.model.architecture, model)
+    return to_keras(task, model)
+
+
 def save_keras(place: Path, task: Task, _number: int, model: ModelBlob, _state: StateBlob | None) -> Path:
     """Write a committed model as a plain Keras model; Keras goes by how the file's name ends.
 

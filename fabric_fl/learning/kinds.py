@@ -76,6 +76,8 @@ class Kind:
         keras: Called as `keras(model_spec, model)`; returns a `tf.keras.Model` that says the same.
         exports: Forms in which models are taken out, by name.
         results: Called as `results(task, model)`; returns the tables that `fabric-fl results` shows.
+        module: Called as `module(task, model)` with the task's record; returns the model in its own library.
+        arrays: Called as `arrays(task, model, x)`; returns the model's outputs for an array of features.
         counts: How everybody's data is told before a task: 1 says 0 where an organisation has few, 2 counts in threes.
     """
 
@@ -98,6 +100,8 @@ class Kind:
     exports: Mapping[str, Export] = field(default_factory=dict)
     results: str = ""
     counts: int = 1
+    module: str = ""
+    arrays: str = ""
 
     @property
     def answers(self) -> bool:
@@ -213,6 +217,8 @@ _OTHERS: Mapping[str, Kind] = {
         losses="fabric_fl.learning.tff.model:LOSSES",
         outputs="fabric_fl.learning.prediction:keras_outputs",
         keras="fabric_fl.learning.export:network_of_keras",
+        module="fabric_fl.learning.export:keras_module",
+        arrays="fabric_fl.learning.prediction:keras_arrays",
         exports=_FILE
         | {"keras": _KERAS, "tff": Export("fabric_fl.learning.program_state:save_program_state", state=True)},
     ),
@@ -225,6 +231,7 @@ _OTHERS: Mapping[str, Kind] = {
         losses="fabric_fl.learning.numpy_trainer:LOSSES",
         outputs="fabric_fl.learning.prediction:mlp_outputs",
         keras="fabric_fl.learning.export:network_of_mlp",
+        arrays="fabric_fl.learning.numpy_trainer:probabilities",
         exports=_FILE | {"keras": _KERAS},
     ),
     "torch": Kind(
@@ -241,6 +248,8 @@ _OTHERS: Mapping[str, Kind] = {
         },
         metrics=True,
         outputs="fabric_fl.learning.prediction:torch_outputs",
+        module="fabric_fl.learning.torch.model:committed_module",
+        arrays="fabric_fl.learning.torch.model:answers_of",
         exports=_FILE
         | {
             "torch": Export("fabric_fl.learning.torch.export:save_state", ".safetensors", code=True),

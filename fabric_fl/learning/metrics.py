@@ -31,16 +31,23 @@ def check_metrics(loss: str, names: Iterable[str]) -> None:
     Raises:
         ModelError: There is such a name.
     """
-    classes = "crossentropy" in loss
-    known = ("accuracy", *_OF_CLASS) if classes else _OF_NUMBERS
     for name in names:
-        if name not in ("loss", *known) and not (classes and _PART.fullmatch(name)):
-            parts = " Of one class: recall.1; of each: recall.each." if classes else ""
+        if not is_known(loss, name):
+            parts = " Of one class: recall.1; of each: recall.each." if "crossentropy" in loss else ""
             raise ModelError(
                 f"no metric {name!r} is known for the loss {loss}",
                 code="FL-MODEL-OPTION",
-                remedy=f"Choose among loss, {', '.join(known)}.{parts}",
+                remedy=f"Choose among loss, {', '.join(_known(loss))}.{parts}",
             )
+
+
+def is_known(loss: str, name: str) -> bool:
+    """Return whether `measure` knows a metric for a model with this loss."""
+    return name in ("loss", *_known(loss)) or ("crossentropy" in loss and _PART.fullmatch(name) is not None)
+
+
+def _known(loss: str) -> tuple[str, ...]:
+    return ("accuracy", *_OF_CLASS) if "crossentropy" in loss else _OF_NUMBERS
 
 
 def measure(loss: str, predictions: Array, labels: Array, wanted: Iterable[str] = ()) -> dict[str, float]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import Any
@@ -14,7 +15,7 @@ from fabric_fl.data import ReadingOptions, TableError, Terms
 from fabric_fl.data.reading import read_new_records, reading_as_usual
 from fabric_fl.data.schema import Category, Number, Schema
 from fabric_fl.data.table import Table
-from fabric_fl.learning.arrays import Array
+from fabric_fl.learning.arrays import Array, array_of
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.kinds import imported, kind_of, part_of
 from fabric_fl.learning.metrics import chances
@@ -92,6 +93,40 @@ def predict_table(
     for name, values in answers.items():
         predictions[name][complete] = values
     return table, predictions
+
+
+def takes_arrays(task: TrainingTask, records: Any) -> bool:
+    """Return whether `predict_arrays` answers for these records: the task has no schema, and they are numbers."""
+    is_table = isinstance(records, Mapping | str | os.PathLike) or hasattr(records, "fetchmany")
+    return task.data is None and not is_table and bool(kind_of(task.kind).arrays)
+
+
+def predict_arrays(task: TrainingTask, model: ModelBlob, features: Any, **options: Any) -> Array:
+    """Return a model's outputs for features `[n, …]`, as its last layer gives them.
+
+    Raises:
+        DataError: The model does not take such features.
+    """
+    x = array_of(features, "features")
+    try:
+        outputs: Array = imported(kind_of(task.kind).arrays)(task, model, x, **options)
+    except (ValueError, TypeError, RuntimeError) as error:  # as numpy, Keras and PyTorch reject a shape
+        raise DataError(
+            f"the model does not take features of the shape {list(x.shape)} and the type {x.dtype}",
+            code="FL-DATA-SHAPE",
+            remedy="Pass one row for each example, as in training; a single example as `x[None]`.",
+        ) from error
+    return outputs
+
+
+def keras_arrays(task: TrainingTask, model: ModelBlob, x: Array) -> Array:
+    """Return a Keras model's outputs for features `[n, …]`. In a stateful model each example starts afresh."""
+    from fabric_fl.learning.keras.trainer import build_keras_3_model, has_keras_3
+    from fabric_fl.learning.tff.model import build_keras_model
+    from fabric_fl.learning.tff.stateful import without_state
+
+    build = build_keras_3_model if has_keras_3() else build_keras_model
+    return np.asarray(build(without_state(task.architecture) or task.architecture, model).predict(x, verbose=0))
 
 
 def read_as(

@@ -19,7 +19,7 @@ from fabric_fl.data.schema import Column, Number
 from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.kinds import kind_of
 from fabric_fl.learning.policy import decide
-from fabric_fl.learning.prediction import like_input, predict, predict_table
+from fabric_fl.learning.prediction import like_input, predict, predict_arrays, predict_table, takes_arrays
 from fabric_fl.learning.trainer import TrainingTask
 from fl_chaincode.errors import FLError
 from fl_chaincode.records import Task
@@ -70,13 +70,15 @@ class SavedModel:
         return content.getvalue()
 
     def predict(self, records: Any, reading: ReadingOptions | None = None) -> Any:
-        """Predict the target of one record, a DataFrame, a file or a cursor, as `Participant.predict` does.
+        """Predict the target of one record, a DataFrame, a file, a cursor or arrays, as `Participant.predict` does.
 
         Args:
             records: The records.
             reading: What their headers stand for, where these are not the schema's.
         """
         task = TrainingTask.from_spec(self.task)
+        if takes_arrays(task, records):
+            return predict_arrays(task, self.weights, records)
         if isinstance(records, Mapping):
             return predict(task, self.weights, records, reading)
         return like_input(records, *predict_table(task, self.weights, records, reading))

@@ -21,6 +21,12 @@ _CHECK_S = 30.0
 """Seconds between two checks whether the task needs an organisation that has left."""
 
 
+class Waiting(str):
+    """A sentence that only says for whom a task waits, so that a listener can tell it from a warning."""
+
+    __slots__ = ()
+
+
 class Announcer:
     """Say for whom a task waits, whenever that changes, and whose updates were refused.
 
@@ -68,7 +74,7 @@ class Announcer:
             told = joined(" and ", map(str, now))
             if any(isinstance(wait, NewPatients) and self._msp_id in wait.organisations for wait in now):
                 told += ". When your table has new ones, stop this program and start it again"
-            self._tell(with_names(f"{name_of(status.task)} " + told, self._ledger))
+            self._tell(Waiting(with_names(f"{name_of(status.task)} " + told, self._ledger)))
 
     def _has_stopped(self, status: TaskStatus) -> bool:
         """Return whether the task can never continue, and report it once. The ledger is asked only now and then."""
@@ -96,7 +102,7 @@ class Announcer:
 
 def awaits_creation(task: str, sponsor: str, ledger: FLLedger) -> str:
     """Return who is to create a task after its data was counted."""
-    return with_names(f"the data is counted; {task} waits for " + called(sponsor) + " to create it", ledger)
+    return Waiting(with_names(f"the data is counted; {task} waits for " + called(sponsor) + " to create it", ledger))
 
 
 def with_names(text: str, ledger: FLLedger) -> str:

@@ -6,6 +6,9 @@ from fabric_fl.blobs import BlobStore
 from fabric_fl.explain.duties import command_line
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.paying import entries_covering, pay_from
+from fabric_fl.tasks.hidden import require_hidden
+from fabric_fl.tasks.naming import require_unnamed
+from fabric_fl.tasks.resolving import resolve, with_msp_ids
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode.records import Task
 
@@ -25,11 +28,35 @@ def create_task(ledger: FLLedger, store: BlobStore, msp_id: str, draft: TaskDraf
         LedgerRefused: The contract refuses the specification, or the sponsor has too few tokens.
         BlobStoreError: The store cannot take the model.
     """
+    draft = with_msp_ids(ledger, draft)
     require_funds(ledger, msp_id, draft)
     # first, so that nobody reads a task whose model is nowhere
     store.put(draft.initial)
     budget = draft.spec["budget"]
     return pay_from(ledger, msp_id, budget, lambda inputs: ledger.create_task(draft.spec, inputs))
+
+
+def checked_draft(
+    ledger: FLLedger, msp_id: str, draft: TaskDraft, *, accept: bool = False
+) -> tuple[TaskDraft, list[str]]:
+    """Return a draft with MSP IDs, and notes for its creator. This comes before any organisation works for the task.
+
+    Args:
+        ledger: Read, never written.
+        msp_id: The creator, who pays the reward budget.
+        draft: The task.
+        accept: Create it although, together with other tasks, it reveals a single organisation's update or totals.
+
+    Raises:
+        FabricFLError: A name is unknown, tokens are missing, or the task would reveal too much.
+    """
+    draft = resolve(ledger, draft)
+    require_funds(ledger, msp_id, draft)
+    if accept:
+        return draft, []
+    notes = list(require_hidden(ledger, draft.spec))
+    require_unnamed(ledger, draft.spec)
+    return draft, notes
 
 
 def require_funds(ledger: FLLedger, msp_id: str, draft: TaskDraft) -> None:

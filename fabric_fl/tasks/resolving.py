@@ -42,7 +42,7 @@ def resolve(ledger: FLLedger, draft: TaskDraft, existing: Task | None = None) ->
     if _has_names(spec):
         participants = ledger.participants()
         for field in ("trainers", "validators"):
-            spec[field] = [msp_id_of(name, participants) for name in spec[field]]
+            spec[field] = [msp_id_of(name, participants, field) for name in spec[field]]
         if spec.get("crossing"):
             spec["data"] = _with_ids(spec, participants)
     if "validators" in draft.defaults:
@@ -56,6 +56,16 @@ def resolve(ledger: FLLedger, draft: TaskDraft, existing: Task | None = None) ->
         if task is not None:
             spec = _as_created(spec, task, draft.defaults.intersection(fields))
     return replace(draft, spec=spec)
+
+
+def with_msp_ids(ledger: FLLedger, draft: TaskDraft) -> TaskDraft:
+    """Return the resolved draft if it calls an organisation by its registered name, and otherwise the draft itself."""
+    if not _has_names(draft.spec):
+        return draft
+    named = {*draft.spec["trainers"], *draft.spec["validators"]}
+    participants = ledger.participants()
+    others = {folded(name) for name in named - {participant.msp_id for participant in participants}}
+    return resolve(ledger, draft) if any(folded(member.name) in others for member in participants) else draft
 
 
 def _as_created(spec: dict[str, Any], existing: Task, defaults: frozenset[str]) -> dict[str, Any]:
@@ -91,8 +101,12 @@ def _has_names(spec: Mapping[str, Any]) -> bool:
     return all(isinstance(names, list) and all(isinstance(name, str) for name in names) for names in named)
 
 
-def msp_id_of(name: str, participants: Sequence[Participant]) -> str:
-    """Return the MSP id that stands there, or that of who has registered under this name."""
+def msp_id_of(name: str, participants: Sequence[Participant], field: str = "trainers") -> str:
+    """Return the MSP ID of a registered organisation, given that ID or its name.
+
+    Raises:
+        TaskFileError: No organisation has this name, or several have. The message begins with `field`.
+    """
     if any(participant.msp_id == name for participant in participants):
         return name
     called = [participant.msp_id for participant in participants if folded(participant.name) == folded(name)]
@@ -100,6 +114,6 @@ def msp_id_of(name: str, participants: Sequence[Participant]) -> str:
         return called[0]
     registered = ", ".join(f"{participant.name} ({participant.msp_id})" for participant in participants) or "nobody"
     raise TaskFileError(
-        f"trainers: {len(called) or 'nobody'} registered as {name!r}" + (", so its MSP id is needed" if called else ""),
+        f"{field}: {len(called) or 'nobody'} registered as {name!r}" + (", so its MSP id is needed" if called else ""),
         remedy=f"Registered are: {registered}.",
     )

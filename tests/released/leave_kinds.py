@@ -141,19 +141,19 @@ def facts(me: Participant, task: str) -> dict:
     """Return what a finished task says: its digests, payments, the numbers of its table and a prediction."""
     model = me.latest(task)
     kind = model.task.model.kind
-    found = {
+    said = {
         "kind": kind,
         "digests": [record.digest for record in me.ledger.models(task)],
         "paid": {msp_id: account.paid for msp_id, account in me.ledger.scores(task).participants.items()},
     }
     if kind_of(kind).results:
         report = part_of(kind, "results")(TrainingTask.from_spec(model.task), model.weights)
-        found["records"] = [dict(record) for record in report.records]
+        said["records"] = [dict(record) for record in report.records]
     if task == "policy":
-        found["action"] = me.decide(model, [0.9])
+        said["action"] = me.decide(model, [0.9])
     elif kind_of(kind).outputs and model.task.data is not None and kind != "keras":
-        found["prediction"] = me.predict(model, RECORD)
-    return json.loads(json.dumps(found, default=float))
+        said["prediction"] = me.predict(model, RECORD)
+    return json.loads(json.dumps(said, default=float))
 
 
 def leave(folder: Path) -> None:
@@ -179,7 +179,7 @@ def leave(folder: Path) -> None:
         shutil.rmtree(home / "logs")
         pack(home, folder / "kinds.tar.xz")
         (folder / "kinds-export.tar.xz").write_bytes(lzma.compress(export.read_bytes(), preset=9))
-        lines = (f"{json.dumps(task)}: {json.dumps(found)}" for task, found in expected.items())
+        lines = (f"{json.dumps(task)}: {json.dumps(said)}" for task, said in expected.items())
         (folder / "kinds.json").write_text("{\n" + ",\n".join(lines) + "\n}\n")
 
 

@@ -31,7 +31,7 @@ def folder(tmp_path_factory):
 
 
 def test_there_is_a_task_of_every_kind_that_the_version_had():
-    kinds = {found["kind"] for found in TASKS.values()}
+    kinds = {said["kind"] for said in TASKS.values()}
 
     assert len(kinds) == 14
     assert kinds <= {*KINDS, *CROSSED}
@@ -41,12 +41,12 @@ def test_there_is_a_task_of_every_kind_that_the_version_had():
 def test_a_task_has_the_same_models_payments_numbers_and_predictions(folder, task):
     expected = dict(TASKS[task])
     with Participant.connect(folder, trainer=NoData()) as me:
-        found = facts(me, task)
+        said = facts(me, task)
 
-    for now, then in zip(found.pop("records", []), expected.pop("records", []), strict=True):
+    for now, then in zip(said.pop("records", []), expected.pop("records", []), strict=True):
         assert {name: now[name] for name in then} == pytest.approx(then, rel=1e-9, nan_ok=True)
-    assert found.pop("prediction", {}) == pytest.approx(expected.pop("prediction", {}), rel=1e-9)
-    assert found == expected
+    assert said.pop("prediction", {}) == pytest.approx(expected.pop("prediction", {}), rel=1e-9)
+    assert said == expected
 
 
 def test_every_round_is_recomputed_to_the_same_digest(folder, tmp_path):

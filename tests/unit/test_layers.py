@@ -17,6 +17,7 @@ import pytest
 ROOT = Path(__file__).parents[2]
 # what stands at the left imports nothing of what stands at the right
 ABOVE = {"audit", "cli", "coordinator", "desk", "devices", "explain", "network", "participant", "roles", "tasks"}
+ABOVE |= {"sdk"}
 FORBIDDEN = {
     "blobs": ABOVE | {"learning", "ledger", "scoring"},
     "aggregation": ABOVE | {"learning", "ledger", "scoring"},
@@ -109,7 +110,7 @@ def test_what_goes_into_peers_images_takes_nothing_else_of_the_kit() -> None:
 
 
 @pytest.mark.text
-def test_nothing_but_the_command_line_and_what_serves_tests_starts_networks() -> None:
+def test_only_the_command_line_the_local_network_and_what_serves_tests_start_networks() -> None:
     starting = {
         source
         for source, name in imports()
@@ -117,7 +118,7 @@ def test_nothing_but_the_command_line_and_what_serves_tests_starts_networks() ->
         and not name.startswith(f"fabric_fl.{source}")
     }
 
-    assert starting == {"cli", "testing"}
+    assert starting == {"cli", "sdk", "testing"}
 
 
 def test_what_runs_on_a_device_imports_the_standard_library_and_numpy_alone() -> None:

@@ -18,6 +18,7 @@ from fabric_fl.learning.keras.versions import as_keras_2, is_of_keras_3
 from fabric_fl.learning.model import ModelDescription
 from fabric_fl.learning.optimizers import DEFAULTS, settings_of
 from fabric_fl.learning.probe import APART
+from fabric_fl.learning.tff.objects import unwrapped
 from fabric_fl.learning.tff.runtime import federated, quiet, tensorflow
 
 logger = logging.getLogger(__name__)
@@ -45,13 +46,18 @@ def describe_keras_model(model: Any, loss: str) -> ModelDescription:
     """Turn a Keras model into data: its architecture as JSON and its weights as they are now.
 
     Args:
-        model: A built Sequential or functional model of `tf.keras` or Keras 3, with one input and one output.
+        model: A built Sequential or functional model of `tf.keras` or Keras 3, with one input and one output;
+            or a function that returns one, or a `model_fn` of TensorFlow Federated.
         loss: One of `LOSSES`.
 
     Raises:
         ModelError: It is made of more than known layers, is not built, or has weights that are not float32.
     """
     require_loss(loss)
+    model = unwrapped(model).model
+    if not hasattr(model, "to_json"):
+        message = f"a {type(model).__name__} is not a Keras model"
+        raise ModelError(message, code="FL-MODEL-KIND", remedy="Pass a Sequential or functional Keras model.")
     try:
         architecture = as_keras_2(model.to_json())
     except (NotImplementedError, TypeError, ValueError) as error:

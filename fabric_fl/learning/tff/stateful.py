@@ -14,18 +14,18 @@ from fabric_fl.learning.trainer import TrainingTask
 
 def without_state(architecture: str) -> str | None:
     """Return the architecture for scoring, where each example starts from an empty state; None if it has no state."""
-    found = []
+    with_state = []
 
     def changed(settings: dict[str, Any]) -> dict[str, Any]:
         if settings.get("stateful"):
-            found.append(settings)
+            with_state.append(settings)
             settings["stateful"] = False
         if settings.get("batch_input_shape"):
             settings["batch_input_shape"] = _any_batch(settings["batch_input_shape"])
         return settings
 
     stateless = json.loads(architecture, object_hook=changed)
-    return json.dumps(stateless) if found else None
+    return json.dumps(stateless) if with_state else None
 
 
 def _any_batch(shape: Any) -> Any:

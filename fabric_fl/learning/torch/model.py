@@ -27,6 +27,7 @@ from fabric_fl.learning.torch.losses import LOSSES
 from fabric_fl.learning.torch.recipe import FACTORY, KIND, OWN, Recipe, require_alike, versions_of
 from fabric_fl.learning.torch.runtime import adapters, pytorch
 from fabric_fl.learning.trainer import TrainingTask
+from fl_chaincode.records import Task
 from hlf.machine.strictyaml import Field
 
 _STATISTICS = ("running_mean", "running_var")
@@ -248,24 +249,37 @@ def made_module(recipe: Recipe, allow: Collection[str] = ()) -> Any:
         return recipe.make(allow)
 
 
-def module_of(architecture: str, model: ModelBlob) -> Any:
-    """Return a task's module with a committed model's weights, made by its factory.
+def module_of(architecture: str, model: ModelBlob, net: Any = None) -> Any:
+    """Return a task's module with a committed model's weights: `net`, or one that its factory makes.
 
     Raises:
         ModelError: Its factory is not allowed, or makes another module than the sponsor's.
     """
     recipe = Recipe.from_text(architecture)
-    module = TaskModule(made_module(recipe), recipe)
+    module = TaskModule(made_module(recipe) if net is None else net, recipe)
     module.require(recipe, model.layout)
     module.load(model)
     return module.net.eval()
 
 
-def answers_of(task: TrainingTask, model: ModelBlob, x: Array) -> Array:
-    """Return what a committed model says of features `[n, …]`, float64."""
-    module, torch = module_of(task.architecture, model), pytorch()
+def committed_module(task: Task, model: ModelBlob, net: Any = None) -> Any:
+    """Return `module_of` for a task's record."""
+    return module_of(task.model.architecture, model, net)
+
+
+def answers_of(task: TrainingTask, model: ModelBlob, x: Array, net: Any = None) -> Array:
+    """Return a committed model's outputs for features `[n, …]`, float64.
+
+    Args:
+        task: Its factory makes the module, unless `net` is given.
+        model: The committed weights.
+        x: The features.
+        net: The module, with these weights.
+    """
+    module, torch = module_of(task.architecture, model) if net is None else net, pytorch()
+    takes_words = Recipe.from_text(task.architecture).probe.high is not None
     with torch.no_grad():
-        outputs = outputs_of(module(torch.from_numpy(x.astype(np.float32))))
+        outputs = outputs_of(module(torch.from_numpy(x.astype(np.int64 if takes_words else np.float32))))
     return np.asarray(outputs.double().numpy())
 
 

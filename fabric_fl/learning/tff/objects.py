@@ -1,0 +1,63 @@
+"""TensorFlow Federated's own objects in place of a model. This is the only module that reads their private parts."""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple
+
+from fabric_fl.learning.errors import ModelError
+
+_WHY = "a majority of organisations must recompute the aggregate bit for bit, so a task cannot carry code"
+_FIELDS = (
+    "The task's `server` field chooses the server step (FedAvg, FedAvgM, FedAdam, …), `aggregation` clipping and "
+    "robust rules, `masking` secure aggregation and `privacy` differential privacy. See docs/tff.md."
+)
+
+
+class Unwrapped(NamedTuple):
+    """A model, and the loss and metrics that came with it."""
+
+    model: Any
+    loss: Any = None
+    metrics: tuple[Any, ...] = ()
+
+
+def is_from(thing: Any, *packages: str) -> bool:
+    """Return whether an object's class comes from one of these packages, without importing them."""
+    return any(kind.__module__.partition(".")[0] in packages for kind in type(thing).__mro__)
+
+
+def unwrapped(model: Any) -> Unwrapped:
+    """Return the model behind a function that makes one, a `model_fn` or the result of `from_keras_model`.
+
+    Raises:
+        ModelError: It is another object of TensorFlow Federated, from which no architecture can be read.
+    """
+    if callable(model) and not is_from(model, "keras", "tf_keras", "torch", "tensorflow_federated"):
+        model = model()
+    if not is_from(model, "tensorflow_federated"):
+        return Unwrapped(model)
+    require_no_process(model, "the model")
+    if not hasattr(model, "_keras_model"):
+        raise ModelError(
+            f"a {type(model).__name__} holds no Keras architecture, which a task needs",
+            code="FL-MODEL-KIND",
+            remedy="Pass the Keras model from which it was made, or the function that returns that model.",
+        )
+    if len(model._loss_fns) != 1:
+        raise ModelError("a model has one loss", code="FL-MODEL-OPTION", remedy="Build it with one output.")
+    return Unwrapped(model._keras_model, model._loss_fns[0], tuple(model._metrics))
+
+
+def require_no_process(thing: Any, what: str) -> None:
+    """Reject a `LearningProcess` or an aggregator.
+
+    Args:
+        thing: Any argument of a call.
+        what: How the message refers to it.
+
+    Raises:
+        ModelError: It is one (FL-MODEL-UNSAFE).
+    """
+    names = " ".join(kind.__name__ for kind in type(thing).__mro__)
+    if is_from(thing, "tensorflow_federated") and ("Process" in names or "AggregationFactory" in names):
+        raise ModelError(f"{what} is a {type(thing).__name__}, but {_WHY}", code="FL-MODEL-UNSAFE", remedy=_FIELDS)

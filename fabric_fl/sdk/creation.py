@@ -1,0 +1,97 @@
+"""Creating tasks from a program."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from copy import deepcopy
+from typing import Any
+
+from fabric_fl.blobs import BlobReader, BlobStore
+from fabric_fl.countingtask import newest_record
+from fabric_fl.learning.tff.objects import is_from
+from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.tasks.arguments import draft_of
+from fabric_fl.tasks.counting import count_data
+from fabric_fl.tasks.creating import checked_draft, create_task
+from fabric_fl.tasks.taskfile import TaskDraft
+from fl_chaincode.records import ACTIVE, Task
+
+
+class Creator:
+    """Create tasks in the name of one organisation.
+
+    Args:
+        msp_id: The organisation, which pays the reward budget.
+        ledger: The contract.
+        store: The organisation's own store, from which the others fetch the initial model.
+        reader: Fetches the initial counts.
+        notify: Receives what the creator should know about a new task.
+
+    Attributes:
+        modules: A copy of the PyTorch module of each task that was created from one, by the task's ID.
+    """
+
+    def __init__(
+        self, msp_id: str, ledger: FLLedger, store: BlobStore, reader: BlobReader, notify: Callable[[str], None]
+    ) -> None:
+        self._msp_id, self._ledger, self._store, self._reader = msp_id, ledger, store, reader
+        self._notify = notify
+        self._uncounted: dict[str, TaskDraft] = {}
+        self.modules: dict[str, Any] = {}
+
+    def create(self, task: str, model: Any, fields: Mapping[str, Any], *, accept: bool) -> Task:
+        """Create a task, as `Participant.create_task` describes it."""
+        existing = self._ledger.find_task(task)
+        trainers = self._registered() if existing is None else existing.trainers
+        draft = draft_of(model, {**fields, "id": task, "trainers": fields.get("trainers") or trainers})
+        draft, notes = checked_draft(self._ledger, self._msp_id, draft, accept=accept)
+        created = self._create(draft)
+        if is_from(model, "torch"):
+            self.modules[task] = deepcopy(model)
+        if created is None:
+            self._uncounted[task] = draft
+            notes.append(
+                f"First, each organisation counts its records for {task}. Your call of `train` then creates the task; "
+                "so does this call, if you repeat it."
+            )
+        if "masking" not in draft.spec:
+            notes.append(
+                f"{task} is not masked: its validators can read each organisation's update. "
+                'To hide the updates, add masking={"groups": 1}.'
+            )
+        for note in (*draft.notes, *notes) if existing is None else ():
+            self._notify(note)
+        return created or newest_record(self._ledger, task)
+
+    def create_if_counted(self, task: str) -> None:
+        """Create a task that waited for its initial counts, if this object began it and the counts are complete."""
+        if task in self._uncounted and self._create(self._uncounted[task]) is not None:
+            del self._uncounted[task]
+
+    def _registered(self) -> tuple[str, ...]:
+        """Return the MSP IDs of the organisations that can train."""
+        members = self._ledger.participants()
+        able = [member.msp_id for member in members if member.status == ACTIVE and "trainer" in member.roles]
+        if not able:
+            raise LedgerRefused(
+                "FL-PARTICIPANT-UNKNOWN",
+                "no organisation is registered as a trainer",
+                remedy="Each organisation registers once, with `me.register(name)`.",
+            )
+        return tuple(able)
+
+    def _create(self, draft: TaskDraft) -> Task | None:
+        """Create a task; return None while the organisations count their records for it."""
+        ready = count_data(self._ledger, self._store, self._reader, draft)
+        try:
+            return None if ready is None else create_task(self._ledger, self._store, self._msp_id, ready)
+        except LedgerRefused as error:
+            name = draft.spec["id"]
+            if error.code != "FL-CONFLICT" or self._ledger.find_task(name) is None:
+                raise
+            raise LedgerRefused(
+                error.code,
+                f"the task {name} exists with other fields, layer names or initial weights, and a task never changes",
+                remedy=f"To continue it, call `train({name!r}, …)` without `create_task`. To start again, choose "
+                "another ID.",
+            ) from None

@@ -1,0 +1,10 @@
+"""Errors of the calls of a training job."""
+
+from fabric_fl.errors import FabricFLError
+
+
+class UnknownNameError(FabricFLError, KeyError):
+    """No organisation has this name."""
+
+    code = "FL-NAME-UNKNOWN"
+    remedy = "Use an organisation's registered name or its MSP ID."

@@ -1,0 +1,286 @@
+"""A network of several organisations on this computer, for trying a task.
+
+Nothing is simulated: each organisation has its own identity, folder and store, and every update is an endorsed
+transaction. Only the training runs in one process, with a thread for each organisation.
+"""
+
+from __future__ import annotations
+
+import logging
+import subprocess
+import sys
+import tempfile
+import threading
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import FIRST_EXCEPTION, Future, ThreadPoolExecutor, wait
+from contextlib import ExitStack, contextmanager, suppress
+from copy import deepcopy
+from functools import partial
+from pathlib import Path
+from types import TracebackType
+from typing import Any, Self
+
+from fabric_fl import network
+from fabric_fl.countingtask import newest_record
+from fabric_fl.data.words import folded
+from fabric_fl.errors import FabricFLError
+from fabric_fl.learning import DataError
+from fabric_fl.learning.tff.data import is_client_data
+from fabric_fl.ledger.names import listed
+from fabric_fl.network import Consortium, NetworkError
+from fabric_fl.network.home import Home
+from fabric_fl.network.plan import load_asked
+from fabric_fl.notebook import TaskBar, in_cell
+from fabric_fl.participant import Participant
+from fabric_fl.roles.announcer import Waiting
+from fabric_fl.sdk.errors import UnknownNameError
+from fabric_fl.sdk.result import Result
+from fl_chaincode.records import Task
+
+__all__ = ["LocalNetwork", "local_network"]
+
+logger = logging.getLogger(__name__)
+
+_LOOK_S = 0.25
+_READY_S = 300.0  # Fabric's own programs need a minute on a busy computer.
+_GUARD = """\
+import sys
+if not sys.stdin.read():
+    import shutil
+    from fabric_fl import network
+    network.down(sys.argv[1])
+    for temporary in sys.argv[2:]:
+        shutil.rmtree(temporary, ignore_errors=True)
+"""
+"""A program that ends the network if its input closes without a word, as it does when this process is killed."""
+
+
+def local_network(
+    names: Sequence[str], *, tokens: int = 0, engine: str = "devnet", directory: str | Path | None = None
+) -> LocalNetwork:
+    """Start a network on this computer, and register an organisation for each name.
+
+    The network ends with its `with` block, with `close`, or with this process.
+
+    Args:
+        names: The organisations. Their MSP IDs are Org1MSP, Org2MSP and so on.
+        tokens: Tokens to issue to the first organisation, for the reward budgets of its tasks.
+        engine: `devnet`, the embedded ledger; or `fabric`, Hyperledger Fabric's programs from PATH or FABRIC_BIN.
+        directory: Folder in which the network's state is kept. The same call continues from it, and issues no
+            further tokens. By default, a temporary folder is used and deleted.
+
+    Raises:
+        NetworkError: The arguments are not valid, or the network does not start.
+    """
+    _require_names(names)
+    if not isinstance(tokens, int) or tokens < 0:
+        raise NetworkError(f"tokens is {tokens!r}", remedy="Give a whole number, 0 or more.")
+    with ExitStack() as resources:
+        profiles = resources.enter_context(_running(len(names), engine, directory))
+        notify = _Notices()
+        members = [resources.enter_context(Participant.connect(profile, on_wait=notify)) for profile in profiles]
+        _register(members, names)
+        for me in members[: len(members) // 2 + 1] if tokens else ():
+            me.ledger.issue(f"local-{tokens}", members[0].msp_id, tokens)
+        return LocalNetwork(dict(zip(names, members, strict=True)), resources.pop_all())
+
+
+class LocalNetwork(Mapping[str, Participant]):
+    """A running network, which `local_network` returns. It maps each organisation's name to its `Participant`."""
+
+    def __init__(self, members: Mapping[str, Participant], resources: ExitStack) -> None:
+        self._members = dict(members)
+        self._resources = resources
+        modules: dict[str, Any] = {}
+        for me in members.values():
+            me.creator.modules = modules  # On one computer, all have the PyTorch module that one of them brought.
+
+    def __getitem__(self, name: str) -> Participant:
+        """Return an organisation by its name or MSP ID."""
+        return self._members[self._name_of(name)]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._members)
+
+    def __len__(self) -> int:
+        return len(self._members)
+
+    def train(self, task: str, data: Any, *, holdout: Any = None, **options: Any) -> Result:
+        """Let all organisations of a task take part until it has ended.
+
+        If one of them fails, all stop, and its error is raised. Calling this again continues the task.
+
+        Args:
+            task: ID of the task.
+            data: Each trainer's data by its name, as `Participant.train` takes them; or a `ClientData` whose client
+                IDs are the names.
+            holdout: A share of each organisation's data, such as 0.2; or held-out data by name, like `data`.
+            options: For each organisation's `Participant.train`. `progress` shows or hides the progress bar, which by
+                default is shown in a terminal and in a notebook.
+
+        Raises:
+            DataError: A trainer has no data, or data are given for an organisation without a part in the task.
+            FabricFLError: An organisation's `train` failed. A note on the error names the organisation.
+        """
+        record = newest_record(next(iter(self.values())).ledger, task)
+        is_share = holdout is None or isinstance(holdout, int | float)
+        given = self._by_name(data, "data", record)
+        held_out = dict.fromkeys(given, holdout) if is_share else self._by_name(holdout, "holdout", record)
+        trainers = [name for name, me in self.items() if me.msp_id in record.trainers]
+        if record.crossing is None and (missing := [name for name in trainers if name not in given]):
+            raise DataError(
+                f"{task} needs the data of {listed(missing)}",
+                code="FL-DATA-EMPTY",
+                remedy="Add them to `data`, or name the organisations that train with `create_task(…, trainers=[…])`.",
+            )
+        shown = options.pop("progress", None)
+        stop = options.pop("stop", None) or threading.Event()
+        jobs: dict[str, Callable[[], Any]] = {}
+        for name, me in self.items():
+            if me.msp_id in (*record.trainers, *record.validators):
+                own = {"holdout": held_out.get(name), **options} if name in given else {}
+                if own.get("model") is not None:  # A PyTorch module is trained in place.
+                    own["model"] = deepcopy(own["model"])
+                jobs[name] = partial(me.train, task, given.get(name), stop=stop, progress=False, **own)
+            elif me.msp_id == record.sponsor and record.id != task:
+                jobs[name] = partial(me.await_task, task, record, stop)
+        results = self._run(task, jobs, stop, shown=(in_cell() or sys.stderr.isatty()) if shown is None else shown)
+        result: Result = results[trainers[0]]
+        return result
+
+    def close(self) -> None:
+        """End the network and every organisation's connection."""
+        self._resources.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        self.close()
+
+    def __repr__(self) -> str:
+        return f"LocalNetwork({list(self._members)})"
+
+    def _run(
+        self, task: str, jobs: Mapping[str, Callable[[], Any]], stop: threading.Event, *, shown: bool
+    ) -> dict[str, Any]:
+        """Run each organisation's job in a thread, and return the results by name."""
+        ledger = next(iter(self.values())).ledger
+        with TaskBar(shown=shown) as bar, ThreadPoolExecutor(len(jobs), "organisation") as pool:
+            try:
+                futures = {name: pool.submit(job) for name, job in jobs.items()}
+                while True:
+                    ended, running = wait(futures.values(), _LOOK_S, FIRST_EXCEPTION)
+                    _raise_first_error({name: future for name, future in futures.items() if future in ended})
+                    if shown:
+                        with suppress(FabricFLError):  # The task may not exist until the records are counted.
+                            bar.look(ledger.status(task))
+                    if not running:
+                        return {name: future.result() for name, future in futures.items()}
+            except BaseException:
+                stop.set()
+                raise
+
+    def _by_name(self, data: Any, what: str, task: Task) -> dict[str, Any]:
+        if is_client_data(data):
+            data = {name: data.create_tf_dataset_for_client(name) for name in data.client_ids}
+        if not isinstance(data, Mapping):
+            raise DataError(
+                f"{what} is a {type(data).__name__}, which does not say whose data are whose",
+                code="FL-DATA-TYPE",
+                remedy=f"Map the names to the data, such as {{{next(iter(self))!r}: (x, y), …}}.",
+            )
+        named = {self._name_of(name): item for name, item in data.items()}
+        if idle := [name for name in named if self[name].msp_id not in (*task.trainers, *task.validators)]:
+            raise DataError(
+                f"{what} names {listed(idle)}, but the task does not",
+                code="FL-TASK-NOT-NAMED",
+                remedy="Leave these data out, or create a task with these organisations among its `trainers`.",
+            )
+        return named
+
+    def _name_of(self, given: str) -> str:
+        for name, me in self._members.items():
+            if given == me.msp_id or folded(str(given)) == folded(name):
+                return name
+        raise UnknownNameError(f"this network has no organisation {given!r}", remedy=f"It has {listed(list(self))}.")
+
+
+class _Notices:
+    """Log what several organisations report only once, and not that they wait for each other."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._seen: set[str] = set()
+
+    def __call__(self, notice: str) -> None:
+        with self._lock:
+            is_new = notice not in self._seen
+            self._seen.add(notice)
+        if is_new:
+            logger.log(logging.INFO if isinstance(notice, Waiting) else logging.WARNING, "%s", notice)
+
+
+def _raise_first_error(ended: Mapping[str, Future[Any]]) -> None:
+    for name, future in ended.items():
+        if (error := future.exception()) is not None:
+            error.add_note(f"This happened at {name}. The other organisations were stopped.")
+            raise error
+
+
+def _require_names(names: Sequence[str]) -> None:
+    remedy = 'Give a list of different names, such as ["North", "South", "East"].'
+    if isinstance(names, str) or not isinstance(names, Sequence) or not names:
+        raise NetworkError(f"the names of the organisations are {names!r}", remedy=remedy)
+    if not all(isinstance(name, str) and name.strip() for name in names):
+        raise NetworkError("each organisation needs a name", remedy=remedy)
+    if len({folded(name) for name in names}) < len(names):
+        raise NetworkError("two organisations have the same name", remedy=remedy)
+
+
+def _register(members: Sequence[Participant], names: Sequence[str]) -> None:
+    known = {member.msp_id: member.name for member in members[0].ledger.participants()}
+    for me, name in zip(members, names, strict=True):
+        if me.msp_id not in known:
+            me.register(name)
+        elif known[me.msp_id] != name:
+            raise NetworkError(
+                f"the directory holds a network of {listed(list(known.values()))}",
+                remedy="Give the same names in the same order, or another directory.",
+            )
+
+
+@contextmanager
+def _running(count: int, engine: str, directory: str | Path | None) -> Iterator[list[Path]]:
+    """Run a network, and yield each organisation's folder."""
+    with ExitStack() as resources:
+        temporary = [] if directory else [resources.enter_context(tempfile.TemporaryDirectory(prefix="fabric-fl-"))]
+        home = Home.at(directory or temporary[0])
+        consortium = Consortium.default(count).on_free_ports()
+        if home.record.exists():
+            consortium = _continued(home, count)
+        # A separate session keeps Ctrl-C from reaching the guard.
+        command = [sys.executable, "-c", _GUARD, str(home.root), *temporary]
+        guard = subprocess.Popen(command, stdin=subprocess.PIPE, start_new_session=True)
+        resources.callback(guard.communicate, b"ended")
+        resources.callback(network.down, home.root)
+        in_memory = engine == "devnet" and not directory
+        yield network.up(consortium, home=home.root, engine=engine, memory=in_memory, timeout_s=_READY_S).profiles()
+
+
+def _continued(home: Home, count: int) -> Consortium:
+    """Return the consortium of a network that was started before, and that no other program is using."""
+    if network.status(home.root).processes:
+        raise NetworkError(
+            f"the network in {home.root} is running",
+            remedy=f"Connect to it with `fabric_fl.connect`, or end it with {home.command('network', 'down')}.",
+        )
+    consortium = load_asked(home).consortium
+    if len(consortium.organisations) != count:
+        raise NetworkError(
+            f"{home.root} holds a network of {len(consortium.organisations)} organisations, not {count}",
+            remedy="Give the same names as before, or another directory.",
+        )
+    return consortium

@@ -1,0 +1,133 @@
+"""What a task has yielded: the committed model, each organisation's contribution and payment, and the rounds."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import Any
+
+from fabric_fl.data.words import folded
+from fabric_fl.explain.history import history_rows
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.names import listed
+from fabric_fl.models import CommittedModel
+from fabric_fl.sdk.errors import UnknownNameError
+from fabric_fl.sdk.tables import Printed
+
+__all__ = ["History", "Result", "Score", "Scores"]
+
+
+@dataclass(frozen=True)
+class Score:
+    """One organisation's contribution to a task, and its payment.
+
+    Attributes:
+        name: Its registered name.
+        msp_id: Its MSP ID.
+        contribution: Value of its work so far; 1 is average. None if it was not scored.
+        payment: Tokens that it received, for training and for checking.
+    """
+
+    name: str
+    msp_id: str
+    contribution: float | None
+    payment: int
+
+
+class Scores(Printed, Mapping[str, Score]):
+    """Each organisation's `Score` by its registered name or MSP ID. It prints as a table.
+
+    Attributes:
+        note: A sentence that says why no organisation was scored; empty if any was.
+    """
+
+    def __init__(self, scores: Sequence[Score], note: str = "") -> None:
+        names = [folded(score.name) for score in scores]
+        self._scores = {score.name if names.count(folded(score.name)) == 1 else score.msp_id: score for score in scores}
+        self.note = note
+
+    def __getitem__(self, name: str) -> Score:
+        by_id = [score for score in self._scores.values() if score.msp_id == name]
+        by_name = [score for known, score in self._scores.items() if folded(known) == folded(str(name))]
+        for score in by_id or by_name:
+            return score
+        raise UnknownNameError(f"{name!r} has no part in this task", remedy=f"Choose among {listed(list(self))}.")
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._scores)
+
+    def __len__(self) -> int:
+        return len(self._scores)
+
+    def _cells(self) -> tuple[Sequence[str], Sequence[Sequence[str]]]:
+        return ("organisation", "contribution", "payment"), [
+            (name, "-" if score.contribution is None else f"{score.contribution:.2f}", f"{score.payment:,}")
+            for name, score in self._scores.items()
+        ]
+
+
+class History(Printed, list[dict[str, Any]]):
+    """A dict for each committed round: `model`, `round`, the metrics, `examples`, `trainers` and `digest`.
+
+    It prints as a table, and `pandas.DataFrame(history)` takes it.
+    """
+
+    def _cells(self) -> tuple[Sequence[str], Sequence[Sequence[str]]]:
+        last = ("trainers", "digest")
+        headings = [*dict.fromkeys(("model", "round", *(name for row in self for name in row if name not in last)))]
+        return [*headings, *last], [
+            (*(_number(row.get(name)) for name in headings), ", ".join(row["trainers"]), row["digest"][:12])
+            for row in self
+        ]
+
+
+@dataclass(frozen=True)
+class Result:
+    """What a task has yielded so far. It holds values, so it can be read after the connection is closed.
+
+    Attributes:
+        committed: The last committed model as the ledger names it: for `Participant.evaluate` and `predict`.
+        scores: Each organisation's contribution and payment.
+        history: A row for each committed round.
+    """
+
+    committed: CommittedModel
+    scores: Scores
+    history: History
+    _build: Callable[[CommittedModel], Any] = field(compare=False)
+
+    @classmethod
+    def read(cls, ledger: FLLedger, model: CommittedModel, build: Callable[[CommittedModel], Any]) -> Result:
+        """Read the scores and the history of a model's task. `build` returns the model in its own library."""
+        rows = [row for row in history_rows(ledger, model.task.id) if row["model"] <= model.number]
+        return cls(model, _scores(ledger, model), History(rows), build)
+
+    @cached_property
+    def model(self) -> Any:
+        """The last committed model in its own library: a Keras model, a `torch.nn.Module`, or a `SavedModel`."""
+        return self._build(self.committed)
+
+    @property
+    def number(self) -> int:
+        """How many models the task has committed; 0 stands for the initial model."""
+        return self.committed.number
+
+    @property
+    def digest(self) -> str:
+        """SHA-256 of the model's file, as on the ledger."""
+        return self.committed.digest
+
+    def __repr__(self) -> str:
+        return f"Result({self.committed.task.id!r}, number={self.number}, digest={self.digest[:12]}…)"
+
+
+def _number(value: float | None) -> str:
+    return "-" if value is None else f"{value:.4f}" if isinstance(value, float) else str(value)
+
+
+def _scores(ledger: FLLedger, model: CommittedModel) -> Scores:
+    board = ledger.scores(model.task.id)
+    names = {member.msp_id: member.name for member in ledger.participants()}
+    grades = {k: v / 1e6 for r in board.rounds if r.settlement for k, v in (r.settlement.grades or {}).items()}
+    return Scores([Score(names[m], m, grades.get(m), p.paid) for m, p in board.participants.items()])

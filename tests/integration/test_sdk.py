@@ -1,0 +1,237 @@
+"""The calls of a training job, on a local network: tasks, training, results and tokens."""
+
+import logging
+import os
+import signal
+import sqlite3
+import subprocess
+import sys
+import threading
+from contextlib import closing
+from pathlib import Path
+
+import numpy as np
+import pytest
+import waiting
+
+import fabric_fl as fl
+from fabric_fl.cli.session import open_session
+from fabric_fl.coordinator import create_task, read_task_file
+from fabric_fl.learning import DataError, NumpyTrainer, SavedModel, TrainerError, describe_mlp
+from fabric_fl.ledger import LedgerRefused
+from fabric_fl.network import NetworkError, leftovers
+from fabric_fl.network.home import Home
+from hlf.profile import ProfileError
+
+NAMES = ["North", "South", "East"]
+MODEL = describe_mlp([4, 1])
+SCHEMA = "columns:\n- {name: age, kind: number, low: 0, high: 100}\n- {name: sick, kind: yes-no}\ntarget: sick\n"
+
+
+def examples(seed, count=150):
+    random = np.random.default_rng(seed)
+    y = random.integers(0, 2, count)
+    return random.normal(size=(count, 4)) + 1.5 * y[:, None] - 0.75, y
+
+
+DATA = {name: examples(seed) for seed, name in enumerate(NAMES)}
+
+
+@pytest.fixture(scope="module")
+def network():
+    with fl.local_network(NAMES, tokens=5000) as started:
+        yield started
+
+
+def test_a_task_is_trained_scored_and_paid(network, caplog):
+    before = {name: network[name].balance() for name in NAMES}
+    task = network["North"].create_task("first", MODEL, rounds=3, budget=900)
+    result = network.train("first", DATA, holdout=0.2)
+
+    x, y = examples(9)
+    assert (task.trainers, task.masking, task.scoring.rule) == (("Org1MSP", "Org2MSP", "Org3MSP"), None, "standing")
+    assert isinstance(result.model, SavedModel)
+    assert ((result.model.predict(x)[:, 0] > 0.5) == y).mean() > 0.8
+    assert (result.number, result.digest) == (3, network["East"].ledger.latest_model("first").digest)
+    assert list(result.scores) == NAMES
+    assert np.mean([score.contribution for score in result.scores.values()]) == pytest.approx(1, abs=0.2)
+    assert result.scores["Org2MSP"].payment == network["South"].balance() - before["South"] > 0
+    assert [(row["model"], row["trainers"]) for row in result.history] == [(n, tuple(NAMES)) for n in (1, 2, 3)]
+    assert result.history[-1]["digest"] == result.digest
+    assert result.history[-1]["loss"] < result.history[0]["loss"]
+    assert str(result.scores).splitlines()[0].split() == ["organisation", "contribution", "payment"]
+    assert network["South"].evaluate(result.committed)["accuracy"] > 0.8
+    warnings = [record.getMessage() for record in caplog.records if record.levelno >= logging.WARNING]
+    assert [warning.partition(":")[0] for warning in warnings] == ["first is not masked"]
+
+    caplog.clear()
+    assert network["North"].create_task("first", MODEL, rounds=3, budget=900) == task
+    assert caplog.text == ""
+    with fl.connect(network["East"].profile) as auditor:
+        fetched = auditor.result("first")
+    assert (fetched.digest, dict(fetched.scores), fetched.history) == (
+        result.digest,
+        dict(result.scores),
+        result.history,
+    )
+    np.testing.assert_array_equal(fetched.model.predict(x), network["East"].predict(result.committed, x))
+    with pytest.raises(LedgerRefused, match="first exists with other fields") as error:
+        network["North"].create_task("first", MODEL, rounds=4, budget=900)
+    assert "train('first'" in error.value.remedy
+
+
+def test_a_seed_gives_the_same_digests_under_any_name(network):
+    digests = {}
+    for name, seed in (("seed-a", 7), ("seed-b", 7), ("seed-c", 8)):
+        network["South"].create_task(name, MODEL, rounds=2, k=2, seed=seed)
+        digests[name] = [row["digest"] for row in network.train(name, DATA).history]
+
+    assert digests["seed-a"] == digests["seed-b"] != digests["seed-c"]
+
+
+def test_in_one_masked_group_nobody_is_scored_and_a_sentence_says_why(network):
+    network["North"].create_task("masked", MODEL, rounds=1, masking={"groups": 1}, budget=300)
+    scores = network.train("masked", DATA, holdout=0.2).scores
+
+    assert [score.contribution for score in scores.values()] == [None] * 3
+    assert scores.note in str(scores)
+
+
+def test_an_organisation_without_data_only_validates(network):
+    network["North"].create_task("checked", MODEL, rounds=1, trainers=["north", "South"], validators=NAMES)
+    result = network.train("checked", {name: DATA[name] for name in NAMES[:2]}, holdout=0.2)
+
+    assert result.history[0]["trainers"] == ("North", "South")
+
+
+def test_tables_are_counted_before_the_task_is_created_and_a_cursor_is_read_once(network, tmp_path):
+    (tmp_path / "schema.yaml").write_text(SCHEMA)
+    rows = [[(20 + (7 * n + site) % 60, "yes" if n % 3 else "no") for n in range(60)] for site in range(3)]
+    tables = {}
+    for name, own in zip(NAMES[:2], rows, strict=False):
+        tables[name] = tmp_path / f"{name}.csv"
+        tables[name].write_text("age,sick\n" + "".join(f"{age},{sick}\n" for age, sick in own))
+    with closing(sqlite3.connect(":memory:", check_same_thread=False)) as database:
+        database.execute("create table patients (age, sick)")
+        database.executemany("insert into patients values (?, ?)", rows[2])
+        tables["East"] = database.execute("select * from patients")
+
+        counting = network["North"].create_task("sick", data=tmp_path / "schema.yaml", rounds=1)
+        result = network.train("sick", tables, holdout=0.2)
+
+    assert (counting.model.kind, result.committed.task.id, result.number) == ("counts", "sick", 1)
+    assert result.history[0]["trainers"] == tuple(NAMES)
+    assert set(result.model.predict({"age": 50})) == {"yes", "no"}
+
+
+def test_if_one_fails_all_stop_and_the_same_call_continues(network):
+    network["North"].create_task("again", MODEL, rounds=1)
+    with pytest.raises(DataError, match="shape") as error:
+        network.train("again", DATA | {"South": (np.zeros((5, 3)), np.zeros(5))})
+
+    assert "This happened at South" in error.value.__notes__[-1]
+    assert not [thread for thread in threading.enumerate() if thread.name.startswith("organisation")]
+    assert network.train("again", DATA).number == 1
+
+
+def test_one_organisation_trains_with_the_trainer_that_it_was_given(network, monkeypatch):
+    monkeypatch.setenv("FABRIC_FL_PROFILE", str(network["East"].profile))
+    with fl.connect(trainer=NumpyTrainer(DATA["East"])) as me:
+        me.create_task("single", MODEL, rounds=1, trainers=["East"])
+        assert me.train("single").number == 1
+    monkeypatch.delenv("FABRIC_FL_PROFILE")
+    with pytest.raises(ProfileError, match="no organisation's folder"):
+        fl.connect()
+
+
+@pytest.mark.parametrize(
+    ("data", "options", "kind", "says"),
+    [
+        ({"North": DATA["North"]}, {}, DataError, "needs the data of South and East"),
+        (DATA | {"West": DATA["East"]}, {}, KeyError, "no organisation 'West'"),
+        (DATA["North"], {}, DataError, "whose data are whose"),
+        (DATA, {"holdout": 20}, DataError, "share between 0 and 1, not 20"),
+        (DATA, {"epochs": 3}, TrainerError, "has no option epochs"),
+    ],
+)
+def test_what_cannot_be_used_is_rejected(network, data, options, kind, says):
+    network["North"].create_task("unused", MODEL)
+    with pytest.raises(kind, match=says) as error:
+        network.train("unused", data, **options)
+    assert isinstance(error.value, fl.FabricFLError)
+
+
+def test_a_task_file_may_call_its_trainers_by_name(network, tmp_path):
+    (tmp_path / "schema.yaml").write_text(SCHEMA.replace("high: 100", "high: 100, usual: [20, 70]"))
+    (tmp_path / "task.yaml").write_text("id: named\ntrainers: [South, Org3MSP]\ndata: schema.yaml\n")
+    with open_session(network["North"].profile) as session:
+        task = create_task(session.ledger, session.store, session.msp_id, read_task_file(tmp_path / "task.yaml"))
+
+    assert task.trainers == task.validators == ("Org2MSP", "Org3MSP")
+
+
+def test_tokens_are_paid_spent_on_compute_and_offered(network):
+    north, east = network["North"], network["East"]
+    before = north.balance(), east.balance()
+    east.ledger.publish_prices("prices", {"gpu-hour": 7})
+
+    for _ in range(2):
+        north.transfer("East", 10, request_id="once")
+    north.ledger.confirm_order(north.order("East", "gpu-hour", 3).request_id)
+    offer = north.offer(40, 1000)
+
+    assert (north.balance(), north.balance("East")) == (before[0] - 10 - 21 - 40, before[1] + 10 + 21)
+    assert (offer.amount, offer.price, offer.currency, offer.status) == (40, 1000, "EUR", "open")
+    for call in (north.balance, lambda name: north.transfer(name, 1)):
+        with pytest.raises(fl.FabricFLError, match="nobody registered as 'Eats'") as error:
+            call("Eats")
+        assert "East (Org3MSP)" in error.value.remedy
+    with pytest.raises(LedgerRefused, match="FL-TOKEN-FUNDS"):
+        north.transfer("East", 10**6)
+
+
+@pytest.mark.parametrize("names", ["North", [], ["North", "north"], ["North", ""], 3])
+def test_a_network_needs_a_list_of_different_names(names):
+    with pytest.raises(NetworkError):
+        fl.local_network(names)
+
+
+def test_a_directory_keeps_the_state_and_a_result_outlives_the_network(tmp_path):
+    with fl.local_network(["North"], tokens=50, directory=tmp_path) as network:
+        network["North"].create_task("kept", MODEL, rounds=1)
+        result = network.train("kept", {"North": DATA["North"]})
+        with pytest.raises(NetworkError, match="is running"):
+            fl.local_network(["North"], directory=tmp_path)
+    assert result.model.predict(DATA["North"][0]).shape == (150, 1)
+    assert not leftovers.find(Home.at(tmp_path))
+
+    with fl.local_network(["North"], tokens=50, directory=tmp_path) as network:
+        assert (network["North"].result("kept").digest, network["North"].balance()) == (result.digest, 50)
+    with pytest.raises(NetworkError, match="holds a network of 1 organisations, not 2"):
+        fl.local_network(["North", "South"], directory=tmp_path)
+
+
+ENDLESS = """
+import numpy as np, fabric_fl as fl
+from fabric_fl.learning import describe_mlp
+with fl.local_network(["North"]) as network:
+    network["North"].create_task("long", describe_mlp([1, 1]), rounds=1_000_000)
+    print(network["North"].profile.parent, flush=True)
+    network.train("long", {"North": (np.ones((4, 1)), np.ones(4))})
+"""
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
+def test_the_network_ends_with_its_program(number):
+    with subprocess.Popen([sys.executable, "-c", ENDLESS], stdout=subprocess.PIPE, start_new_session=True) as program:
+        try:
+            folder = Path(program.stdout.readline().decode().strip())
+            with fl.connect(folder / "org1") as me:
+                waiting.wait_for(lambda: me.ledger.latest_model("long").j, 120)
+            os.killpg(program.pid, number)
+            program.wait(120)
+        finally:
+            program.kill()
+
+    waiting.wait_for(lambda: not folder.exists(), 120)
+    assert not leftovers.find(Home.at(folder))

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 _WORDS = (
     "total totals subtotal sum average mean count minimum maximum min max median gesamt gesamtergebnis summe "
     "gesamtsumme zwischensumme insgesamt mittelwert durchschnitt anzahl somme moyenne nombre suma promedio media "
-    "totale somma totaal"
+    "totale somma totaal 合计 合計 小计 小計 总计 總計 平均"
 )
 TOTALS = frozenset(_WORDS.split())
 """What a row of totals begins with."""

@@ -19,6 +19,22 @@ CODE_PAGES = {"cp1252": "Windows-1252", "mac_roman": "Mac Roman", "cp850": "code
 _FURTHER = {f"cp{number}": f"Windows-{number}" for number in (1250, 1251, 1253, 1254, 1257)}
 """That are taken only where the task's own words prove them."""
 
+_DOUBLE_BYTE = {
+    "cp949": ("Korean (code page 949)", rb"[\xb0-\xc8][\xa1-\xfe]"),
+    "gb18030": ("Chinese (GB18030)", rb"[\xa1\xa3\xb0-\xd7][\xa1-\xfe]"),
+    "cp932": ("Japanese (Shift JIS)", rb"[\x81-\x83\x88-\x97].|\x98[\x40-\x72]"),
+    "cp950": ("Chinese (Big5)", rb"[\xa1\xa4-\xc5].|\xc6[\x40-\x7e]"),
+}
+"""Encodings of East Asia, each with the bytes of its common characters. Of two that fit, the first is taken."""
+_ALPHABETS = {
+    "cp1251": ("Cyrillic (Windows-1251)", "оеаинтсрвлкмдпуяыіьгзбчйхжшюцщэф"),
+    "cp1253": ("Greek (Windows-1253)", "αοιετνσρηυπκμλςίόάέδγήωχύθφώβξζψ"),
+    "cp1255": ("Hebrew (Windows-1255)", "יוהלמתראבשנעדקחפםכסגןטצזךףץ"),
+    "cp1256": ("Arabic (Windows-1256)", "اليمونرتبةعدسفهكقأحجصشطىخإضزثذغئء"),
+    "cp874": ("Thai (code page 874)", "านรอกเงม่ยลว้ดิัีสทะตบคหปพุจชขแใไู็โื์ำศผถ"),
+}
+"""Encodings of other scripts, each with its letters from the most frequent to the rare ones."""
+
 OR_WINDOWS = "fl-cp1252"
 """For `errors`: bytes that are not UTF-8 are read as Windows-1252, because some programs mix both."""
 
@@ -31,11 +47,16 @@ _MARKS = (
     (codecs.BOM_UTF16_LE, "utf-16"),
     (codecs.BOM_UTF16_BE, "utf-16"),
 )
-_NAMES = {**CODE_PAGES, **_FURTHER}
+_PAGES = {**CODE_PAGES, **_FURTHER}
+_NAMES = {**_PAGES, **{page: name for page, (name, _) in {**_DOUBLE_BYTE, **_ALPHABETS}.items()}}
 _LETTERS = re.compile(r"[^\W\d_]+")
 _START = 4096  # bytes that say whether it is text
 _CHUNK = 1 << 20
 _SOME_WORDS = 1000
+_SAMPLE = 1 << 16  # bytes that show the script
+_LATIN = re.compile(rb"^[A-Za-z]|[A-Za-z]{2}")  # the second byte of an East Asian character may look like one letter
+_NO_ASCII = re.compile(rb"[\x80-\xff]{3}|^[\x80-\xff]{2}$")
+_FOREIGN = re.compile(r"[^\0-\x7f]+")
 _CUT = re.compile(rb"\0{4,}")
 """What a power cut leaves where a program was writing."""
 _CONTROLS = re.compile(rb"[\0-\x08\x0e-\x1a\x1c-\x1f]")
@@ -88,6 +109,9 @@ def encoding_of(path: Path, known: str = "") -> Encoding | None:
             return None
         file.seek(0)
         others = _others(file)
+    script = _other_script(others, known)
+    if script is not None:
+        return Encoding(script, guess=script)
     guess = _guessed(others, known, ends_as_on_mac=b"\r" in text and b"\n" not in text) if others else None
     return Encoding("utf-8", f"fl-{guess}" if guess else OR_WINDOWS, guess)
 
@@ -96,8 +120,10 @@ def told_of(guess: str | None) -> str | None:
     """Return what a file's owner should know of the code page that was guessed; None where none was."""
     if guess is None:
         return None
-    other = next(page for page in ("mac_roman", "cp1252") if page != guess)
     text = f"the file does not say which encoding it has, and is read as {_NAMES[guess]}"
+    if guess in _DOUBLE_BYTE or guess in _ALPHABETS:
+        return f"{text}. If the words are wrong, save it as CSV UTF-8; or name its encoding with --encoding"
+    other = next(page for page in ("mac_roman", "cp1252") if page != guess)
     return f"{text}: if letters such as ö or é are wrong, try --encoding {other}, or another one such as cp1250"
 
 
@@ -127,16 +153,55 @@ def _others(file: BinaryIO) -> bytes:
             decoder.decode(chunk)
         decoder.decode(b"", final=True)
     except UnicodeDecodeError as error:
-        word = max(0, error.start - 50)
-        return error.object[word:] + file.read(_CHUNK)
+        line = error.object.rfind(b"\n", 0, error.start) + 1  # a character of two bytes must not be cut
+        return error.object[line:] + file.read(_CHUNK)
     return b""
+
+
+def _other_script(text: bytes, known: str) -> str | None:
+    """Return the encoding of a text that is not in Latin letters; None if it seems to be in Latin letters."""
+    if len(text) > _SAMPLE:
+        text = text[: text.rfind(b"\n", 0, _SAMPLE) + 1]
+    words = set(_WORD.findall(text))
+    scores: dict[str, tuple[int, float]] = {}
+    wanted = {word for word in _LETTERS.findall(known.casefold()) if not word.isascii()}
+    # in Latin letters, nearly every word has plain letters beside those with accents
+    latin = sum(_LATIN.search(word) is not None for word in words)
+    pure = sum(_NO_ASCII.search(word) is not None for word in words)
+    long = sum(len(word) > 3 and _LATIN.search(word) is None for word in words)
+    for page in (*_DOUBLE_BYTE, *_ALPHABETS):
+        is_latin = latin >= (max(pure, long) if page in _DOUBLE_BYTE else pure)
+        try:
+            foreign = set(_FOREIGN.findall(text.decode(page)))
+        except UnicodeDecodeError:
+            continue
+        share = _common_share("".join(foreign), page) if page in _DOUBLE_BYTE else _frequency(foreign, page)
+        hits = len(wanted.intersection(_LETTERS.findall(" ".join(foreign).casefold())))
+        if hits or (not is_latin and share >= (0.9 if page in _DOUBLE_BYTE else 0.5)):
+            scores[page] = hits, share
+    return max(scores, key=scores.__getitem__, default=None)
+
+
+def _common_share(characters: str, page: str) -> float:
+    """Return the share of characters that are common in an encoding of East Asia."""
+    common = re.compile(_DOUBLE_BYTE[page][1], re.DOTALL)
+    return sum(bool(common.fullmatch(each.encode(page, "replace"))) for each in characters) / max(1, len(characters))
+
+
+def _frequency(words: set[str], page: str) -> float:
+    """Return how frequent the letters of some words are in an alphabet, from 0 to 1. Odd capitals count against it."""
+    letters, total = _ALPHABETS[page][1], 0.0
+    for word in words:
+        weight = 1 if word[1:] == word[1:].lower() else 0.8 if word.isupper() else 0.3
+        total += weight * sum(1 - letters.index(each) / len(letters) for each in word.lower() if each in letters)
+    return total / max(1, sum(map(len, words)))
 
 
 def _guessed(text: bytes, known: str, *, ends_as_on_mac: bool) -> str:
     """Return the code page that gives the most known words, or else the fewest odd ones."""
     words = {match[0] for match in islice(_WORD.finditer(text), _SOME_WORDS)}
     wanted = {word for word in _LETTERS.findall(known.casefold()) if not word.isascii()}
-    hits = {page: sum(word.decode(page, "replace").casefold() in wanted for word in words) for page in _NAMES}
+    hits = {page: sum(word.decode(page, "replace").casefold() in wanted for word in words) for page in _PAGES}
     if any(hits.values()):
         return max(hits, key=hits.__getitem__)
     pages = sorted(CODE_PAGES, key=lambda page: page != "mac_roman") if ends_as_on_mac else list(CODE_PAGES)
@@ -158,5 +223,5 @@ def _decoded(page: str, error: UnicodeError) -> tuple[str, int]:
     return error.object[error.start : error.end].decode(page, "replace"), error.end
 
 
-for _page in _NAMES:
+for _page in _PAGES:
     codecs.register_error(f"fl-{_page}", partial(_decoded, _page))

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-_OPEN = "Something is open: --column, --yes, --level, --unit and --missing answer it. `fabric-fl data match --help`"
+_OPEN = "Something is open. Use --column, --yes, --level, --unit, --missing or --answer: `fabric-fl data match --help`"
 _A_MINUTE = 600_000_000  # bytes of a text file that are read in it, about
 
 
@@ -49,6 +49,7 @@ def with_reading(command: F) -> F:
         yes: tuple[str, ...],
         no: tuple[str, ...],
         level: tuple[str, ...],
+        answer: tuple[str, ...],
         **others: Any,
     ) -> Any:
         from fabric_fl.data import ReadingOptions
@@ -67,13 +68,16 @@ def with_reading(command: F) -> F:
             words_by_column(yes, "--yes"),
             words_by_column(no, "--no"),
             levels=_levels(level),
+            answers=answers_of(answer),
         )
         return command(reading=reading, **others)
 
     for option in (
-        click.option("--sheet", help="Which sheet of a workbook."),
+        with_answers,
         click.option("--encoding", help="Encoding of a text file, such as cp1250; default: detected."),
-        click.option("--dates", type=click.Choice(["day-first", "month-first"]), help="How 03/04/2020 is meant."),
+        click.option(
+            "--dates", type=click.Choice(["day-first", "month-first", "year-first"]), help="How 03/04/2020 is meant."
+        ),
         click.option(
             "--decimal", type=click.Choice(["point", "comma", ".", ","]), help="The decimal mark of the file's numbers."
         ),
@@ -109,6 +113,23 @@ def with_corrections(command: F) -> F:
         type=click.Choice(["wait"]),
         help="Where a few values were corrected since the last study, let the earlier ones count: nobody is left out.",
     )(chosen)  # type: ignore[return-value]
+
+
+def with_answers(command: F) -> F:
+    """Give the command the options that choose a workbook's sheets and answer the questions about a table."""
+    sheet = click.option("--sheet", help="The sheet of a workbook; '*' for all sheets with the same columns.")
+    answer = click.option(
+        "--answer",
+        multiple=True,
+        metavar="QUESTION=ANSWER",
+        help="Answer a question about the table, such as hidden-rows=exclude. `data check` prints the choices.",
+    )
+    return sheet(answer(command))
+
+
+def answers_of(given: tuple[str, ...]) -> dict[str, str]:
+    """Return the answers that --answer gives, by question."""
+    return _pairs(given, "--answer")
 
 
 def with_yes_and_no(command: F) -> F:
@@ -214,7 +235,7 @@ def check(
     reading: ReadingOptions,
     out: Output,
 ) -> None:
-    """Say what in FILE does not fit the schema; exit status 1 if anything does not."""
+    """Say what in FILE does not fit the schema, and what it leaves open; exit status 1 if it cannot be read."""
     from fabric_fl.data import examine
 
     terms = _schema_of(schema, task, profile)
@@ -227,17 +248,21 @@ def check(
     notes = list(examined.notes)
     if not problems and complete < terms.least:
         problems = [f"complete records: {complete}; an organisation takes part with {terms.least} or more"]
-    lines = [*problems, *notes]
+    questions = [question.sentence for question in examined.questions]
+    lines = [*problems, *notes, *questions]
     if lacking := _lacking(terms, examined.problems):
         column, absent = shlex.join(("--column", f"HEADER={lacking}")), shlex.join(("--absent", lacking))
         lines.append(f"Say what a header of your file stands for: {column}; or that there is no such column: {absent}.")
     if unknown := _unknown(terms, examined.problems):
         yes, no = (shlex.join((option, f"{unknown}=WORD")) for option in ("--yes", "--no"))
         lines.append(f"Correct the cell, or say what its word means in your file: {yes}, {no}, or --missing WORD.")
-    if not problems:
-        lines.append(f"{file.name} fits: {records} records, {complete} of them complete.")
+    counted = f"{records} records, {complete} of them complete"
+    if not problems and questions:
+        lines.append(f"{file.name} can be read ({counted}), but answer the questions above before you use it.")
+    elif not problems:
+        lines.append(f"{file.name} fits: {counted}.")
     value = {"fits": not problems, "records": records, "complete": complete, "problems": problems, "notes": notes}
-    out.text("\n".join(lines), value)
+    out.text("\n".join(lines), value | {"questions": questions})
     if problems:
         sys.exit(1)
 
@@ -294,7 +319,8 @@ def match(file: Path, task: str, reading: ReadingOptions, profile: Path, out: Ou
         for line in seen.lines
     ]
     asked = [
-        f"{question.header}: which of {', '.join(word.word for word in question.words)}?" for question in seen.questions
+        question.sentence or f"{question.header}: which of {', '.join(word.word for word in question.words)}?"
+        for question in seen.questions
     ]
     counted = [
         " ".join((span.why, "Count it:", shlex.join(ReadingOptions(span.columns).arguments()))) for span in seen.spans

@@ -6,12 +6,13 @@ import os
 import re
 import shlex
 import sys
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
-from fabric_fl.cli.data import with_yes_and_no, words_by_column
+from fabric_fl.cli.data import answers_of, with_answers, with_yes_and_no, words_by_column
 from fabric_fl.cli.output import Output, with_output
 from fabric_fl.cli.pasting import remember
 from fabric_fl.errors import FabricFLError
@@ -40,7 +41,7 @@ _MASKED = 3  # trainers, or each would know the other's part of a sum
 @click.option("--trainer", "trainers", multiple=True, metavar="NAME", help="Who trains, as registered; repeat it.")
 @with_yes_and_no
 @click.option("--missing", multiple=True, help="A word that means in this file that a value is missing.")
-@click.option("--sheet", help="Which sheet of a workbook.")
+@with_answers
 @click.option("--encoding", help="Encoding of a text file, such as cp1250; default: detected.")
 @click.option(
     "--decimal", type=click.Choice(["point", "comma", ".", ","]), help="The decimal mark of the file's numbers."
@@ -66,6 +67,7 @@ def draft(
     no: tuple[str, ...],
     missing: tuple[str, ...],
     sheet: str | None,
+    answer: tuple[str, ...],
     encoding: str | None,
     decimal: str | None,
     profile: Path | None,
@@ -87,6 +89,7 @@ def draft(
         sheet=sheet,
         yes=words_by_column(yes, "--yes"),
         no=words_by_column(no, "--no"),
+        answers=answers_of(answer),
     )
     if part:
         if trainers:
@@ -127,9 +130,12 @@ def _draft_question(
     from fabric_fl.tasks.questions import Said, task_file, understand
 
     yes = {name: options.words(options.yes, name)[0] for name in options.yes}
-    asked = understand(file, Said(kind, target, about, yes=yes, trial="yes" if trial else "no"))
+    said = Said(kind, target, about, yes=yes, trial="yes" if trial else "no", missing=options.missing)
+    asked = understand(
+        file, replace(said, sheet=options.sheet or "", decimal=options.decimal or "", answers=options.answers)
+    )
     if not asked.schema:
-        why = [*asked.problems]
+        why = [*asked.problems, *(f"{question.text} {question.remedy}." for question in asked.questions)]
         if asked.codes is not None:
             words = " or ".join(word for word, _ in asked.codes.words)
             why.append(

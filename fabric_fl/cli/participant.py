@@ -340,7 +340,7 @@ def _take_part(
 
 
 def _ask_about_answers(me: Participant, task: str) -> None:
-    """Ask at a terminal before the organisation joins with records that all say the same; elsewhere it is logged."""
+    """Ask at a terminal before joining with a table that leaves a question open; elsewhere it is logged."""
     from fabric_fl.countingtask import newest_record
 
     record = newest_record(me.ledger, task)

@@ -9,7 +9,8 @@ import numpy as np
 
 from fabric_fl.data.block import Block, Integers, smallest_type
 from fabric_fl.data.schema import Category, Column, YesNo
-from fabric_fl.data.words import ERRORS, NO, YES, folded, without_zeros, word_of
+from fabric_fl.data.units import Quantity
+from fabric_fl.data.words import ERRORS, NO, YES, folded, with_ascii_digits, without_zeros, word_of
 
 _MEMORY = 20_000  # cells whose reading is remembered
 _MISFIT = -2
@@ -100,6 +101,8 @@ class _Known(dict[object, int]):
     def __missing__(self, cell: object) -> int:
         # a spreadsheet makes dates of words such as 1-2
         code = _MISFIT if isinstance(cell, date | time | timedelta) else self._find(word_of(cell))
+        if isinstance(cell, Quantity) and word_of(cell) not in self._words and isinstance(cell.number, float):
+            code = self[round(cell.number / 100, 12) if cell.unit == "%" else cell.number]  # the level may be 0.5
         if len(self) < _MEMORY:
             self[cell] = code
         return code
@@ -107,7 +110,7 @@ class _Known(dict[object, int]):
     def _find(self, word: str) -> int:
         if not word:
             return _MISSING
-        for spelled in (word, without_zeros(word), word.rstrip(".")):
+        for spelled in (word, without_zeros(word), word.rstrip("."), with_ascii_digits(word)):
             if spelled in self._words and spelled != "*":
                 return self._words[spelled]
             if spelled in self._missing:

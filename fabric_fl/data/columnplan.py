@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -12,13 +12,19 @@ import numpy.typing as npt
 from fabric_fl.data.block import Block, Integers
 from fabric_fl.data.categories import WordCells, missing_words
 from fabric_fl.data.coarseness import Rounded
-from fabric_fl.data.dates import ORDERS, DateCells
-from fabric_fl.data.groups import GroupCells
+from fabric_fl.data.dates import ORDERS, YEAR_FIRST, DateCells
+from fabric_fl.data.errors import Problem
+from fabric_fl.data.groups import ROUNDED, GroupCells
 from fabric_fl.data.header import SINCE, UNTIL, VALUE, Place
-from fabric_fl.data.layout import Columns, Stretch
-from fabric_fl.data.numbers import MARKS, Glance, NumberCells
+from fabric_fl.data.layout import Columns, Row, Stretch
+from fabric_fl.data.numbers import MARKS, POINT, Glance, NumberCells
+from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.parts import Parts, new_parts
+from fabric_fl.data.question import UNIT, Question
 from fabric_fl.data.schema import Category, Column, Group, Number, YesNo
+from fabric_fl.data.schemafile import units_of
+from fabric_fl.data.suspicious import code_questions, unit_question
+from fabric_fl.data.units import is_common_unit
 from fabric_fl.data.words import NOTHING as NO_VALUE
 from fabric_fl.data.words import folded, without_zeros
 from fabric_fl.data.yesno import Meanings
@@ -28,7 +34,7 @@ FOLLOWED = 100_000
 _QUOTED = 20  # cells that do not fit are kept to be shown
 
 DECIMAL, DATES, NOTHING = "decimal", "dates", ""
-READINGS = {DECIMAL: MARKS, DATES: ORDERS, NOTHING: ("",)}
+READINGS = {DECIMAL: MARKS, DATES: (*ORDERS, YEAR_FIRST), NOTHING: ("",)}
 """What a file leaves open, and the possible answers."""
 
 
@@ -80,10 +86,9 @@ class ColumnPlan:
     Args:
         column: What the schema says of it.
         place: Where it stands; None where the file does not have it and its values are missing.
+        header: The row with the columns' names.
         missing: Words for no value.
-        named: The unit of its numbers that the header or a row of units names.
-        unit: That of the options, where the file names none.
-        said: What the options say that words of yes and no mean.
+        options: What the table's owner has said.
         folder: Where values are written; None for keeping them in memory.
     """
 
@@ -91,15 +96,17 @@ class ColumnPlan:
         self,
         column: Column,
         place: Place | None,
+        header: Row,
         missing: Sequence[str],
-        named: str | None,
-        unit: str | None,
+        options: ReadingOptions,
         folder: Path | None = None,
-        said: Mapping[str, int] | None = None,
     ) -> None:
         self.column = column
         self.place = place
-        self.named = named
+        self.named = None if place is None else place.unit
+        self._unit = self.named or options.units.get(column.name)
+        self._answers = options.answers_about(column.name)
+        self._said = said = options.said(column.name, column.answers)
         words = missing_words(column, missing)
         self.numbers: NumberCells | None = None
         self._seen: list[Glance] = []
@@ -108,23 +115,24 @@ class ColumnPlan:
         self._words: WordCells | GroupCells | None = None
         self.open = NOTHING
         if isinstance(column, Number) and (place is None or VALUE in place.positions):
-            self.numbers, self.open = NumberCells(column, words, named or unit), DECIMAL
-        elif isinstance(column, Number):
-            self._dates, self.open = DateCells(column, words), DATES
+            self.numbers, self.open = NumberCells(column, words, self._unit, self._answers), DECIMAL
+        elif isinstance(column, Number) and place is not None:
+            ends = (place.positions.get(role) for role in (SINCE, UNTIL))
+            headers = [None if position is None else " ".join(str(header[position]).split()) for position in ends]
+            self._dates, self.open = DateCells(column, words, headers, options), DATES
         elif isinstance(column, YesNo | Category):
             self._words = WordCells(column, words, said)
         elif isinstance(column, Group):
             self._words = GroupCells(words)
         else:
             raise TypeError(f"nothing reads the cells of a column of the kind {column.kind}")
-        self._said = said or {}
         self.strands = {reading: Strand(new_parts(folder)) for reading in READINGS[self.open]}
         if isinstance(column, YesNo):
             self.strands[NOTHING].different = set()
 
     def glance(self, columns: Columns) -> None:
         """Look at a few rows that are to be read with others."""
-        if self.place is None:
+        if self.place is None or self.place.unit_position is not None:
             return
         if self.numbers is not None:
             self._seen.append(self.numbers.glance(columns[self.place.positions[VALUE]]))
@@ -154,6 +162,8 @@ class ColumnPlan:
     def read(self, rows: Stretch, cells: Sequence[object], readings: Sequence[str]) -> dict[str, Block]:
         """Read a stretch of rows under these readings."""
         if self.numbers is not None:
+            if self.place is not None and self.place.unit_position is not None:
+                cells = self.numbers.with_units(cells, rows.column(self.place.unit_position))
             seen = Glance.of(self._seen or [self.numbers.glance(cells)])
             self._seen.clear()
             first = self.numbers.read(cells, readings[0], seen)
@@ -162,8 +172,71 @@ class ColumnPlan:
             return {readings[0]: first} | {mark: self.numbers.read(cells, mark, seen) for mark in readings[1:]}
         if self._dates is not None and self.place is not None:
             ends = {role: rows.column(position) for role, position in self.place.positions.items()}
-            return {order: self._dates.read(ends.get(SINCE), ends.get(UNTIL), order) for order in readings}
+            return self._dates.read(ends.get(SINCE), ends.get(UNTIL), readings)
         assert self._words is not None
         block = self._words.read(self._looked_up or [self._words.glance(cells)])
         self._looked_up.clear()
         return {readings[0]: block}
+
+    def at_fault(self, rows: Stretch, cells: Sequence[object], reading: str, block: Block) -> Sequence[object]:
+        """Return the cells that a message quotes: of two dates, the one that does not fit."""
+        if self._dates is None or self.place is None or block.misfits is None or SINCE not in self.place.positions:
+            return cells
+        pairs = zip(rows.column(self.place.positions[SINCE]), cells, strict=True)
+        return [since if self._dates.is_misfit(since, reading) else cell for since, cell in pairs]
+
+    def misfit(self, row: int, cell: str, reading: str) -> Problem:
+        """Return what is wrong with a cell, and the question whose answer would make it fit."""
+        name, reader = self.column.name, self._dates or self.numbers
+        if reader is None:
+            faults = {YesNo.kind: "is neither yes nor no", Group.kind: ROUNDED}
+            return Problem(
+                f"row {row}, {name}: {faults.get(self.column.kind, 'is not one of the levels')}", cell, name, row
+            )
+        if (question := reader.question(cell)) is not None:
+            return Problem(f"row {row}, {name}: {question.sentence}", cell, name, row, question)
+        return Problem(f"row {row}, {name}: {reader.fault(cell, reading)}", cell, name, row)
+
+    def questions(self, values: Integers | None) -> Iterator[Question | None]:
+        """Yield what the column leaves open although its cells fit.
+
+        Args:
+            values: All its values; None if they say nothing about each other, as in records that are predicted.
+        """
+        if self._dates is not None:
+            yield from self._dates.order_questions()
+        if self.numbers is None or self.place is None or not isinstance(self.column, Number):
+            return
+        numbers, is_confirmed = self.numbers, UNIT in self._answers
+        yield numbers.percent_question()
+        unknown = None if is_confirmed else self._unknown_unit(self.column, numbers, self.place)
+        yield unknown
+        if values is None:
+            return
+        yield from code_questions(self.column, values, lambda code: numbers.exact(code, POINT), self._answers)
+        if not (is_confirmed or unknown or self._unit or numbers.has_units):
+            yield unit_question(self.column, values)
+
+    def _unknown_unit(self, column: Number, numbers: NumberCells, place: Place) -> Question | None:
+        """Return a question if the file names a unit from which the column cannot be converted.
+
+        The table is rejected if it is certain that two different units are meant.
+        """
+        units = numbers.units - ({""} if self._unit or not numbers.is_converted else set())
+        unknown = sorted(unit for unit in units if not numbers.can_convert(unit))
+        common = [unit for unit in unknown if is_common_unit(unit)]
+        if place.other_unit is not None:
+            cause, is_certain = f"the header names the unit {place.other_unit}", column.unit is not None
+        elif unknown == [""]:
+            cause, is_certain = "some values have no unit, while others are converted", False
+        elif unknown and (column.unit is not None or len(units) > 1):
+            cause = f"values have the unit {common[0]}" if common else "values have an unknown unit"
+            is_certain = bool(common) and len(units) > 1
+        else:
+            return None
+        known = f"the schema's units of {column.name} are: {', '.join(units_of(column)) or 'none'}"
+        text = (
+            f"{column.name}: {cause}, and {known}. If that is another unit, convert the values in your file, or ask "
+            "the task's creator to add the unit. Can the numbers be used as they are?"
+        )
+        return Question.of(f"{column.name}:{UNIT}", text, assumed="" if is_certain else "same")

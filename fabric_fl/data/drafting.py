@@ -10,9 +10,9 @@ import re
 import shlex
 import sys
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import date, time, timedelta
+from datetime import date, time
 from decimal import Decimal
 from fractions import Fraction
 from functools import cached_property
@@ -26,25 +26,52 @@ from fabric_fl.data.dates import is_date
 from fabric_fl.data.errors import TableError
 from fabric_fl.data.groups import are_repeated, group_line, is_identity
 from fabric_fl.data.groups import chosen as likeliest
-from fabric_fl.data.header import (
-    HeaderFinder,
-    distinct_names,
-    header_row,
-    is_common_unit,
-    split_header,
-    unit_in,
-    units_below,
-    without_unit,
+from fabric_fl.data.header import HeaderFinder, distinct_names, headed_layout, unit_columns, units_below
+from fabric_fl.data.layout import HEAD, Layout, Row, Stretch, columns_of
+from fabric_fl.data.numbers import (
+    COMMA,
+    MARK_NAMES,
+    MARKS,
+    POINT,
+    hours_in,
+    is_number,
+    number_in,
+    unit_behind,
+    without_flag,
 )
-from fabric_fl.data.layout import Layout, Row
-from fabric_fl.data.numbers import COMMA, MARK_NAMES, MARKS, POINT, number_in, unit_behind
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.plausible import Plausible, plausible
+from fabric_fl.data.question import HIDDEN_ROWS, ROWS
 from fabric_fl.data.reading import layouts_of, said_twice
+from fabric_fl.data.rowmeaning import count_column, count_in, counts_question
 from fabric_fl.data.schema import LEAST, Column, Number, Schema, YesNo
 from fabric_fl.data.schemafile import MOST_COLUMNS, TOO_WIDE, UNANSWERED, ratio
 from fabric_fl.data.schemafile import headers_of as headers_in_files
-from fabric_fl.data.words import BIRTHDAYS, NO, NOTHING, PERSONAL, YES, folded, heading, without_zeros, word_of
+from fabric_fl.data.sheets import hidden_rows_question, like_sheets, sheet_question
+from fabric_fl.data.totals import Totals
+from fabric_fl.data.units import (
+    SECONDS,
+    Quantity,
+    is_common_unit,
+    split_ending,
+    split_header,
+    unit_in,
+    unit_key,
+    usual_name,
+    without_unit,
+)
+from fabric_fl.data.words import (
+    ERRORS,
+    NO,
+    NOTHING,
+    YES,
+    folded,
+    heading,
+    is_birthday,
+    is_personal,
+    without_zeros,
+    word_of,
+)
 from fabric_fl.data.yesno import Meanings
 from fl_device.rows import begins_totals
 
@@ -52,6 +79,7 @@ _LIMITS = "<>≤≥"
 _MOST_ROWS = 50_000
 _CODES = 6  # whole numbers of so few kinds are codes for something, unless the column is a known number
 _LEVELS = 40
+_LONG = 10**13  # whole numbers with so many digits identify something, and measure nothing
 _WRITTEN = 4  # decimals that people write; more of them come out of a calculation
 _ODD = 0.02  # of the cells may be something else: totals, a remark, a row of units
 _NUMBERED = re.compile(
@@ -59,6 +87,7 @@ _NUMBERED = re.compile(
 )
 DATES = "dates; the time between two of them can be a column: see since and until"
 """Why a column of dates is left out."""
+COUNTS = "it counts the records that each row stands for"
 YES_NO, NUMBER, CATEGORY, DATE = KINDS = ("yes-no", "number", "category", "date")
 """What a column can be."""
 
@@ -80,6 +109,7 @@ class SchemaDraft:
         quarters: Where the values of each number fall into quarters, with two digits.
         around: A range around each number's values, rounded outwards to 1, 2 or 5 and zeros.
         codes: Of a column that somebody has called one of yes and no, its two words, where nobody knows which is yes.
+        with_unit: The numbers whose unit the file names.
     """
 
     columns: Sequence[Mapping[str, Any]]
@@ -91,6 +121,7 @@ class SchemaDraft:
     quarters: Mapping[str, Sequence[str]] = field(default_factory=dict)
     around: Mapping[str, tuple[str, str]] = field(default_factory=dict)
     codes: Mapping[str, tuple[tuple[str, int], ...]] = field(default_factory=dict)
+    with_unit: Sequence[str] = ()
 
     @property
     def questions(self) -> list[str]:
@@ -130,7 +161,7 @@ def draft_schema(
         TableError: It is not a table, has no such column, or none that could be predicted.
     """
     options = options or ReadingOptions()
-    sheet = _read(data, options)
+    sheet = _read(data, options, target=target)
     mark = options.decimal or _decimal_mark(sheet.cells) or (COMMA if sheet.layout.has_commas else POINT)
     chosen = None if target is None else sheet.names[_find(sheet, target)]
     said = {sheet.names[_find(sheet, name)]: options.said(name) for name in (*options.yes, *options.no)}
@@ -138,10 +169,11 @@ def draft_schema(
     drafts: dict[str, dict[str, Any]] = {}
     left_out: dict[str, str] = {}
     repeated: dict[str, str] = {}
-    nothing, claimed, notes = set[str](), set[str](), list(sheet.layout.notes)
+    nothing, claimed, notes = set[str](), set[str](), list(sheet.notes)
     # first the target, which keeps its name where another column has it too
     for name, column in sorted(zip(sheet.names, sheet.cells, strict=True), key=lambda pair: pair[0] != chosen):
-        drafted = column.drafted(
+        unused = None if name == chosen or name in chosen_kinds else sheet.unused.get(name)
+        drafted = unused or column.drafted(
             mark,
             said.get(name, {}),
             is_told=options.decimal is not None,
@@ -198,7 +230,12 @@ def draft_schema(
         for name, column in zip(sheet.names, sheet.cells, strict=True)
         if name in drafts and column.codes
     }
-    return SchemaDraft(columns, schema.target, sorted(nothing), left_out, notes, group, quarters, around, codes)
+    named = [
+        drafts[name]["name"]
+        for name, column in zip(sheet.names, sheet.cells, strict=True)
+        if name in drafts and split_ending(column.header)[1]
+    ]
+    return SchemaDraft(columns, schema.target, sorted(nothing), left_out, notes, group, quarters, around, codes, named)
 
 
 def _column(fields: Mapping[str, Any]) -> Column:
@@ -229,7 +266,8 @@ class _Cells:
         codes: As in `SchemaDraft`.
     """
 
-    def __init__(self, header: str, cells: Sequence[object], missing: Sequence[str] = ()) -> None:
+    def __init__(self, header: str, counts: Counter[object], missing: Sequence[str] = ()) -> None:
+        """Look at a column's cells, each with the number of records that have it."""
         no_value = NOTHING | {without_zeros(folded(word)) for word in missing}
         self.nothing = set[str]()
         self.notes: list[str] = []
@@ -238,8 +276,10 @@ class _Cells:
         self.codes: tuple[tuple[str, int], ...] = ()
         self._counts: Counter[str] = Counter()
         self._spelled: dict[str, object] = {}  # for each word, as most cells have it
-        counts = Counter(cells)  # most columns say the same again and again
+        counts = _with_hours(counts)
         words = {cell: without_zeros(word_of(cell)) for cell in counts}
+        if sum(counts[cell] for cell, word in words.items() if word[-1:].isdigit()) * 4 > counts.total():
+            words = {cell: _without_flag(word) for cell, word in words.items()}
         known = {*words.values()} | YES | NO | no_value
         unit = _unit_in_cells(Counter({word: counts[cell] for cell, word in words.items()}))
         for cell, count in counts.most_common():
@@ -250,16 +290,19 @@ class _Cells:
                 word = word.removesuffix(unit).strip()
             if word in no_value:
                 self.nothing.add(word)
-            elif word:
+            elif word and word not in ERRORS:
                 self._counts[word] += count
-                self._spelled.setdefault(word, cell)
+                self._spelled.setdefault(word, cell.number if unit and isinstance(cell, Quantity) else cell)
         if unit and split_header(header)[1] is None:
             written = next(str(cell).strip() for cell, word in words.items() if word.endswith(unit))
             header = f"{header} ({written[-len(unit) :]})"
         self.header = header
-        self._name, self._unit = split_header(header)
+        self._name, written_unit = split_header(header)
+        if written_unit is None and unit_key(ending := split_ending(header)[1] or "") in SECONDS:
+            written_unit = ending
+        self._unit = written_unit and usual_name(written_unit)
         self._given = self._counts.total()
-        self._lacks = self._given < len(cells)
+        self._lacks = self._given < counts.total()
 
     @cached_property
     def _read(self) -> tuple[dict[str, Numbers], Counter[str], bool]:
@@ -305,9 +348,9 @@ class _Cells:
             return "it is the same in all records"
         if kind:
             return self._chosen(kind, mark, said, is_told=is_told, is_target=is_target)
-        if not is_target and {*heading(self.header).split()} & BIRTHDAYS and self._are_dates():
+        if not is_target and is_birthday(self.header) and self._are_dates():
             return DATES
-        if not is_target and ({*heading(self.header).split()} & PERSONAL or _NUMBERED.fullmatch(heading(self.header))):
+        if not is_target and (is_personal(self.header) or _NUMBERED.fullmatch(heading(self.header))):
             return "it may tell who somebody is"
         fields: dict[str, Any] = {"name": self._name}
         if said:
@@ -326,6 +369,8 @@ class _Cells:
             return self._category(fields, is_target)
         if known is None and len(self._counts) == self._given > LEAST and _follow_each_other(numbers):
             return "it numbers the records"
+        if not is_target and min(numbers) >= _LONG and all(number == int(number) for number in numbers):
+            return "it may tell who somebody is"
         return fields | {"kind": "number"} | self._range(numbers, known) | self._flag(is_target)
 
     def _chosen(
@@ -375,7 +420,7 @@ class _Cells:
     def _is_date(spelled: tuple[str, object]) -> bool:
         """Return whether a word, as a cell has it, is a date."""
         word, cell = spelled
-        return isinstance(cell, date | time | timedelta) or is_date(word)
+        return isinstance(cell, date | time) or is_date(word)
 
     def _numbers(self, mark: str, *, is_told: bool) -> Numbers | None:
         """Return the numbers, with the decimal mark that most cells have; None where this is not a column of them."""
@@ -426,9 +471,8 @@ class _Cells:
         of_header = ({"unit": self._unit} if self._unit else {}) | unknown
         if known is None:
             return of_header
-        units = {heading(unit): unit for unit in (*([known.unit] if known.unit else []), *known.units)}
-        named, other_unit = unit_in(self.header, units)
-        if other_unit:
+        named, other_unit = unit_in(self.header, (*filter(None, [known.unit]), *known.units))
+        if other_unit or (self._unit and not named):
             return of_header
         fitting = [unit for unit in ([named] if named else [known.unit, *known.units]) if _fits(numbers, known, unit)]
         if not fitting:
@@ -495,7 +539,9 @@ class _Found:
         header: The row with the columns' names.
         names: Of the columns, each of them once.
         cells: Below each name.
-        records: How many rows were read.
+        records: How many records were read.
+        notes: What the table's owner should know of its sheets and rows.
+        unused: By name, why a column is no feature whatever its cells are.
     """
 
     layout: Layout
@@ -503,39 +549,69 @@ class _Found:
     names: list[str]
     cells: list[_Cells]
     records: int
+    notes: list[str]
+    unused: dict[str, str]
 
 
-def _read(data: Any, options: ReadingOptions, most: int = _MOST_ROWS) -> _Found:
-    headed = [(layout, number) for layout in layouts_of(data, options) if (number := header_row(layout)) is not None]
-    if not headed:
-        raise TableError(
-            "no row with a name above each column was found",
-            code="FL-DATA-HEADER",
-            remedy="Write names above the columns.",
-        )
-    # blanks separate columns only where nothing else does
-    layout, number = max(
-        headed,
-        key=lambda candidate: (
-            len(candidate[0].head[candidate[1]]) > 1 and not candidate[0].exact,
-            sum(bool(word_of(cell)) for cell in candidate[0].head[candidate[1]]),
-        ),
-    )
+def _read(data: Any, options: ReadingOptions, most: int = _MOST_ROWS, target: str | None = None) -> _Found:
+    layouts = layouts_of(data, options)
+    layout, number = headed_layout(layouts)
     header = layout.head[number]
-    places = [position for position, cell in enumerate(header) if word_of(cell)]
+    names, places = distinct_names(header), [position for position, cell in enumerate(header) if word_of(cell)]
     units = units_below(layout.head, number)
     start = number + 1 + bool(units)
-    rows = [row for row in islice(layout.rows(), start, start + most) if not _is_no_record(row, header)]
-    cells = [
-        _Cells(
-            " ".join(str(header[place]).split()) + (f" ({units[place]})" if place in units else ""),
-            [row[place] if place < len(row) else "" for row in rows],
-            options.missing,
-        )
-        for place in places
-    ]
-    names = distinct_names(header)
-    return _Found(layout, header, [names[place] for place in places], cells, len(rows))
+    rows = _records(islice(layout.rows(), start, start + most), header)
+    notes, unused = list(layout.notes), dict.fromkeys(layout.hidden_columns, "it is hidden in the sheet")
+    if len(sheets := [sheet.sheet for sheet in like_sheets(layouts)]) > 1:
+        notes.append(sheet_question(sheets, layout.sheet).sentence)
+    if layout.hidden_rows and HIDDEN_ROWS not in options.answers:
+        notes.append(hidden_rows_question(len(layout.hidden_rows), max(len(rows), len(layout.hidden_rows))).sentence)
+    weights = [1] * len(rows)
+    counted = count_column(header, rows, options.answers.get(ROWS))
+    if counted is not None and heading(names[counted]) != heading(target or ""):
+        weights, unused[counted] = [count_in(row[counted]) or 0 for row in rows], COUNTS
+    for place, beside in unit_columns(header, rows[:HEAD]).items():
+        unit = Counter(filter(None, (str(row[beside] or "").strip() for row in rows))).most_common(1)[0][0]
+        units.setdefault(place, unit)
+        unused[beside] = f"it has the unit of {names[place]}"
+        for row in rows:  # the range is drafted from the values in the most frequent unit
+            row[place] = row[place] if unit_key(str(row[beside])) == unit_key(unit) else ""
+    cells = []
+    for place in places:
+        counts = Counter[object]()
+        for (cell, weight), times in Counter(zip((row[place] for row in rows), weights, strict=True)).items():
+            counts[cell] += weight * times
+        name = " ".join(str(header[place]).split())
+        unit = f" ({units[place]})" if is_common_unit(units.get(place, "")) and split_header(name)[1] is None else ""
+        cells.append(_Cells(name + unit, +counts, options.missing))
+    if COUNTS in unused.values() and ROWS not in options.answers:
+        question = counts_question(names[counted or 0])
+        notes.append(f"{question.text} The draft assumes that it does. {question.remedy}")
+    why = {names[place]: unused[place] for place in places if place in unused}
+    return _Found(layout, header, [names[place] for place in places], cells, len(rows), notes, why)
+
+
+def _records(rows: Iterable[Row], header: Row) -> list[list[object]]:
+    """Return the rows that are records, each as wide as the header."""
+    width = len(header)
+    even = [[*row[:width], *[""] * (width - len(row))] for row in rows if not _is_no_record(row, header)]
+    totals = Totals(even[:HEAD]).among(Stretch([columns_of(even)]), len(even)) if even else set()
+    return [row for index, row in enumerate(even) if index not in totals]
+
+
+def _with_hours(counts: Counter[object]) -> Counter[object]:
+    """Return a column of durations such as 36:15:00 in hours, and any other column as it is."""
+    hours = {cell: length for cell in counts if (length := hours_in(cell)) is not None}
+    if not any(length >= 24 or not isinstance(cell, str) for cell, length in hours.items()):
+        return counts  # these may be times of day
+    converted = Counter[object]()
+    for cell, count in counts.items():
+        converted[Quantity(round(hours[cell], 2), "hours") if cell in hours else cell] += count
+    return converted
+
+
+def _without_flag(word: str) -> str:
+    return number if (number := without_flag(word)) != word and is_number(number) else word
 
 
 def _is_no_record(row: Row, header: Row) -> bool:

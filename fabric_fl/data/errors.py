@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from fabric_fl.data.question import Question
 from fabric_fl.errors import FabricFLError
 
 
@@ -21,6 +22,16 @@ class TableError(FabricFLError):
     remedy = "`fabric-fl data check FILE --schema SCHEMA` tells more, with the values, on your own terminal."
 
 
+class OpenQuestionError(TableError):
+    """A table cannot be read until its owner has answered a question."""
+
+    code = "FL-DATA-AMBIGUOUS"
+
+    def __init__(self, message: str, question: Question, remedy: str = "") -> None:
+        super().__init__(message, remedy=remedy or f"{question.remedy}.")
+        self.question = question
+
+
 @dataclass(frozen=True)
 class Problem:
     """One thing that keeps a file from being read.
@@ -30,12 +41,19 @@ class Problem:
         shown: What stands in the file there: for its owner's eyes alone.
         column: Whose cells these are, by its name in the schema; "" where it is no single column.
         row: Where the cell stands; 0 where it is no single one.
+        question: The question whose answer solves it; None if only the file or the schema can be corrected.
     """
 
     text: str
     shown: str = field(default="", repr=False)
     column: str = field(default="", compare=False)
     row: int = field(default=0, compare=False)
+    question: Question | None = field(default=None, compare=False)
+
+    @classmethod
+    def asking(cls, question: Question, column: str = "") -> Problem:
+        """Return the problem that a question is not answered yet."""
+        return cls(question.sentence, column=column, question=question)
 
     def told(self, values: bool) -> str:
         """Return the sentence, with the file's own words where `values` is set."""

@@ -17,6 +17,7 @@ _IN_SAS = "In SAS: proc export data=NAME outfile='table.csv' dbms=csv; run; "
 _SAS = bytes.fromhex("000000000000000000000000c2ea8160b31411cfbd92080009c7318c181f1011")
 _ARFF = re.compile(rb"(?:\xef\xbb\xbf)?(?:\s*%[^\n\r]*[\n\r]+)*\s*@relation\s", re.IGNORECASE)
 _HTML = re.compile(rb"\s*(?:<\?xml[^>]*>\s*)?(?:<!doctype html|<html|<table|<head|<meta)", re.IGNORECASE)
+_JSON_LINES = re.compile(rb"(?:\xef\xbb\xbf)?\s*\{ *\"(?:[^\r\n]*\} *[\r\n]\s*\{|[^\r\n{]*\}\s*\Z)")
 _SHEET_XML = re.compile(rb"urn:schemas-microsoft-com:office:spreadsheet")
 _KINDS = (
     (_STATA, "a Stata file", "In Stata: export delimited using table.csv. " + _PANDAS, "read_stata"),
@@ -37,7 +38,8 @@ _KINDS = (
     (re.compile(rb"\x1f\x8b|BZh|\xfd7zXZ"), "a packed file", "Unpack it first. Where R wrote it: write.csv there.", ""),
     (re.compile(rb"%PDF"), "a PDF document", "Ask for the table that it was made from, as CSV or .xlsx.", ""),
     (re.compile(rb"\{\\rtf"), "a text document", "Copy its table into a spreadsheet, and save that as CSV.", ""),
-    (re.compile(rb"\s*(?:\[\s*)?\{\s*\""), "a JSON file", _PANDAS, "read_json"),
+    (_JSON_LINES, "a JSON Lines file", _PANDAS.replace("!r}", "!r}, lines=True"), "read_json"),
+    (re.compile(rb"(?:\xef\xbb\xbf)?\s*(?:\[\s*)?\{\s*\""), "a JSON file", _PANDAS, "read_json"),
     (_HTML, "a web page, whatever its name", "Open it in a spreadsheet and save it as .xlsx or CSV.", ""),
 )
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import math
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -26,9 +27,12 @@ _PERSON = (
 )
 _THING = "machine|maschinen?|device|geräte?|sensor|engine|motor|motoren|turbine|vehicle|fahrzeug"
 _RANKS = (
-    re.compile(rf"\b({_PERSON}|animal|tier){_ID}\b|({_PERSON})|u?subj ?id|pid|mrn|nhs( number)?|ssn"),
+    re.compile(
+        rf"\b({_PERSON}|animal|tier){_ID}\b|({_PERSON})|u?subj ?id|pid|mrn|nhs( number)?|ssn"
+        r"|(患者|病人)(编号|編號|番号|号|id)|(病案|病历|病歷)[号號]|身份[证證](号码?|號碼?)?"
+    ),
     re.compile(rf"\b({_THING}|asset|well|unit|plant){_ID}\b|serial( number| no)?|serien ?(nr|nummer)"),
-    re.compile(rf"\b(case|fall|record|study|studien?){_ID}\b|id"),
+    re.compile(rf"\b(case|fall|record|study|studien?){_ID}\b|id|(住院|门诊|門診|就诊|登记)[号號]|[编編][号號]"),
     re.compile(_THING),
 )
 """Headers that tell patients or machines apart; the first kind is the likeliest."""
@@ -36,6 +40,13 @@ _MOST = 1 << 20  # different cells, after which no more are looked at
 _PLAIN = r"[^\W\d_][\w.-]*( [\w.-]+)*"  # needs no quotation marks in YAML
 _REPEATED = 0.05  # of the records at least must be of somebody who has others
 _NOBODY = int(np.iinfo(np.int64).min)
+_ROUNDED = -1  # stands for a number that has lost digits; no fingerprint is negative
+_SCIENTIFIC = re.compile(r"[0-9](?:[.,]([0-9]+))?e\+?([1-9][0-9])")
+ROUNDED = (
+    "is a long number that a spreadsheet has rounded, so that different patients get the same one: export the table "
+    "again, with this column as text"
+)
+"""Why a cell such as 1.23457E+11 identifies no patient."""
 
 
 def rank(header: str) -> int | None:
@@ -93,12 +104,17 @@ class Unnamed:
         if len(self._counts) < _MOST:
             self._counts.update(cells)
 
-    def doubt(self) -> str | None:
-        """Return what the file's owner should know; None where each record is of somebody else."""
+    @property
+    def counts(self) -> Counter[object]:
+        """Return how many records each patient or machine has."""
         for cell, _ in self._counts.most_common(_NAMELESS):
             if word_of(cell) in NOTHING | {""}:
                 del self._counts[cell]
-        if not are_repeated(self._counts):
+        return self._counts
+
+    def doubt(self) -> str | None:
+        """Return what the file's owner should know; None where each record is of somebody else."""
+        if not are_repeated(self.counts):
             return None
         return (
             f"{self._header} has the same value in several records, and the schema names no group: records of one "
@@ -130,7 +146,17 @@ class GroupCells:
 
     def read(self, seen: Sequence[Integers]) -> Block:
         """Return what was seen of some cells and of the next ones."""
-        return Block(np.concatenate(seen))
+        prints = np.concatenate(seen)
+        rounded = prints == _ROUNDED
+        return Block(np.where(rounded, _NOBODY, prints), rounded) if rounded.any() else Block(prints)
+
+
+def is_rounded(cell: object) -> bool:
+    """Return whether a cell is a number of 12 or more digits, of which a spreadsheet has dropped the last ones."""
+    if isinstance(cell, float):
+        return 1e16 <= cell < math.inf  # spreadsheets keep 15 digits, and floating point hardly more
+    match = _SCIENTIFIC.fullmatch(cell.strip().lower()) if isinstance(cell, str) and "+" in cell else None
+    return match is not None and int(match[2]) > max(10, len(match[1] or ""))
 
 
 def fingerprint(name: str) -> int:
@@ -148,6 +174,8 @@ class _Fingerprints(dict[object, int]):
             word = word.lstrip("0") or "0"
         if word in self._missing:
             fingerprint = _NOBODY
+        elif is_rounded(cell):
+            fingerprint = _ROUNDED
         else:
             digest = hashlib.sha256(f"fabric-fl/group/v1\0{word}".encode()).digest()
             fingerprint = int.from_bytes(digest[:8], "big") >> 1

@@ -2,33 +2,30 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 
+from fabric_fl.data.dates import is_date
 from fabric_fl.data.errors import TableError
 from fabric_fl.data.layout import Layout, Row
 from fabric_fl.data.numbers import is_number
 from fabric_fl.data.options import ReadingOptions, meanings
+from fabric_fl.data.question import UNIT
 from fabric_fl.data.schema import Number, Schema
 from fabric_fl.data.schemafile import units_of
-from fabric_fl.data.words import heading, word_of
+from fabric_fl.data.units import (
+    conversions,
+    find_unit,
+    is_common_unit,
+    is_unit_header,
+    split_ending,
+    unit_in,
+    without_unit_word,
+)
+from fabric_fl.data.words import NOTHING, heading, word_of
 
 VALUE, SINCE, UNTIL = "value", "since", "until"
-_BRACKETS = re.compile(r"[(\[]([^()\[\]]{1,40})[)\]]")
-_COMMON = frozenset(
-    heading(unit)
-    for units in (
-        "kg g mg µg ug ng pg lb lbs pounds oz st stone stones t m cm mm µm km in inch inches ft feet miles yd",
-        "l dl ml µl mmol mol mmol/l µmol/l umol/l nmol/l pmol/l mol/l mg/dl µg/dl ug/dl ng/dl g/dl g/l mg/l µg/l ug/l",
-        "ng/l ng/ml pg/ml µg/ml ug/ml mmol/mol meq/l iu/l iu/ml u/l miu/l mmhg kpa hpa bar mbar psi °c °f c f k",
-        "celsius fahrenheit kelvin % ‰ s sec seconds min minutes h hours days weeks months years yrs bpm /min 1/min",
-        "ml/min km/h mph kj kcal j w kw kwh mpa gpa n kn € $ £ eur usd",
-    )
-    for unit in units.split()
-)
-"""Units that people write behind a column's name, as `heading` writes them."""
 
 
 @dataclass(frozen=True)
@@ -37,11 +34,15 @@ class Place:
 
     Attributes:
         positions: Of its cells in a row, by what they hold: the value, or the dates since and until.
-        unit: That the header names.
+        unit: The unit that the header names, if the column can be converted from it.
+        other_unit: The unit that the header names, if it cannot.
+        unit_position: Of the cells that hold the unit of each value; None if no column does.
     """
 
     positions: Mapping[str, int]
     unit: str | None = None
+    other_unit: str | None = None
+    unit_position: int | None = None
 
 
 @dataclass(frozen=True)
@@ -68,12 +69,15 @@ class HeaderFinder:
 
     def __init__(self, schema: Schema, options: ReadingOptions) -> None:
         self._schema = schema
-        self._units = options.units
+        self._options = options
+        self._other_units: dict[str, str] = {}
         self._names: dict[str, dict[tuple[str, str], str | None]] = {}  # a date may begin one span and end another
         for column in schema.of_files:
             for name in (column.name, *column.aliases):
                 self._know(name, column.name, VALUE)
             if isinstance(column, Number):
+                for alias in column.aliases:
+                    self._know(alias, column.name, VALUE, self._unit_of(alias, column)[0])
                 for name in (column.name, *column.aliases):
                     for unit in units_of(column):
                         self._know(f"{name} {unit}", column.name, VALUE, unit)
@@ -103,6 +107,11 @@ class HeaderFinder:
             for (column, role), unit in self._names[name].items():
                 positions_of.setdefault(column, {}).setdefault(role, []).append(position)
                 units[column] = unit or units.get(column)
+        matched = {name for name, roles in positions_of.items() if VALUE in roles or self._has_both_ends(name, roles)}
+        for position, column, unit in [*self._with_units(row, unused, {*matched, *self._options.absent})]:
+            positions_of.setdefault(column, {}).setdefault(VALUE, []).append(position)
+            units[column] = unit
+            unused.remove(position)
         places, twice = {}, {}
         for name, roles in positions_of.items():
             chosen = {VALUE: roles[VALUE]} if VALUE in roles else roles
@@ -115,8 +124,19 @@ class HeaderFinder:
                     if len(positions) > 1
                     for position in positions
                 )
-            places[name] = Place({role: positions[0] for role, positions in chosen.items()}, units[name])
+            first = {role: positions[0] for role, positions in chosen.items()}
+            places[name] = Place(first, units[name], self._other_units.get(name))
         return Header(places, twice, tuple(unused))
+
+    def _with_units(self, row: Row, unused: Sequence[int], settled: set[str]) -> Iterator[tuple[int, str, str]]:
+        """Yield position, column and unit of headers that add a unit in any spelling to a name, as "Age (mois)"."""
+        for position in unused:
+            name, written = split_ending(str(row[position]))
+            for column_name, role in self._names.get(heading(name), ()) if written else ():
+                column = self._schema.column(column_name)
+                is_open = role == VALUE and column_name not in settled
+                if is_open and isinstance(column, Number) and (unit := find_unit(str(written), conversions(column))):
+                    yield position, column_name, unit
 
     def _has_both_ends(self, name: str, roles: Mapping[str, list[int]]) -> bool:
         column = self._schema.column(name)
@@ -138,23 +158,16 @@ class HeaderFinder:
         for known in self._names.values():
             known.pop((name, role), None)  # nothing else stands for it any more
         column = self._schema.column(name)
-        self._know(header, name, role, self._unit_of(header, column) if isinstance(column, Number) else None)
+        unit, other = self._unit_of(header, column) if isinstance(column, Number) and role == VALUE else (None, None)
+        self._know(header, name, role, unit)
+        if other is not None:
+            self._other_units[name] = other
 
-    def _unit_of(self, header: str, column: Number) -> str | None:
-        """Return the unit that a header names which the schema does not know.
-
-        Raises:
-            TableError: The schema does not know the unit either, and nobody has said which one it is.
-        """
-        unit, unknown = unit_in(header, {heading(unit): unit for unit in units_of(column)})
-        if unknown is None or column.name in self._units:
-            return unit
-        units = ", ".join(units_of(column)) or "none"
-        raise TableError(
-            f"the header {header!r} names the unit {unknown}, and the schema's units of {column.name} are: {units}",
-            code="FL-DATA-OPTION",
-            remedy=f"Ask the task's sponsor to add it there; or say what the numbers are: --unit {column.name}=UNIT.",
-        )
+    def _unit_of(self, header: str, column: Number) -> tuple[str | None, str | None]:
+        """Return the unit that a header names, as `unit_in` does, unless the table's owner has said otherwise."""
+        if column.name in self._options.units or UNIT in self._options.answers_about(column.name):
+            return unit_in(header, units_of(column))[0], None
+        return unit_in(header, conversions(column))
 
 
 def distinct_names(row: Row) -> list[str]:
@@ -177,13 +190,13 @@ def units_row(row: Row, header: Header, schema: Schema) -> dict[str, str] | None
         if not isinstance(column, Number) or VALUE not in place.positions:
             continue
         position = place.positions[VALUE]
-        cell = heading(str(row[position])) if position < len(row) and row[position] is not None else ""
-        if not cell:  # empty, or a dash where a number has no unit
+        cell = str(row[position]) if position < len(row) and row[position] is not None else ""
+        if not heading(cell):  # empty, or a dash where a number has no unit
             continue
-        known = {heading(unit): unit for unit in units_of(column)}
-        if cell not in known:
+        if unit := find_unit(cell, conversions(column)):
+            units[name] = unit
+        elif column.unit or not is_common_unit(cell):
             return None
-        units[name] = known[cell]
     return units or None
 
 
@@ -203,38 +216,40 @@ def units_below(head: Sequence[Row], number: int) -> dict[int, str]:
     return units
 
 
-def is_common_unit(text: str) -> bool:
-    """Return whether people write this unit behind a column's name."""
-    return heading(text) in _COMMON
-
-
-def without_unit(header: str) -> str:
-    """Return a header without a unit in brackets at its end."""
-    return split_header(header)[0]
-
-
-def split_header(header: str) -> tuple[str, str | None]:
-    """Return a header without the common unit in brackets at its end, and that unit as it is written there."""
-    match = re.fullmatch(r"(.*\S)\s*[(\[]([^()\[\]]{1,40})[)\]]", header)
-    return (match[1], match[2].strip()) if match and is_common_unit(match[2]) else (header, None)
-
-
-def unit_in(header: str, known: dict[str, str]) -> tuple[str | None, str | None]:
-    """Return the unit that a header names, of those that are known, and one in brackets that is not.
+def with_units(header: Header, head: Sequence[Row], schema: Schema, below: Mapping[str, str]) -> Header:
+    """Return a header with the units that are not in it: those in the row below it, and those in other columns.
 
     Args:
-        header: As it stands in the file, such as "Body weight (lb)".
-        known: Units by the form that `heading` gives them.
+        header: What the first row of `head` names.
+        head: The row with the columns' names, and the first rows below it.
+        schema: In whose terms.
+        below: What `units_row` has found.
     """
-    bracketed = [heading(text) for text in _BRACKETS.findall(header)]
-    for text in bracketed:
-        if text in known:
-            return known[text], None
-    words = heading(header)
-    ending = [text for text in known if words.endswith(f" {text}")]
-    if ending:
-        return known[max(ending, key=len)], None
-    return None, next((text for text in bracketed if text in _COMMON), None)
+    places, beside = dict(header.places), unit_columns(head[0], head[1:])
+    for name, place in header.places.items():
+        if isinstance(schema.column(name), Number) and VALUE in place.positions:
+            position = beside.get(place.positions[VALUE])
+            places[name] = replace(place, unit=below.get(name, place.unit), unit_position=position)
+    return replace(header, places=places)
+
+
+def unit_columns(header: Row, records: Sequence[Row]) -> dict[int, int]:
+    """Return the positions of columns that hold the unit of each value, by the position of these values.
+
+    Args:
+        header: The row with the columns' names.
+        records: The first rows below it. They show whether "unit" means mg/dl or a hospital ward.
+    """
+    names = {heading(split_ending(str(cell))[0]): position for position, cell in enumerate(header)}
+    matched = {}
+    for position, cell in enumerate(header):
+        if not position or not is_unit_header(str(cell)):
+            continue
+        words = [word for row in records if position < len(row) and (word := word_of(row[position])) not in NOTHING]
+        units = [word for word in words if (is_common_unit(word) or "/" in word) and not is_date(word)]
+        if len(units) * 2 > sum(map(bool, words)):
+            matched[names.get(without_unit_word(str(cell)) or "\0", position - 1)] = position
+    return matched
 
 
 def header_row(layout: Layout) -> int | None:
@@ -247,6 +262,75 @@ def header_row(layout: Layout) -> int | None:
         ):
             return number
     return None
+
+
+def with_two_header_rows(layout: Layout) -> Layout | None:
+    """Return a table whose names take two rows with these joined, as "Glucose baseline" and "Glucose month 6".
+
+    Returns:
+        None if one row has all names.
+    """
+    if layout.explicit or layout.exact:
+        return None
+    single = header_row(layout)
+    for number, (top, bottom) in enumerate(zip(layout.head, layout.head[1:], strict=False)):
+        if single is not None and number > single:
+            break
+        if names := _joined_names(top, bottom, layout.head[number + 2 :]):
+            return _with_rows(layout, {number: [], number + 1: names})
+    return None
+
+
+def _joined_names(top: Row, bottom: Row, records: Sequence[Row]) -> list[str] | None:
+    """Return the names that two rows give together; None if they are not the two rows of a header."""
+    width = max(len(top), len(bottom))
+    upper, lower = ([*map(_name, row), *[""] * (width - len(row))] for row in (top, bottom))
+    pairs = list(zip(upper, lower, strict=True))
+    has_single = any(above and not below for above, below in pairs)
+    has_span = any(all(pairs[place - 1]) and pairs[place][1] and not pairs[place][0] for place in range(1, width))
+    if not has_single or not has_span or any(is_number(word_of(cell)) for cell in (*top, *bottom)):
+        return None
+    for place, name in enumerate(lower):
+        if name and any(place < len(row) and _name(row[place]) == name for row in records):
+            return None  # it is the first record
+    names, group = [], ""
+    for above, below in pairs:
+        group = above if above or not below else group
+        names.append(f"{group} {below}".strip())
+        group = group if below else ""
+    return names if len(_filled(names)) >= max(map(len, map(_filled, records)), default=0) else None
+
+
+def _name(cell: object) -> str:
+    return " ".join(str(cell).split()) if word_of(cell) else ""
+
+
+def _with_rows(layout: Layout, changed: Mapping[int, Row]) -> Layout:
+    """Return a layout with other rows at these indices."""
+
+    def rows() -> Iterator[Row]:
+        source = layout.rows()
+        yield from (changed.get(number, row) for number, row in zip(range(max(changed) + 1), source, strict=False))
+        yield from source
+
+    return replace(layout, head=[changed.get(number, row) for number, row in enumerate(layout.head)], rows=rows)
+
+
+def headed_layout(layouts: Sequence[Layout]) -> tuple[Layout, int]:
+    """Return the layout that has most names in a row, whatever a schema knows, and the index of that row.
+
+    Raises:
+        TableError: No row has a name above each column.
+    """
+    headed = [(layout, number) for layout in layouts if (number := header_row(layout)) is not None]
+    if not headed:
+        raise TableError(
+            "no row with a name above each column was found",
+            code="FL-DATA-HEADER",
+            remedy="Write names above the columns.",
+        )
+    # blanks separate columns only if nothing else does
+    return max(headed, key=lambda pair: (not pair[0].exact, len(_filled(pair[0].head[pair[1]]))))
 
 
 def _filled(row: Row) -> list[object]:

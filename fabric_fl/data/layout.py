@@ -5,7 +5,7 @@ A program's table is a DataFrame, or a database cursor after its query. Rows are
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import chain
@@ -23,6 +23,17 @@ ROWS_OF_PART = 200
 _FETCHED = 5000  # rows at a time
 
 
+class Skipped(list[object]):
+    """An empty row in the place of one that is not read, so that the other rows keep their numbers.
+
+    Args:
+        kind: What such rows are called in a note, in the plural; "" if they need no note.
+    """
+
+    def __init__(self, kind: str) -> None:
+        self.kind = kind
+
+
 @dataclass(frozen=True)
 class Layout:
     """Rows that can be read from the start; those of a cursor only once.
@@ -36,6 +47,10 @@ class Layout:
         exact: Whether a row with more or fewer cells than the header is not a row of this table.
         uncalculated: Positions of cells in a row that are formulas without a result.
         notes: What its owner should know of how it was opened.
+        sheet: The name of the sheet, if it is one sheet of a workbook.
+        hidden_rows: Numbers of the rows that a spreadsheet hides, and that are read all the same.
+        hidden_columns: Positions of the cells in a row that a spreadsheet hides.
+        merged: By position, the numbers of the rows whose cell continues a merged cell above it.
     """
 
     name: str
@@ -46,6 +61,10 @@ class Layout:
     exact: bool = False
     uncalculated: frozenset[int] = frozenset()
     notes: tuple[str, ...] = ()
+    sheet: str = ""
+    hidden_rows: Sequence[int] = field(default=(), repr=False)
+    hidden_columns: frozenset[int] = frozenset()
+    merged: Mapping[int, Sequence[range]] = field(default_factory=dict, repr=False)
 
     @property
     def has_commas(self) -> bool:
@@ -156,6 +175,10 @@ class Stretch:
     def column(self, position: int) -> Sequence[object]:
         """Return the cells at this place of each row."""
         return _Cells([part[position] for part in self._parts])
+
+    def rows(self) -> Iterator[tuple[object, ...]]:
+        """Return all rows."""
+        return chain.from_iterable(zip(*part, strict=True) for part in self._parts)
 
     def row(self, index: int) -> list[object]:
         """Return one row."""

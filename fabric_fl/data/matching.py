@@ -18,14 +18,13 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.data.categories import words_of
-from fabric_fl.data.errors import TableError
-from fabric_fl.data.header import distinct_names, header_row, unit_in, without_unit
+from fabric_fl.data.header import distinct_names, headed_layout
 from fabric_fl.data.numbers import MARKS, NumberCells
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.plausible import same_measure
 from fabric_fl.data.reading import layouts_of
 from fabric_fl.data.schema import Category, Column, Group, Number, YesNo
-from fabric_fl.data.schemafile import units_of
+from fabric_fl.data.units import conversions, split_ending, unit_in, without_unit
 from fabric_fl.data.words import NOTHING, heading, word_of
 
 _ROWS = 500  # that are looked at
@@ -98,15 +97,7 @@ def own_columns(data: Any, options: ReadingOptions | None = None, rows: int = _R
     Raises:
         TableError: It is not a table, or no row has a name above each column.
     """
-    layouts = layouts_of(data, options or ReadingOptions())
-    headed = [(layout, number) for layout in layouts if (number := header_row(layout)) is not None]
-    if not headed:
-        raise TableError(
-            "no row with a name above each column was found",
-            code="FL-DATA-HEADER",
-            remedy="Write names above the columns.",
-        )
-    layout, number = max(headed, key=lambda pair: (not pair[0].exact, len(pair[0].head[pair[1]])))
+    layout, number = headed_layout(layouts_of(data, options or ReadingOptions()))
     below = [row for row in islice(layout.rows(), number + 1, number + 1 + rows) if any(map(word_of, row))]
     names = distinct_names(layout.head[number])
     return [
@@ -184,7 +175,7 @@ def _values(column: Column, own: Own) -> float:
     if not total:
         return 0.0
     if isinstance(column, Number):
-        unit, _ = unit_in(own.header, {heading(unit): unit for unit in units_of(column)})
+        unit, _ = unit_in(own.header, conversions(column))
         return max(_number_values(column, own.given, unit, mark) for mark in MARKS)
     if isinstance(column, Group):
         return 0.5
@@ -223,7 +214,7 @@ def _alike(one: str, other: str) -> float:
         return 1.0
     if not first or not second:
         return 0.0
-    if same_measure(without_unit(one), without_unit(other)):
+    if same_measure(split_ending(one)[0], split_ending(other)[0]):
         return 0.95
     short, long = sorted((first, second), key=len)
     matched = [max(_word_alike(word, each) for each in long) for word in short]

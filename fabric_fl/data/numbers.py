@@ -7,8 +7,9 @@ middle between two values that floating point could round it wrongly, is read ce
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from datetime import time, timedelta
 from decimal import Decimal
 from fractions import Fraction
 
@@ -16,9 +17,10 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.data.block import Block, Integers, Mask, smallest_type
+from fabric_fl.data.question import CLOCK, FLAGS, PERCENT, Question
 from fabric_fl.data.schema import Number
-from fabric_fl.data.schemafile import units_of
-from fabric_fl.data.words import folded, heading, minus_first, word_of
+from fabric_fl.data.units import SECONDS, Conversion, Quantity, conversions, find_unit, unit_key
+from fabric_fl.data.words import folded, minus_first, with_ascii_digits, word_of
 
 POINT, COMMA = ".", ","
 MARKS = (POINT, COMMA)
@@ -35,8 +37,9 @@ def _form(mark: str, other: str) -> re.Pattern[str]:
     """Return how a number is written with this decimal mark, in folded text; the other mark may group its digits."""
     return re.compile(
         r"(?P<before>[^0-9.,+-]*?)\s*(?P<sign>[+-]?)\s*"
-        rf"(?:(?P<grouped>[1-9][0-9]{{0,2}}(?P<by>[ '’{re.escape(other)}])[0-9]{{3}}(?:(?P=by)[0-9]{{3}})*)"  # noqa: RUF001
-        r"|(?P<whole>[0-9]*))"
+        rf"(?:(?P<grouped>[1-9][0-9]{{0,2}}(?P<by>[ '’{re.escape(other)}])[0-9]{{3}}(?:(?P=by)[0-9]{{3}})*"  # noqa: RUF001
+        + (r"|[1-9][0-9]?(?:,[0-9]{2})+,[0-9]{3})" if mark == POINT else ")")  # 12,34,567 as in India
+        + r"|(?P<whole>[0-9]*))"
         rf"(?:{re.escape(mark)}(?P<decimals>[0-9]*))?(?P<power>e[+-]?[0-9]{{1,3}})?\s*(?P<after>[^0-9].*)?"
     )
 
@@ -48,6 +51,11 @@ _GROUPED = {
 _SCIENTIFIC = re.compile(r"(?<![0-9.,])([0-9])[.,]([0-9]+e[+-]?[0-9]{1,3})(?![0-9])")
 """As programs write large and small numbers: also where the file has commas, 1.38E+02 is 138."""
 _UNIT = re.compile(r"[^\W\d_][^ ]*|[%‰°€$£][^ ]*")  # as far as one can see it
+_CLOCK = re.compile(r"([0-9]{1,6}):([0-5][0-9])(?::([0-5][0-9](?:[.,][0-9]{1,9})?))?")
+_FLAGGED = re.compile(r"(.*[0-9]) ?(?:[(\[]?(?:hh?|ll?)[)\]]?|[↑↓]{1,2})")
+"""Laboratories mark a value that is too high or too low."""
+_FLAG_LIKE = frozenset(("l", "dl", "ml", "μl", *SECONDS))  # in columns with these units, H and L may be units
+_ARABIC_MARK, _ARABIC_GROUPS = "\u066b", "\u066c"
 _FORMS = {POINT: _form(POINT, COMMA), COMMA: _form(COMMA, POINT)}
 
 Floats = npt.NDArray[np.float64]
@@ -80,11 +88,22 @@ class NumberCells:
         column: What the schema says of it.
         missing: Folded words for no value.
         unit: The unit of cells that name none.
+        answers: What the table's owner has answered about this column.
+
+    Attributes:
+        units: The units that cells have beside their text, in a number format or in the next column.
+        has_flags: Whether a laboratory's flag was ignored.
     """
 
-    def __init__(self, column: Number, missing: frozenset[str], unit: str | None = None) -> None:
-        self._units = {heading(name): (column.zero(name), column.factor(name)) for name in units_of(column)}
-        self._zero, self._factor = column.zero(unit), column.factor(unit)
+    def __init__(
+        self, column: Number, missing: frozenset[str], unit: str | None = None, answers: Mapping[str, str] | None = None
+    ) -> None:
+        self._column, self._answers = column, answers or {}
+        self._units = conversions(column)
+        self._zero, self._factor = self._units[unit] if unit else (Fraction(0), Fraction(1))
+        self._conversions: dict[str, Conversion | None] = {}
+        self.units: set[str] = set()
+        self.has_flags = self._has_percent = False
         self._step = 10**column.decimals
         self._multiplier = float(self._factor * self._step)
         self._offset = float(self._zero * self._factor * self._step)
@@ -94,8 +113,9 @@ class NumberCells:
         self._known: dict[str, dict[object, int | None]] = {mark: {} for mark in MARKS}
         self._finer: dict[str, dict[object, float]] = {mark: {} for mark in MARKS}  # what rounding changes, as it was
         # a word for no value that is a plausible number stays a number
-        codes = {word: self.exact(word, POINT) for word in missing}
-        self._missing = frozenset(word for word, value in codes.items() if value is None or self._is_outside(value))
+        answered = {code for code, answer in self._answers.items() if answer == "missing"}
+        codes = {word: self.exact(word, POINT) for word in missing | answered}
+        self._missing = answered | {word for word, value in codes.items() if value is None or self._is_outside(value)}
         self._codes = np.array([float(word) for word in self._missing if codes[word] is not None and _is_plain(word)])
         self._empty = {"": "nan"}
         self.proven: set[str] = set()  # marks that stand before decimals in this column for sure
@@ -107,8 +127,73 @@ class NumberCells:
             text = "".join(cells)  # type: ignore[arg-type]
         except TypeError:  # a workbook's
             numbers = _typed_numbers(cells)
+            numbers = self._quantities(cells) if numbers is None else numbers
             return Glance(numbers, numbers is None)
-        return Glance(self._plain(cells, POINT), POINT in text or COMMA in text)  # type: ignore[arg-type]
+        numbers = None if "_" in text else self._plain(cells, POINT)  # type: ignore[arg-type]  # Python reads 4_8
+        return Glance(numbers, POINT in text or COMMA in text)
+
+    def _quantities(self, cells: Sequence[object]) -> Floats | None:
+        """Return the numbers of a workbook's cells that share a number format with a unit, in the column's unit."""
+        given = [cell for cell in cells if isinstance(cell, Quantity)]
+        units = {cell.unit for cell in given}
+        if len(units) != 1 or len(given) + cells.count("") < len(cells) or self._answers:
+            return None
+        numbers = _typed_numbers([cell.number if isinstance(cell, Quantity) else "" for cell in cells])
+        zero, factor = self._conversion_beside(units.pop())
+        if numbers is None or zero != self._zero or (factor != self._factor and (zero or len(self._codes))):
+            return None
+        return numbers * float(factor / self._factor)
+
+    def with_units(self, cells: Sequence[object], units: Sequence[object]) -> list[object]:
+        """Return cells together with the units that another column gives them."""
+        words = {unit: word_of(unit) for unit in set(units)}
+        own = {unit for unit, word in words.items() if self._conversion(word) == (self._zero, self._factor)}
+        self.units.update(words[unit] for unit in own)
+        pairs = zip(cells, units, strict=True)
+        return [cell if unit in own or cell == "" else Quantity(cell, words[unit]) for cell, unit in pairs]
+
+    @property
+    def has_units(self) -> bool:
+        """Whether cells name a unit that the schema knows, in their text or beside it."""
+        return any(self._conversions.values())
+
+    @property
+    def is_converted(self) -> bool:
+        """Whether cells name a known unit other than that of cells without one."""
+        return any(each not in (None, (self._zero, self._factor)) for each in self._conversions.values())
+
+    def can_convert(self, unit: str) -> bool:
+        """Return whether numbers with this unit can be converted to the column's unit."""
+        return unit == "%" or find_unit(unit, self._units) is not None
+
+    def _conversion(self, unit: str) -> Conversion | None:
+        """Return how numbers with this unit in their cell are converted; None if the schema does not say."""
+        if unit not in self._conversions:
+            name = find_unit(unit, self._units)
+            is_percent = unit == "%" and (self._column.unit is None or PERCENT in self._answers)
+            self._conversions[unit] = self._percent() if is_percent else None if name is None else self._units[name]
+        return self._conversions[unit]
+
+    def _conversion_beside(self, unit: str) -> Conversion:
+        """Return how numbers with this unit beside them are converted. The reader asks about unknown units."""
+        self.units.add(unit)
+        return self._conversion(unit) or (self._percent() if unit == "%" else (self._zero, self._factor))
+
+    def _percent(self) -> Conversion:
+        """Return how 46% is read in a column that is not in per cent: as 46 if its decimals cannot hold 0.46."""
+        self._has_percent = True
+        is_shown = self._answers[PERCENT] == "shown" if PERCENT in self._answers else self._is_coarse()
+        return Fraction(0), Fraction(1, 1 if is_shown else 100)
+
+    def _is_coarse(self) -> bool:
+        return self._column.unit is None and self._column.decimals < 2 and self._high > self._step
+
+    def percent_question(self) -> Question | None:
+        """Return the question whether 46% means 46 or 0.46, if cells have per cent and the schema allows both."""
+        if not self._has_percent or PERCENT in self._answers or self._is_coarse() or self._high <= self._step:
+            return None
+        text = f"{self._column.name} has cells in per cent, and the schema does not name that unit. What does 46% mean?"
+        return Question.of(f"{self._column.name}:{PERCENT}", text, assumed="fraction")
 
     def read(self, cells: Sequence[object], mark: str, seen: Glance) -> Block:
         """Read them, with this decimal mark."""
@@ -139,19 +224,47 @@ class NumberCells:
         value = self._unrounded(word, mark)
         return None if value is None else round(value)  # half to even
 
-    def _unrounded(self, word: str, mark: str) -> Fraction | None:
+    def _unrounded(self, word: str, mark: str, conversion: Conversion | None = None) -> Fraction | None:
+        if ":" in word:
+            seconds, conversion = self._seconds(word), self._conversion("seconds")
+            return None if seconds is None or conversion is None else seconds * conversion[1] * self._step
         parts = _parts_of(minus_first(word) if self._low < 0 else word, mark)  # elsewhere it may mean something else
         if parts is None:
             return None
-        zero, factor = self._zero, self._factor
-        if named := heading(f"{parts['before']}{parts['after'] or ''}"):
-            if named not in self._units:
-                return None
-            zero, factor = self._units[named]
-        elif parts["before"] or parts["after"]:
-            return None
-        value: Fraction = (Fraction(_value_of(parts)) - zero) * factor * self._step
+        named = f"{parts['before']}{parts['after'] or ''}".strip()
+        applied = self._conversion(named) if named else conversion or (self._zero, self._factor)
+        if applied is None:
+            return self._without_flag(word, mark, conversion)
+        value: Fraction = (Fraction(_value_of(parts)) - applied[0]) * applied[1] * self._step
         return value
+
+    def _seconds(self, word: str) -> Fraction | None:
+        """Return the length of a time such as 36:15:00; None if it is none, or if 36:15 can mean two things."""
+        match = _CLOCK.fullmatch(with_ascii_digits(word))
+        if match is None or (match[3] is None and CLOCK not in self._answers):
+            return None
+        first_two = Fraction(int(match[1]) * 60 + int(match[2]))
+        if match[3] is None and self._answers[CLOCK] == "minutes":
+            return first_two
+        return first_two * 60 + Fraction((match[3] or "0").replace(COMMA, POINT))
+
+    def _without_flag(self, word: str, mark: str, conversion: Conversion | None) -> Fraction | None:
+        """Return the value of "5.6 H", unless H and L may be the hours and litres of this column."""
+        number, unit = without_flag(word), self._column.unit
+        is_flag = FLAGS in self._answers or word[-1] in "↑↓" or (unit and unit_key(unit) not in _FLAG_LIKE)
+        value = self._unrounded(number, mark, conversion) if is_flag and number != word else None
+        self.has_flags |= value is not None
+        return value
+
+    def question(self, cell: str) -> Question | None:
+        """Return the question whose answer makes a number of a cell that does not fit; None if there is none."""
+        word, name = folded(cell), self._column.name
+        if _CLOCK.fullmatch(word) and self.can_convert("seconds"):
+            return Question.of(f"{name}:{CLOCK}", f"{name} has times such as 36:15. What are the two parts?")
+        if without_flag(word) != word and is_number(without_flag(word)) and FLAGS not in self._answers:
+            text = f"{name} has numbers with H or L after them. Are these a laboratory's flags for high and low?"
+            return Question.of(f"{name}:{FLAGS}", text)
+        return None
 
     def fault(self, cell: str, mark: str) -> str:
         """Return why a cell is not a number with this decimal mark."""
@@ -162,6 +275,8 @@ class NumberCells:
             return f"has a {written} before its decimals, and other numbers of the file have a {wanted}"
         if word[:1] in ("<", ">", "≤", "≥"):
             return "is a limit, not a number: write a number there, or say --missing with it"
+        if _CLOCK.fullmatch(word):
+            return "is a time, and the schema gives this column no unit of time, such as hours"
         parts = _parts_of(word, mark)
         if parts and parts["after"] and not parts["before"] and _UNIT.fullmatch(parts["after"]):
             return "has a unit that the schema does not name"
@@ -169,7 +284,7 @@ class NumberCells:
 
     def fits(self, unit: str) -> bool:
         """Return whether nearly all numbers seen would be plausible in this unit."""
-        zero, factor = self._units[heading(unit)]
+        zero, factor = self._units[unit]
         values = np.rint((np.array(self.seen) - float(zero)) * float(factor * self._step))
         return bool(len(values)) and bool(np.mean((values >= self._low) & (values <= self._high)) >= 0.95)
 
@@ -181,7 +296,7 @@ class NumberCells:
         length = len(texts)
         if mark == COMMA:
             joined = "\n".join(texts)
-            if POINT in joined:
+            if POINT in joined or "_" in joined:
                 return None
             texts = joined.replace(COMMA, POINT).split("\n")
             if len(texts) != length:
@@ -225,14 +340,14 @@ class NumberCells:
         values, given = np.zeros(len(cells), np.float64), np.zeros(len(cells), np.bool_)
         misfits, outside = given.copy(), given.copy()
         numbers = np.full(len(cells), np.nan)
-        finer, changed = self._finer[mark], []
+        finer, changed, zero = self._finer[mark], [], float(self._zero)
         for index, cell in enumerate(cells):
             value = self._known_value(cell, mark)
             if value is None:
                 misfits[index] = True
             elif value != _NOTHING:
                 values[index], given[index], outside[index] = value, True, self._is_outside(value)
-                numbers[index] = value / float(self._factor * self._step) + float(self._zero)
+                numbers[index] = value / self._multiplier + zero
                 if cell in finer:
                     changed.append(finer[cell])
         block = self._block(values, given, misfits if misfits.any() else None, outside, numbers)
@@ -261,22 +376,24 @@ class NumberCells:
         return value
 
     def _value(self, cell: object, mark: str) -> int | None:
-        if isinstance(cell, str):
-            word = folded(cell)
-            if not word or word in self._missing or word == "nan":
-                if len(self._empty) < _MEMORY and not _is_plain(word):
-                    self._empty[cell] = "nan"
-                return _NOTHING
-            value = self._rounded(cell, word, mark)
-            return _NOTHING if value is not None and self._is_code(word, mark) else value
-        if isinstance(cell, bool) or not isinstance(cell, int | float | Decimal | None):
+        plain = cell.number if isinstance(cell, Quantity) else cell
+        if isinstance(plain, time | timedelta):
+            length = _as_timedelta(plain).total_seconds()
+            return self._rounded(cell, f"{length:f} seconds", POINT)
+        if isinstance(plain, bool) or not isinstance(plain, str | int | float | Decimal | None):
             return None
-        word = word_of(cell)
-        return _NOTHING if not word or word in self._missing else self._rounded(cell, word, POINT)
+        word = word_of(plain)
+        if not word or word in self._missing or word == "nan":
+            if isinstance(cell, str) and len(self._empty) < _MEMORY and not _is_plain(word):
+                self._empty[cell] = "nan"
+            return _NOTHING
+        mark_of_cell = mark if isinstance(plain, str) else POINT
+        value = self._rounded(cell, word, mark_of_cell)
+        return _NOTHING if value is not None and self._is_code(word, mark_of_cell) else value
 
     def _rounded(self, cell: object, word: str, mark: str) -> int | None:
         """Return the value of a cell in steps of the last decimal, and remember what rounding changes."""
-        value = self._unrounded(word, mark)
+        value = self._unrounded(word, mark, self._conversion_beside(cell.unit) if isinstance(cell, Quantity) else None)
         if value is None:
             return None
         if value.denominator != 1 and len(self._finer[mark]) < _MEMORY:
@@ -293,7 +410,10 @@ def _parts_of(word: str, mark: str) -> re.Match[str] | None:
     """Return the parts of a folded word that has a number in it, perhaps with something before or after."""
     if len(word) > _LONGEST:
         return None
-    match = _FORMS[mark].fullmatch(_SCIENTIFIC.sub(rf"\1{mark}\2", word.replace("\u2212", "-")))
+    if not word.isascii():
+        word = with_ascii_digits(word).replace("\u2212", "-").replace(_ARABIC_MARK, mark).replace(_ARABIC_GROUPS, "'")
+        word = word.replace("\u066a", "%")
+    match = _FORMS[mark].fullmatch(_SCIENTIFIC.sub(rf"\1{mark}\2", word))
     return match if match and (match["grouped"] or match["whole"] or match["decimals"]) else None
 
 
@@ -318,6 +438,28 @@ def unit_behind(word: str) -> str:
     return "" if parts is None or parts["before"] else parts["after"] or ""
 
 
+def without_flag(word: str) -> str:
+    """Return "5.6" for "5.6 h", as a laboratory marks a high value; any other folded word as it is."""
+    match = _FLAGGED.fullmatch(word)
+    return match[1] if match else word
+
+
+def hours_in(cell: object) -> float | None:
+    """Return the hours of a duration in a workbook, or of a text such as 36:15:00; None for any other cell."""
+    if isinstance(cell, timedelta):
+        return cell.total_seconds() / 3600
+    match = _CLOCK.fullmatch(cell.strip()) if isinstance(cell, str) and ":" in cell else None
+    if match is None or match[3] is None:
+        return None
+    return int(match[1]) + int(match[2]) / 60 + float(match[3].replace(COMMA, POINT)) / 3600
+
+
+def _as_timedelta(length: time | timedelta) -> timedelta:
+    if isinstance(length, timedelta):
+        return length
+    return timedelta(hours=length.hour, minutes=length.minute, seconds=length.second, microseconds=length.microsecond)
+
+
 def is_number(word: str) -> bool:
     """Return whether a folded word is a number with one of the decimal marks."""
     return any(number_in(word, mark) is not None for mark in MARKS)
@@ -335,6 +477,6 @@ def _typed_numbers(cells: Sequence[object]) -> Floats | None:
 
 def _is_plain(word: str) -> bool:
     try:
-        return bool(np.isfinite(float(word)))
+        return "_" not in word and bool(np.isfinite(float(word)))
     except ValueError:
         return False

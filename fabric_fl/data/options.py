@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field, replace
-from typing import TypeVar
+from dataclasses import asdict, dataclass, field, replace
+from typing import Any, TypeVar
 
+from fabric_fl.data.question import ORDER, ROWS, meanings_of
 from fabric_fl.data.words import folded, without_zeros
 
 T = TypeVar("T")
@@ -25,6 +26,11 @@ def and_also(before: str, said: str) -> str:
     return ",".join(dict.fromkeys(ends)) if before and said.endswith(_ENDS) else said
 
 
+def _about(key: str) -> str:
+    """Return the column that a question's key names; "" if the question is about the whole table."""
+    return key.rpartition(":")[0]
+
+
 @dataclass(frozen=True)
 class ReadingOptions:
     """Answers to what a file leaves open.
@@ -40,9 +46,10 @@ class ReadingOptions:
         levels: For a column, the levels that words of this file mean, such as `{"w": "female"}`.
         corrections: `wait` where a few values that were corrected since the last study are to count as they were then.
         decimal: The decimal mark, a point or a comma.
-        dates: How 03/04/2020 is read: day-first or month-first.
+        dates: How 03/04/2020 is read: day-first or month-first; year-first for 20/04/03.
         encoding: Of a text file, by Python's name.
-        sheet: Of a workbook, by its name.
+        sheet: The name of a workbook's sheet; "*" for all sheets with the same columns, or names separated by "/".
+        answers: Answers to the questions that reading a table raises, by key, such as `{"hidden-rows": "exclude"}`.
     """
 
     columns: Mapping[str, str] = field(default_factory=dict)
@@ -57,6 +64,25 @@ class ReadingOptions:
     no: Mapping[str, str | Sequence[str]] = field(default_factory=dict)
     corrections: str | None = None
     levels: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    answers: Mapping[str, str] = field(default_factory=dict)
+
+    def answers_about(self, name: str) -> dict[str, str]:
+        """Return the answers about one column, by what follows its name in their keys."""
+        return {key.rpartition(":")[2]: answer for key, answer in self.answers.items() if _about(key) == name}
+
+    @property
+    def answers_about_cells(self) -> dict[str, str]:
+        """Return the answers that also hold for the owner's other tables: those about cells, and none about rows."""
+        return {key: answer for key, answer in self.answers.items() if not key.endswith((ROWS, f":{ORDER}"))}
+
+    @property
+    def meanings_of_answers(self) -> dict[str, str]:
+        """Return what each answer means, by its question's key."""
+        return {key: meanings_of(key).get(answer, answer) for key, answer in self.answers.items()}
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the fields. Without answers they are those of earlier versions, whose digests approvals hold."""
+        return {name: value for name, value in asdict(self).items() if value or name != "answers"}
 
     def said(self, column: str, levels: Sequence[str] = ()) -> dict[str, int]:
         """Return what words of a column were said to mean: 1 for yes, 0 for no, or the number of one of its levels."""
@@ -69,7 +95,7 @@ class ReadingOptions:
 
     def arguments(self) -> list[str]:
         """Return the options with which commands read a table in the same way."""
-        pairs = {"--column": self.columns, "--unit": self.units}
+        pairs = {"--column": self.columns, "--unit": self.units, "--answer": self.answers}
         words = [
             word
             for option, given in pairs.items()
@@ -115,6 +141,7 @@ class ReadingOptions:
             yes=rest(self.yes),
             no=rest(self.no),
             levels=rest(self.levels),
+            answers={key: answer for key, answer in self.answers.items() if _about(key) not in columns},
         )
 
     @staticmethod

@@ -62,10 +62,10 @@ def pack_table(data: Any, schema: Schema, folder: Path, options: ReadingOptions 
                 for stretch in table.stretches():
                     groups.append(np.asarray(stretch.groups))
         (place / TERMS).write_text(Terms(schema).to_text(), encoding="utf-8")
-        notes, doubts = table.notes, table.doubts
+        notes, doubts, questions = table.notes, table.doubts, table.questions
         del table, target
         shutil.rmtree(scratch)
-    return replace(open_table(folder, schema), notes=notes, doubts=doubts)
+    return replace(open_table(folder, schema), notes=notes, doubts=doubts, questions=questions)
 
 
 @contextmanager

@@ -7,9 +7,11 @@ from typing import Any
 
 from fabric_fl.data.dates import ORDERS, days_of
 from fabric_fl.data.errors import TableError
+from fabric_fl.data.groups import ROUNDED, is_rounded
 from fabric_fl.data.layout import Row
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.packed import is_folder
+from fabric_fl.data.question import ORDER
 from fabric_fl.data.reading import numbered_rows
 from fabric_fl.data.table import Table
 from fabric_fl.data.words import heading, word_of
@@ -49,6 +51,8 @@ def people_of(
     people: dict[str, list[str]] = {}
     for number, word in enumerate(places):
         column = [cells[row][number] for row in table.rows.tolist()]
+        if (row := next((row for row in cells if is_rounded(cells[row][number])), None)) is not None:
+            raise TableError(f"row {row}, {headers[word]}: {ROUNDED}", remedy="Then run the command again.")
         people[word] = _dates(headers[word], column, options) if word in dates else list(_texts(column))
     return people
 
@@ -72,8 +76,9 @@ def _texts(column: Sequence[object]) -> Iterator[str]:
 
 def _dates(name: str, column: Sequence[object], options: ReadingOptions | None) -> list[str]:
     """Return dates in the order of day and month under which most cells are one."""
-    asked = options.dates if options is not None else None
-    read = {order: days_of(column, order) for order in ((asked,) if asked else ORDERS)}
+    asked, answers = (options.dates, options.answers) if options is not None else (None, {})
+    is_swapped = answers.get(f"{name}:{ORDER}") == "swapped"
+    read = {order: days_of(column, order, answers, is_swapped=is_swapped) for order in ((asked,) if asked else ORDERS)}
     counts = {order: sum(map(bool, days)) for order, days in read.items()}
     best = [order for order, count in counts.items() if count == max(counts.values())]
     if any(read[order] != read[best[0]] for order in best):

@@ -13,9 +13,9 @@ from functools import cache
 from fabric_fl.data.words import heading
 
 _KNOWN = """
-age, alter, âge, edad, età, idade, leeftijd | years | 0 | 120 |
-body weight, weight, gewicht, körpergewicht, poids, peso | kg | 0.2 | 400 | lb 0.45359237, g 1/1000
-height, body height, grösse, größe, körpergröße, taille, altura | cm | 15 | 250 | m 100, in 2.54
+age, alter, âge, edad, età, idade, leeftijd, 年龄, 年齢 | years | 0 | 120 |
+body weight, weight, gewicht, körpergewicht, poids, peso, 体重 | kg | 0.2 | 400 | lb 0.45359237, g 1/1000
+height, body height, grösse, größe, körpergröße, taille, altura, 身高 | cm | 15 | 250 | m 100, in 2.54
 bmi, body mass index | kg/m2 | 5 | 120 |
 waist, waist circumference, bauchumfang | cm | 20 | 250 | in 2.54
 birth weight, birthweight, geburtsgewicht | g | 200 | 7000 | kg 1000, lb 453.59237
@@ -28,7 +28,7 @@ respiratory rate, atemfrequenz | /min | 0 | 100 |
 temperature, body temperature, temperatur, körpertemperatur, fever | °C | 25 | 45 | °F 5/9 32
 oxygen saturation, spo2, sao2, sauerstoffsättigung | % | 20 | 100 |
 ejection fraction, lvef | % | 3 | 95 |
-glucose, blood glucose, blood sugar, blutzucker, glukose, glu | mg/dl | 20 | 1000 | mmol/l 18.016
+glucose, blood glucose, blood sugar, blutzucker, glukose, glu, 血糖 | mg/dl | 20 | 1000 | mmol/l 18.016
 hba1c, a1c, glycated haemoglobin, glycated hemoglobin | % | 2 | 25 |
 creatinine, creat, serum creatinine, kreatinin, créatinine, creatinina | mg/dl | 0.1 | 25 | µmol/l 1/88.42
 egfr, gfr | ml/min | 1 | 250 |

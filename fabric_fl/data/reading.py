@@ -6,13 +6,12 @@ schema says. Where two ways are equally good and give different values, the read
 
 from __future__ import annotations
 
-import re
 import shlex
 import stat
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from itertools import islice
+from itertools import chain, compress, islice
 from pathlib import Path
 from typing import Any
 
@@ -22,19 +21,25 @@ import numpy.typing as npt
 from fabric_fl.data.block import Block, Integers, Mask, missing_in
 from fabric_fl.data.categories import OTHER, words_of
 from fabric_fl.data.columnplan import DATES, DECIMAL, FOLLOWED, NOTHING, READINGS, ColumnPlan, Strand
-from fabric_fl.data.errors import Problem, TableError
+from fabric_fl.data.dates import ORDERS, YEAR_FIRST
+from fabric_fl.data.errors import OpenQuestionError, Problem, TableError
 from fabric_fl.data.filekinds import refuse_other_kinds
-from fabric_fl.data.groups import Unnamed
-from fabric_fl.data.header import Header, HeaderFinder, distinct_names, units_row
-from fabric_fl.data.layout import HEAD, ROWS_OF_PART, Columns, Layout, Row, Stretch, columns_of, frame_layout
+from fabric_fl.data.findings import Findings
+from fabric_fl.data.header import Header, HeaderFinder, distinct_names, units_row, with_two_header_rows, with_units
+from fabric_fl.data.layout import HEAD, ROWS_OF_PART, Columns, Layout, Row, Skipped, Stretch, columns_of, frame_layout
 from fabric_fl.data.oneanswer import one_answer
 from fabric_fl.data.options import ReadingOptions, meanings
 from fabric_fl.data.packed import is_folder, open_table
 from fabric_fl.data.parts import new_parts
+from fabric_fl.data.question import ALL_SHEETS, HIDDEN_ROWS, Question, meanings_of
+from fabric_fl.data.rowmeaning import RowMeaning
 from fabric_fl.data.schema import Category, Number, Schema, YesNo
 from fabric_fl.data.schemafile import units_of
+from fabric_fl.data.sheets import hidden_rows_question, joined_sheets, sheet_question
 from fabric_fl.data.table import Table
 from fabric_fl.data.textfile import text_layouts
+from fabric_fl.data.totals import Totals
+from fabric_fl.data.units import conversions, offered_units
 from fabric_fl.data.words import folded, heading, word_of
 from fabric_fl.data.workbook import is_workbook, sheet_layouts
 from fabric_fl.data.yesno import Meanings
@@ -44,7 +49,12 @@ _FIRST_BLOCK, _BLOCK = 2, 10  # parts at a time
 _LEAD = 100  # a reading with so many more misfits than another one is given up
 _OUTSIDE = 0.05  # of a column's numbers may be implausible, and count as missing
 _LISTED = 20
-_SERIAL = re.compile(r"[0-9]{5}([.,][0-9]+)?")
+_MERGED = "rows that only continue merged cells"
+_ONE = SINGULAR | {"hidden rows": "hidden row", _MERGED: "row that only continues merged cells"}
+_ANSWERS = {
+    DECIMAL: {",": "a comma, as in 1,5", ".": "a point, as in 1.5"},
+    DATES: {"day-first": "the day: 03/04 is in April", "month-first": "the month: 03/04 is in March"},
+}
 _ANY_SHARE = 2  # where half of a row does not fit, it may not be a record
 
 Numbers = npt.NDArray[np.int64]
@@ -59,12 +69,14 @@ class Examination:
         problems: What keeps it from being used.
         notes: What the owner should know, whether it was read or not.
         unfit: Numbers of rows with a cell that does not fit, where these do not keep the others from being used.
+        questions: What the owner should answer before the table is used. A program that cannot ask reads it anyway.
     """
 
     table: Table | None
     problems: tuple[Problem, ...]
     notes: tuple[str, ...] = ()
     unfit: tuple[int, ...] = ()
+    questions: tuple[Question, ...] = ()
 
 
 def read_table(data: Any, schema: Schema, options: ReadingOptions | None = None, folder: Path | None = None) -> Table:
@@ -129,7 +141,7 @@ def examine(
         return Examination(open_table(Path(data), schema), ())
     finder = HeaderFinder(schema, chosen)
     layouts = layouts_of(data, chosen, schema, any_size=folder is not None)
-    layout, number, header = _best(layouts, finder, len(schema.of_files))
+    layout, number, header, sheets = _best(layouts, finder, len(schema.of_files))
     missing = [
         column.name
         for column in schema.of_files
@@ -143,7 +155,8 @@ def examine(
     ]
     if problems:
         return Examination(None, tuple(problems), layout.notes)
-    return _Reading(schema, chosen, layout, number, header, folder, each_by_itself=each_by_itself).run()
+    reading = _Reading(schema, chosen, layout, number, header, folder, each_by_itself=each_by_itself)
+    return reading.run(sheet_question(sheets, layout.sheet) if len(sheets) > 1 else None)
 
 
 def said_twice(name: str, options: Sequence[str]) -> str:
@@ -192,6 +205,7 @@ def reading_as_usual(
         levels={column: words for column, words in usual.levels.items() if column in known} | dict(chosen.levels),
         yes={column: words for column, words in usual.yes.items() if column in known} | dict(chosen.yes),
         no={column: words for column, words in usual.no.items() if column in known} | dict(chosen.no),
+        answers=usual.answers_about_cells | dict(chosen.answers),
     )
 
 
@@ -204,7 +218,9 @@ def unread_headers(data: Any, schema: Schema, options: ReadingOptions | None = N
     if is_folder(data):
         return []
     chosen = options or ReadingOptions()
-    layout, number, header = _best(layouts_of(data, chosen, schema), HeaderFinder(schema, chosen), len(schema.of_files))
+    layout, number, header, _ = _best(
+        layouts_of(data, chosen, schema), HeaderFinder(schema, chosen), len(schema.of_files)
+    )
     return [" ".join(str(layout.head[number][position]).split()) for position in header.unused]
 
 
@@ -217,7 +233,7 @@ def numbered_rows(
         TableError: As `examine`.
     """
     chosen = options or ReadingOptions()
-    layout, number, _ = _best(layouts_of(data, chosen, schema), HeaderFinder(schema, chosen), len(schema.of_files))
+    layout, number, *_ = _best(layouts_of(data, chosen, schema), HeaderFinder(schema, chosen), len(schema.of_files))
     width = len(layout.head[number])
     rows = enumerate(islice(layout.rows(), number + 1, None), layout.first + number + 1)
     return layout, layout.head[number], ((place, [*row[:width], *[""] * (width - len(row))]) for place, row in rows)
@@ -254,9 +270,15 @@ def layouts_of(
             f"{path} cannot be read: {error.strerror}", code="FL-DATA-FILE", remedy="Name a file."
         ) from None
     if is_workbook(start):
-        return sheet_layouts(path, options.sheet)
-    known = "" if schema is None else str(schema.to_json())
-    return text_layouts(path, options.encoding, known, any_size=any_size)
+        layouts = sheet_layouts(path, options.sheet, skips_hidden=options.answers.get(HIDDEN_ROWS) == "exclude")
+    else:
+        layouts = text_layouts(
+            path, options.encoding, "" if schema is None else str(schema.to_json()), any_size=any_size
+        )
+    layouts = [each for layout in layouts for each in (with_two_header_rows(layout), layout) if each is not None]
+    if is_workbook(start) and (options.sheet == ALL_SHEETS or "/" in (options.sheet or "")):
+        return [joined_sheets(layouts, is_chosen=options.sheet != ALL_SHEETS)]
+    return layouts
 
 
 def _check_options(schema: Schema, options: ReadingOptions) -> None:
@@ -283,7 +305,7 @@ def _check_options(schema: Schema, options: ReadingOptions) -> None:
         if name not in columns:
             continue
         of_unit = columns[name]
-        known = [*units_of(of_unit)] if isinstance(of_unit, Number) else []
+        known = [*conversions(of_unit)] if isinstance(of_unit, Number) else []
         if unit not in known:
             raise _option(
                 f"{name} has no unit {unit!r}", f"Name one of {', '.join(known) or 'its units: it has none'}."
@@ -291,14 +313,19 @@ def _check_options(schema: Schema, options: ReadingOptions) -> None:
     for answer, readings in ((options.decimal, READINGS[DECIMAL]), (options.dates, READINGS[DATES])):
         if answer is not None and answer not in readings:
             raise _option(f"{answer!r} is not one of the answers", f"Choose {' or '.join(readings)}.")
+    for key, answer in options.answers.items():
+        if not (answers := meanings_of(key)):
+            raise _option(f"no question is called {key!r}", "Copy the option that `fabric-fl data check` prints.")
+        if answer not in answers:
+            raise _option(f"{answer!r} is not an answer to {key}", f"Choose {' or '.join(answers)}.")
 
 
 def _option(message: str, remedy: str) -> TableError:
     return TableError(message, code="FL-DATA-OPTION", remedy=remedy)
 
 
-def _best(layouts: Sequence[Layout], finder: HeaderFinder, wanted: int) -> tuple[Layout, int, Header]:
-    """Return the layout and the row in which most columns are named."""
+def _best(layouts: Sequence[Layout], finder: HeaderFinder, wanted: int) -> tuple[Layout, int, Header, list[str]]:
+    """Return the layout and the row in which most columns are named, and all sheets that name as many."""
     candidates = []
     for layout in layouts:
         head = layout.head[:1] if layout.explicit else layout.head
@@ -312,18 +339,15 @@ def _best(layouts: Sequence[Layout], finder: HeaderFinder, wanted: int) -> tuple
     best = [candidate for candidate in best if not candidate[0].exact] or best
     if not most:
         raise TableError(
-            f"none of the first {HEAD} rows names a column of the schema",
+            f"none of the first {HEAD} rows names a column of the schema"
+            + "".join(f"; {note}" for layout in layouts[:1] for note in layout.notes),
             code="FL-DATA-HEADER",
             remedy="Keep the row with the columns' names; --column HEADER=COLUMN says what a name stands for.",
         )
-    sheets = [layout for layout, _, _ in best if layout.name.startswith("the sheet ")]
+    sheets = list(dict.fromkeys(layout.sheet for layout, _, _ in best if layout.sheet))
     if len(sheets) > 1 and most == wanted:
-        raise TableError(
-            f"{len(sheets)} sheets have these columns",
-            code="FL-DATA-AMBIGUOUS",
-            remedy="Name one of them: --sheet NAME.",
-        )
-    return max(best, key=lambda candidate: len(candidate[0].head[candidate[1]]))
+        raise OpenQuestionError(f"{len(sheets)} sheets have these columns", sheet_question(sheets))
+    return *max(best, key=lambda candidate: len(candidate[0].head[candidate[1]])), sheets
 
 
 def _missing_column(name: str, row: Row, header: Header) -> Problem:
@@ -358,27 +382,23 @@ class _Reading:
         if number + 1 < len(layout.head) and (units := units_row(layout.head[number + 1], header, schema)):
             self._above.append(_headings(next(self._rows)))
             self._next += 1
+        first = list(islice(self._rows, HEAD))
+        self._rows = chain(first, self._rows)
+        header = with_units(header, [self._header_row, *first], schema, units or {})
         self._width = len(self._header_row)
-        self._uncalculated = layout.uncalculated
-        self._exact = layout.exact
+        self._layout = layout
         self._uneven = 0
-        self._opened = layout.notes
-        self._stay: list[str] = []  # what the owner should know of missing categories
+        missing = (*schema.missing, *options.missing)
         self._plans = [
-            ColumnPlan(
-                column,
-                place := header.places.get(column.name),
-                (*schema.missing, *options.missing),
-                (units or {}).get(column.name) or (place.unit if place else None),
-                options.units.get(column.name),
-                folder,
-                options.said(column.name, column.answers),
-            )
+            ColumnPlan(column, header.places.get(column.name), self._header_row, missing, options, folder)
             for column in schema.of_files
         ]
+        self._positions = {position for place in header.places.values() for position in place.positions.values()}
+        self._continued = _continued(layout, self._positions)
         self._options = options
-        names_group = schema.group is not None or schema.is_unanswered
-        self._unnamed = None if names_group else Unnamed.among(self._header_row, header.unused)
+        levels = (words_of(column) for column in schema.columns if isinstance(column, Category))
+        self._totals = Totals([row for row in first if len(row) == self._width], {*map(heading, chain(*levels))})
+        self._meaning = None if schema.is_unanswered else RowMeaning(self._header_row, header, schema, options)
         self._decimal = options.decimal
         self._possible = dict(READINGS)
         for answer, question in ((options.decimal, DECIMAL), (options.dates, DATES)):
@@ -386,51 +406,78 @@ class _Reading:
                 self._possible[question] = (answer,)
         self._numbers = new_parts(folder)
         self._passed: Counter[str] = Counter()
-        self._problems: list[Problem] = []
+        self._findings = Findings(doubts=list(layout.notes if _takes_any_word(schema) else ()))
         self._wide = 0
 
-    def run(self) -> Examination:
+    def run(self, about_sheets: Question | None) -> Examination:
         for numbers, rows in self._blocks():
             self._take(numbers, rows)
             self._settle(_LEAD)
         self._settle(1)
+        self._settle_year_first()
         self._ask()
-        readings = {question: answers[0] for question, answers in self._possible.items()}
-        notes = [
-            f"{count} {what if count > 1 else SINGULAR[what]} passed over"
+        findings, places = self._findings, self._numbers.whole().astype(np.int64, copy=False)
+        findings.ask(about_sheets)
+        self._judge_rows(places)
+        values = {plan.column.name: self._values(plan) for plan in self._plans}
+        groups = None if self._schema.group is None else values.pop(self._schema.group.name)
+        if not len(places):
+            findings.problems.append(Problem("there are no records below the header"))
+        table = Table(self._schema, values, places, groups=groups)
+        if self._meaning is not None and not findings.problems:
+            table = self._meaning.settle(table, findings)
+        if not findings.problems and (asked := one_answer(table)):
+            findings.doubts.append(asked)
+        notes = tuple(dict.fromkeys((*self._layout.notes, *findings.notes, *findings.doubts)))
+        questions, asked_about = tuple(findings.questions), [question.sentence for question in findings.questions]
+        table = replace(
+            table, notes=(*notes, *asked_about), doubts=(*findings.doubts, *asked_about), questions=questions
+        )
+        return Examination(table, tuple(findings.problems), notes, tuple(sorted(self._unfit)), questions)
+
+    def _judge_rows(self, places: Numbers) -> None:
+        """Say which rows are no records, and what a spreadsheet hides or merges."""
+        findings, layout = self._findings, self._layout
+        findings.notes += [
+            f"{count} {what if count > 1 else _ONE[what]} passed over"
             for what, count in sorted(self._passed.items())
+            if what
         ]
         if self._wide and self._each_by_itself:
-            notes.append(f"row {self._wide} has another number of cells than the header")
+            findings.notes.append(f"row {self._wide} has another number of cells than the header")
         elif self._wide:
             text = f"row {self._wide} has more cells than the header: is a comma within a number taken for a separator?"
-            self._problems.append(Problem(text))
+            findings.problems.append(Problem(text))
         if self._uneven:
             text = f"row {self._uneven} has more or fewer cells than the header, and only blanks stand between them"
-            self._problems.append(Problem(f"{text}: save the table as CSV"))
-        values, doubts = {}, list(self._opened if _takes_any_word(self._schema) else ())
-        for plan in self._plans:
-            strand = plan.strands[readings[plan.open]]
-            values[plan.column.name] = strand.parts.whole()
-            if (meanings := plan.meanings(self._options.missing)) is not None:
-                is_asked = self._ask_meaning(plan, meanings, values[plan.column.name], doubts)
-                values[plan.column.name] = meanings.settle(values[plan.column.name])
-                notes += filter(None, [meanings.note()])
-            if meanings is None or not is_asked:  # otherwise instead of a line for each cell
-                self._judge(plan, readings[plan.open], doubts)
-            self._require_calculated(plan, values[plan.column.name])
-        groups = None if self._schema.group is None else values.pop(self._schema.group.name)
-        places = self._numbers.whole().astype(np.int64, copy=False)
-        if not len(places):
-            self._problems.append(Problem("there are no records below the header"))
-        if self._unnamed is not None and (unnamed := self._unnamed.doubt()):
-            doubts.append(unnamed)
-        table = Table(self._schema, values, places, groups=groups)
-        if not self._problems and (asked := one_answer(table)):
-            doubts.append(asked)
-        told = tuple(dict.fromkeys((*self._opened, *notes, *self._stay, *doubts)))
-        table = replace(table, notes=told, doubts=tuple(doubts))
-        return Examination(table, tuple(self._problems), told, tuple(sorted(self._unfit)))
+            findings.problems.append(Problem(f"{text}: save the table as CSV"))
+        hidden = int(np.isin(layout.hidden_rows, places).sum()) if layout.hidden_rows else 0
+        if hidden and HIDDEN_ROWS not in self._options.answers:
+            findings.ask(hidden_rows_question(hidden, len(places)))
+        for position in sorted(self._positions):
+            if position in layout.hidden_columns:
+                findings.doubts.append(f"the column {self._header_row[position]} is hidden in the sheet, and is read")
+            if layout.merged.get(position):
+                findings.notes.append(
+                    f"{self._header_row[position]}: the value of a merged cell counts for each of its rows"
+                )
+
+    def _values(self, plan: ColumnPlan) -> Integers:
+        """Return the values of a column under the reading that is left, and say what is wrong with them."""
+        reading, findings = self._possible[plan.open][0], self._findings
+        values, is_asked = plan.strands[reading].parts.whole(), False
+        if (meanings := plan.meanings(self._options.missing)) is not None:
+            is_asked = self._ask_meaning(plan, meanings, values)
+            values = meanings.settle(values)
+            findings.notes += filter(None, [meanings.note()])
+        problems = len(findings.problems)
+        if not is_asked:  # otherwise instead of a line for each cell
+            self._judge(plan, reading)
+        is_whole = len(findings.problems) == problems and not self._each_by_itself and not self._schema.is_unanswered
+        for question in plan.questions(values if is_whole else None):
+            findings.ask(question, plan.column.name)
+        self._require_calculated(plan, values)
+        return values
 
     def _blocks(self) -> Iterator[tuple[Numbers, Stretch]]:
         size = _FIRST_BLOCK
@@ -443,6 +490,10 @@ class _Reading:
         while rows := list(islice(self._rows, ROWS_OF_PART)):
             numbers = np.arange(self._next, self._next + len(rows))
             self._next += len(rows)
+            if self._continued:
+                rows = [
+                    Skipped(_MERGED) if at in self._continued else row for at, row in zip(numbers, rows, strict=True)
+                ]
             if set(map(len, rows)) != {self._width}:
                 numbers, rows = self._even(numbers, rows)
             if rows:
@@ -456,9 +507,9 @@ class _Reading:
         kept: list[tuple[int, Row]] = []
         for number, row in zip(numbers.tolist(), rows, strict=True):
             if not row:
-                self._passed["empty rows"] += 1
+                self._passed[row.kind if isinstance(row, Skipped) else "empty rows"] += 1
                 continue
-            is_uneven = self._exact and len(row) != self._width
+            is_uneven = self._layout.exact and len(row) != self._width
             is_wide = len(row) > self._width and any(map(word_of, row[self._width :]))
             if (is_uneven or is_wide) and self._each_by_itself:
                 self._unfit.add(number)
@@ -485,16 +536,19 @@ class _Reading:
         half = odd * _ANY_SHARE >= len(self._schema.columns)
         suspects = np.flatnonzero(half | self._repeats_name(taken)).tolist()
         passed = [index for index in suspects if self._is_no_record(rows.row(index))]
-        if passed:
-            left = np.delete(np.arange(len(numbers)), passed).tolist()
-            numbers = numbers[left]
+        totals = self._totals.among(rows, len(numbers)) - {*passed}
+        self._passed += Counter({"rows of totals": len(totals)})
+        passed = sorted({*passed, *totals})
+        is_record = np.ones(len(numbers), np.bool_)
+        is_record[passed] = False
+        numbers = numbers[is_record]
         self._numbers.add(numbers)
-        if self._unnamed is not None:
-            cells = rows.column(self._unnamed.position)
-            self._unnamed.add([cells[index] for index in left] if passed else cells)
+        if self._meaning is not None:
+            self._meaning.add(rows, is_record, numbers)
         for plan, cells, blocks in taken:
-            kept = [cells[index] for index in left] if passed else cells
             for reading, block in blocks.items():
+                quoted = plan.at_fault(rows, cells, reading, block)
+                kept = list(compress(quoted, is_record)) if passed else quoted
                 plan.strands[reading].add(block.without(passed) if passed else block, numbers, kept)
 
     def _repeats_name(self, taken: Sequence[tuple[ColumnPlan, Sequence[object], dict[str, Block]]]) -> Mask:
@@ -523,6 +577,20 @@ class _Reading:
                 for given_up in plan.strands.keys() - set(self._possible[question]):
                     del plan.strands[given_up]
 
+    def _settle_year_first(self) -> None:
+        """Read 24-01-30 with the year first only if no other order fits as well. If one does, say so."""
+        first, *others = self._possible[DATES]
+        if YEAR_FIRST not in others:
+            return
+        self._possible[DATES] = (first, *others[:-1])
+        for plan in (plan for plan in self._plans if plan.open == DATES):
+            if not _are_equal(plan.strands[first], plan.strands.pop(YEAR_FIRST)):
+                text = (
+                    f"{plan.column.name}: the years have two digits, and could also come first. How is 24-01-30 meant?"
+                )
+                choices = {first: "the year is last", YEAR_FIRST: "the year is first"}
+                self._findings.ask(Question(text, "", choices, DATES, first))
+
     def _ask(self) -> None:
         """Refuse a file that can be read in two ways, with different values."""
         for question, answers in self._possible.items():
@@ -534,7 +602,7 @@ class _Reading:
                         raise _ambiguous(f"row {strand.unclear[0]}, {plan.column.name}", question)
                     continue
                 one, other = (plan.strands[answer] for answer in answers)
-                if all(a is b or np.array_equal(a, b) for a, b in zip(one.parts, other.parts, strict=True)):
+                if _are_equal(one, other):
                     continue
                 if all(
                     sum(each.strands[answer].misfits for each in self._plans if answer in each.strands)
@@ -543,13 +611,13 @@ class _Reading:
                     continue  # told as what does not fit
                 raise _ambiguous(plan.column.name, question)
 
-    def _ask_meaning(self, plan: ColumnPlan, meanings: Meanings, values: Integers, doubts: list[str]) -> bool:
+    def _ask_meaning(self, plan: ColumnPlan, meanings: Meanings, values: Integers) -> bool:
         """Ask what words of yes and no mean where nobody knows; return whether that was asked."""
         if left_out := meanings.is_one_left_out():
             if plan.column.name == self._schema.target:
-                self._problems.append(left_out)
+                self._findings.problems.append(left_out)
             else:
-                doubts.append(left_out.text)
+                self._findings.doubts.append(left_out.text)
         question = meanings.question()
         others = np.flatnonzero(values == OTHER)
         if question is None or (self._each_by_itself and plan.strands[NOTHING].misfits == 1):
@@ -557,9 +625,9 @@ class _Reading:
         if self._each_by_itself and len(others) == 1:
             row = int(self._numbers.whole()[others[0]])
             self._unfit.add(row)
-            doubts.append(f"row {row}, {question.text}")
+            self._findings.doubts.append(f"row {row}, {question.text}")
         else:
-            self._problems.append(question)
+            self._findings.problems.append(question)
         return True
 
     def _is_open(self, plan: ColumnPlan, mark: str) -> bool:
@@ -569,44 +637,51 @@ class _Reading:
     def _require_calculated(self, plan: ColumnPlan, values: Integers) -> None:
         """Name a column whose formulas have no results: a program wrote them, and no spreadsheet has calculated yet."""
         positions = set(plan.place.positions.values()) if plan.place is not None else set()
-        if positions & self._uncalculated and ((values == missing_in(values)) | (values == 0)).any():
+        if positions & self._layout.uncalculated and ((values == missing_in(values)) | (values == 0)).any():
             text = f"{plan.column.name}: has formulas that nobody has calculated yet"
-            self._problems.append(Problem(f"{text}; open the file in a spreadsheet and save it"))
+            self._findings.problems.append(Problem(f"{text}; open the file in a spreadsheet and save it"))
 
     def _without_effect(self, plan: ColumnPlan, column: Number, strand: Strand) -> Iterator[str]:
         """Yield what the owner has said of a column that does not hold."""
         unit = self._options.units.get(column.name)
         if plan.named is not None and unit not in (None, plan.named):
             option = f"--unit {column.name}={unit}"
-            yield f"{column.name}: the file says that these are {plan.named}, so that {option} has no effect"
+            yield f"{column.name}: the file says that these are {plan.named}; {option} has no effect"
         low, high = column.bounds
         for word in self._options.missing:
             code = plan.numbers.exact(folded(word), ".") if plan.numbers is not None else None
             if code is not None and low <= code <= high and any((part == code).any() for part in strand.parts):
-                yield f"{column.name}: {word} is plausible, and stays a value although --missing names it"
+                option = shlex.join(("--answer", f"{column.name}:{word}=missing"))
+                yield f"{column.name}: {word} is plausible, and stays a value; to count it as missing, use {option}"
 
-    def _judge(self, plan: ColumnPlan, reading: str, doubts: list[str]) -> None:
-        column, strand = plan.column, plan.strands[reading]
-        misfits = [
-            Problem(f"row {row}, {column.name}: {_what_it_is_not(plan, cell, reading)}", cell, column.name, row)
-            for row, cell in strand.quoted
-        ]
-        if strand.misfits > len(strand.quoted):
-            more = f"{column.name}: {strand.misfits - len(strand.quoted)} more such cells"
-            misfits.append(Problem(more, column=column.name))
+    def _judge(self, plan: ColumnPlan, reading: str) -> None:
+        column, strand, doubts = plan.column, plan.strands[reading], self._findings.doubts
+        misfits, more = list[Problem](), strand.misfits
+        for problem in (plan.misfit(row, cell, reading) for row, cell in strand.quoted):
+            if problem.question is None or all(problem.question != other.question for other in misfits):
+                misfits.append(problem)
+                more -= 1
+        if more:
+            misfits.append(Problem(f"{column.name}: {more} more such cells", column=column.name))
         if self._each_by_itself and strand.misfits <= min(strand.given + strand.outside, FOLLOWED):
             self._unfit.update(number for rows in strand.unfit_rows for number in rows.tolist())
             doubts += [problem.text for problem in misfits]
         else:
-            self._problems += misfits
+            self._findings.problems += misfits
         if plan.place is not None and not strand.given and not strand.misfits and not strand.outside and strand.parts:
             doubts.append(f"{column.name}: no record has a value")
         if isinstance(column, Category) and plan.place is not None and column.name != self._schema.target:
             lacking = len(strand.parts) - strand.given - strand.misfits
             if lacking and strand.given:
-                self._stay.append(f"{column.name}: {lacking} records without a value stay, with none of its levels")
+                self._findings.notes.append(
+                    f"{column.name}: {lacking} records without a value stay, with none of its levels"
+                )
         if not isinstance(column, Number):
             return
+        if plan.numbers is not None and plan.numbers.has_flags:
+            self._findings.notes.append(
+                f"{column.name}: the flags for high and low values, such as H and L, are ignored"
+            )
         if loss := strand.rounded.loss(column, strand.parts):
             doubts.append(loss)
         doubts += self._without_effect(plan, column, strand)
@@ -615,8 +690,10 @@ class _Reading:
         count = strand.outside + strand.given
         within = f"not within {column.low} to {column.high}{f' {column.unit}' if column.unit else ''}"
         where = ", ".join(map(str, strand.far)) + (", …" if strand.outside > len(strand.far) else "")
-        fitting = [unit for unit in units_of(column) if plan.numbers is not None and plan.numbers.fits(unit)]
-        is_clear = not fitting or plan.named is not None or column.name in self._options.units
+        fitting = [unit for unit in offered_units(column) if plan.numbers is not None and plan.numbers.fits(unit)]
+        is_clear = (
+            {*fitting}.isdisjoint(units_of(column)) or plan.named is not None or column.name in self._options.units
+        )
         if strand.outside <= count * _OUTSIDE or (self._each_by_itself and is_clear and strand.outside <= strand.given):
             doubts.append(
                 f"{column.name}: {strand.outside} of {count} values are {within} and count as missing (rows {where})"
@@ -626,7 +703,7 @@ class _Reading:
         hint = f"; as {' or '.join(fitting)} they would be: {remedy}" if fitting else ""
         which = f" (rows {where})" if strand.given else ""
         text = f"{column.name}: {strand.outside} of {count} values are {within}{which}{hint}"
-        self._problems.append(Problem(text, column=column.name))
+        self._findings.problems.append(Problem(text, column=column.name))
 
 
 def _headings(row: Row) -> list[str]:
@@ -641,17 +718,19 @@ def _takes_any_word(schema: Schema) -> bool:
 def _ambiguous(where: str, question: str) -> TableError:
     open_, answers = {
         DECIMAL: ("is the decimal mark a point or a comma?", "point or comma"),
-        DATES: ("is the day or the month first?", " or ".join(READINGS[DATES])),
+        DATES: ("is the day or the month first?", " or ".join(ORDERS)),
     }[question]
     remedy = f"Say which: --{question} {answers}."
-    return TableError(f"{where}: {open_} Both are plausible", code="FL-DATA-AMBIGUOUS", remedy=remedy)
+    asked = Question(f"{where}: {open_}", "", _ANSWERS[question], question)
+    return OpenQuestionError(f"{where}: {open_} Both are plausible", asked, remedy)
 
 
-def _what_it_is_not(plan: ColumnPlan, cell: str, reading: str) -> str:
-    if plan.open == DATES:
-        if _SERIAL.fullmatch(cell):
-            return "is a date as a spreadsheet counts days: give the column a date format there, and save it again"
-        return "is not a date, or leaves the century open"
-    if plan.numbers is not None:
-        return plan.numbers.fault(cell, reading)
-    return "is neither yes nor no" if plan.column.kind == "yes-no" else "is not one of the levels"
+def _are_equal(one: Strand, other: Strand) -> bool:
+    return all(a is b or np.array_equal(a, b) for a, b in zip(one.parts, other.parts, strict=True))
+
+
+def _continued(layout: Layout, positions: set[int]) -> set[int]:
+    """Return the numbers of the rows in which every cell that is read continues a merged cell: they add no record."""
+    if not all(layout.merged.get(position) for position in positions):
+        return set()
+    return set.intersection(*({*chain(*layout.merged[position])} for position in positions))

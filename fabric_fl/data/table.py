@@ -10,6 +10,7 @@ import numpy.typing as npt
 
 from fabric_fl.data.block import Integers, Mask, missing_in
 from fabric_fl.data.filecolumns import FileColumns
+from fabric_fl.data.question import Question
 from fabric_fl.data.schema import Column, Schema
 
 Value = str | bool | None
@@ -31,6 +32,8 @@ class Table:
         groups: Of each record a fingerprint of its patient or machine, int64 `[n]`, the same in every table of the
             organisation; the lowest integer where the record names nobody. None where the schema names no `group`. They
             stay in the house: see `by_group`.
+        questions: What the owner has not answered yet. Each is also among the doubts.
+        has_periods: Whether a patient's records are successive periods of time, each with a start and a stop.
     """
 
     schema: Schema
@@ -39,6 +42,8 @@ class Table:
     notes: tuple[str, ...] = ()
     doubts: tuple[str, ...] = ()
     groups: Integers | None = field(default=None, repr=False)
+    questions: tuple[Question, ...] = ()
+    has_periods: bool = False
 
     def __len__(self) -> int:
         return len(self.rows)
@@ -94,7 +99,7 @@ class Table:
         else:
             values = {name: values[chosen] for name, values in self.values.items()}
         groups = None if self.groups is None else self.groups[chosen]
-        return Table(self.schema, values, self.rows[chosen], self.notes, self.doubts, groups)
+        return replace(self, values=values, rows=self.rows[chosen], groups=groups)
 
     def stretches(self) -> Iterator[Table]:
         """Yield the records in their order, so few at a time that they fit into memory."""

@@ -176,7 +176,13 @@ def _of_headers(reading: ReadingOptions, names: Collection[str]) -> ReadingOptio
     columns = {header: column for header, column in reading.columns.items() if heading(header) in known}
     units = {column: unit for column, unit in reading.units.items() if column in columns.values()}
     return ReadingOptions(
-        columns, units, missing=reading.missing, yes=reading.yes, no=reading.no, levels=reading.levels
+        columns,
+        units,
+        missing=reading.missing,
+        yes=reading.yes,
+        no=reading.no,
+        levels=reading.levels,
+        answers=reading.answers_about_cells,
     )
 
 

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import re
+import unicodedata
+
 from fl_device.rows import TOTALS
 from fl_device.words import folded, heading, minus_first, without_zeros
 
@@ -15,7 +18,10 @@ __all__ = [
     "YES",
     "folded",
     "heading",
+    "is_birthday",
+    "is_personal",
     "minus_first",
+    "with_ascii_digits",
     "without_zeros",
     "word_of",
 ]
@@ -25,15 +31,20 @@ def _words(text: str) -> frozenset[str]:
     return frozenset(text.split())
 
 
-YES = _words("1 yes y true t ja j wahr oui o vrai sí si s verdadero vero sim verdadeiro waar")
-NO = _words("0 no n false f nein falsch non faux falso não nao nee onwaar")
+YES = _words("1 yes y true t ja j wahr oui o vrai sí si s verdadero vero sim verdadeiro waar 是 有")
+NO = _words("0 no n false f nein falsch non faux falso não nao nee onwaar 否 无 無")
 """In the languages whose spreadsheets write them."""
 
-ERRORS = _words("#n/a #div/0! #ref! #value! #name? #num! #null! #nv #wert! #bezug! #zahl! #valeur!")
+ERRORS = _words(
+    "#n/a #div/0! #ref! #value! #name? #num! #null! #spill! #calc! #nv #wert! #bezug! #zahl! #valeur! #nom? #nombre! "
+    "#nul! #n/d #¡div/0! #¡ref! #¡valor! #¿nombre? #¡num! #¡nulo! #valor! #nome? #núm! #nulo! #valore! #rif! #nullo! "
+    "#n/b #deel/0! #verw! #waarde! #naam? #getal! #leeg! #н/д #дел/0! #ссылка! #знач! #имя? #число! #пусто!"
+)
 """What spreadsheets show where a formula failed, so that there is no value."""
 
 NOTHING = _words(
-    ". - -- ? na n/a n.a. nan null unknown unk missing unbekannt k.a. ka nd n.d. inconnu desconocido sconosciuto"
+    ". - -- ? na n/a n.a. nan null unknown unk missing unbekannt k.a. ka nd n.d. inconnu desconocido sconosciuto "
+    "不详 未知 不明"
 )
 """What people write where they have no value."""
 
@@ -46,6 +57,30 @@ PERSONAL = _words(
 
 BIRTHDAYS = _words("birth birthday birthdate born dob geburt geburtsdatum geburtstag geboren naissance nacimiento")
 """What stands above dates of birth."""
+
+
+_PERSONAL_IN_CHINESE = re.compile(
+    "(住院|门诊|門診|病案|病历|病歷|就诊|登记|患者|病人|医保|社保|护照|证件|卡|序|编|編|床)(号|號|番号)|身份[证證]|(患者|病人)id|姓名|氏名|电话|電話|手机|[地住]址"
+)
+_BIRTHDAY_IN_CHINESE = re.compile("出生(日|年|时间)|生日|生年月日")
+_DIGIT = re.compile(r"(?![0-9])\d")
+
+
+def is_personal(header: str) -> bool:
+    """Return whether a column with this header may identify a person."""
+    words = heading(header)
+    return not PERSONAL.isdisjoint(words.split()) or _PERSONAL_IN_CHINESE.search(words) is not None
+
+
+def is_birthday(header: str) -> bool:
+    """Return whether dates with this header are dates of birth."""
+    words = heading(header)
+    return not BIRTHDAYS.isdisjoint(words.split()) or _BIRTHDAY_IN_CHINESE.search(words) is not None
+
+
+def with_ascii_digits(word: str) -> str:
+    """Return a word with 0 to 9 for the digits of other scripts, such as Arabic, Persian and Devanagari."""
+    return word if word.isascii() else _DIGIT.sub(lambda digit: str(unicodedata.decimal(digit[0])), word)
 
 
 def word_of(cell: object) -> str:

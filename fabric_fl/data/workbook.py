@@ -1,39 +1,29 @@
-"""Tables in workbooks: .xlsx, .xls and .ods, read by python-calamine.
-
-It makes room for every cell between the first and the last, so that a small file can ask for any amount of memory:
-how far the sheets reach is looked up before.
-"""
+"""Tables in workbooks (.xlsx, .xls and .ods), as a spreadsheet shows them. python-calamine reads their values."""
 
 from __future__ import annotations
 
-import re
 import zipfile
-from collections.abc import Callable, Collection, Iterator
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
 from itertools import islice
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 from xml.parsers import expat
 
+from fabric_fl.data.appearance import Appearance, TooLargeError, appearances
 from fabric_fl.data.errors import TableError
-from fabric_fl.data.layout import HEAD, Layout, Row
+from fabric_fl.data.header import header_row
+from fabric_fl.data.layout import HEAD, Layout, Row, Skipped
+from fabric_fl.data.question import ALL_SHEETS
+from fabric_fl.data.units import Quantity
 
 if TYPE_CHECKING:
     import python_calamine as calamine
 
 MAX_CELLS = 20_000_000
-MAX_XML = 1 << 30  # bytes of a sheet when unpacked
 MAX_BYTES = 512 << 20
-_CHUNK = 1 << 20
-_LONGEST_TAG = 512
-
-_CELL = re.compile(rb"<(?:[a-z]+:)?c [^>]{0,400}?\br=[\"']([A-Z]{1,3})([0-9]{1,7})[\"']")
-_FORMULA = re.compile(
-    rb"<(?:[a-z]+:)?c (?![^>]*\bt=[\"']str)[^>]{0,400}?\br=[\"']([A-Z]{1,3})[0-9]{1,7}[\"'][^>]{0,400}>\s*"
-    rb"<(?:[a-z]+:)?f\b(?:[^>]*/>|[^>]*>[^<]*</(?:[a-z]+:)?f>)\s*"
-    rb"(?:<(?:[a-z]+:)?v\s*/>|<(?:[a-z]+:)?v>(0?)</(?:[a-z]+:)?v>)?\s*</(?:[a-z]+:)?c>"
-)
-"""A formula without a result, or with the result 0: its column and that 0. One that gives text may give none."""
 _OLE = b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1"
+_MEMORY = 20_000  # numbers of a column whose cell is remembered
 
 
 def is_workbook(start: bytes) -> bool:
@@ -41,8 +31,13 @@ def is_workbook(start: bytes) -> bool:
     return start.startswith((b"PK\x03\x04", _OLE))
 
 
-def sheet_layouts(path: Path, wanted: str | None = None) -> list[Layout]:
-    """Return each visible sheet, or the one with this name.
+def sheet_layouts(path: Path, wanted: str | None = None, *, skips_hidden: bool = False) -> list[Layout]:
+    """Return each visible sheet, or those that are named.
+
+    Args:
+        path: The workbook.
+        wanted: A sheet's name, or several names separated by "/".
+        skips_hidden: Whether hidden rows are excluded.
 
     Raises:
         TableError: It is too large, protected by a password, damaged, or has no such sheet.
@@ -52,14 +47,20 @@ def sheet_layouts(path: Path, wanted: str | None = None) -> list[Layout]:
     if path.stat().st_size > MAX_BYTES:
         raise _too_large(path)
     try:
-        uncalculated = _check_extent(path)
-        book = calamine.load_workbook(path)
+        book = None if zipfile.is_zipfile(path) else calamine.load_workbook(path)  # first: it recognises a password
+        seen = appearances(path, MAX_CELLS)
+        book = book or calamine.load_workbook(path)
         sheets = [sheet for sheet in book.sheets_metadata if sheet.typ == calamine.SheetTypeEnum.WorkSheet]
-        visible = [sheet.name for sheet in sheets if sheet.visible == calamine.SheetVisibleEnum.Visible]
-        names = visible if wanted is None else [sheet.name for sheet in sheets if sheet.name == wanted]
-        if not names:
-            raise TableError(f"{path.name} has no such sheet", remedy="Name one of its sheets as it stands on its tab.")
+        names = [sheet.name for sheet in sheets if sheet.visible == calamine.SheetVisibleEnum.Visible]
+        if wanted not in (None, ALL_SHEETS):
+            names = list(dict.fromkeys(str(wanted).split("/")))
+        if not names or not {*names} <= {sheet.name for sheet in sheets}:
+            raise TableError(
+                f"{path.name} has no such sheet", remedy="Name one of its sheets as it is written on its tab."
+            )
         chosen = [(name, book.get_sheet_by_name(name)) for name in names]
+    except TooLargeError:
+        raise _too_large(path) from None
     except calamine.PasswordError as error:
         raise TableError(f"{path.name} is protected by a password", remedy="Save it without one.") from error
     except (calamine.CalamineError, zipfile.BadZipFile, expat.ExpatError, OSError, ValueError) as error:
@@ -68,121 +69,103 @@ def sheet_layouts(path: Path, wanted: str | None = None) -> list[Layout]:
             code="FL-DATA-FILE",
             remedy="Open it in a spreadsheet and save it as .xlsx.",
         ) from error
-    return [_layout(name, sheet, uncalculated) for name, sheet in chosen]
+    return [
+        _Sheet(sheet, seen.get(name, Appearance()), skips_hidden=skips_hidden).layout(name) for name, sheet in chosen
+    ]
 
 
-def _layout(name: str, sheet: calamine.CalamineSheet, uncalculated: Collection[int]) -> Layout:
-    rows: Callable[[], Iterator[Row]] = sheet.iter_rows
-    first = sheet.start[1] if sheet.start is not None else 0  # empty columns before the table are not read
-    positions = frozenset(number - first for number in uncalculated)
-    return Layout(f"the sheet {name}", list(islice(rows(), HEAD)), rows, uncalculated=positions)
+class _Sheet:
+    """The rows of a sheet as they look: 46% for 0.46, and the value of a merged cell in each of its rows."""
+
+    def __init__(self, sheet: calamine.CalamineSheet, seen: Appearance, *, skips_hidden: bool) -> None:
+        self._sheet, self._seen, self._skips_hidden = sheet, seen, skips_hidden
+        self._left = sheet.start[1] if sheet.start is not None else 0  # empty columns before the table are not read
+        head = list(islice(self._values(), HEAD))
+        first = (
+            header_row(Layout("", head, self._values)) or 0
+        ) + 1  # a title or a header is neither filled nor hidden
+        end = sheet.end[0] + 1 if sheet.end is not None else 0
+        self._hidden = sorted(
+            {row for rows in seen.hidden_rows for row in range(max(rows.start, first), min(rows.stop, end))}
+        )
+        self._merged: dict[int, list[range]] = defaultdict(list)
+        for rows, column in seen.merged:
+            if first <= rows.start < rows.stop - 1 and 0 <= column - self._left < sheet.width:
+                self._merged[column - self._left].append(range(rows.start + 1, min(rows.stop, end)))
+
+    def layout(self, name: str) -> Layout:
+        """Return the sheet as a layout."""
+        return Layout(
+            f"the sheet {name}",
+            list(islice(self._rows(), HEAD)),
+            self._rows,
+            uncalculated=frozenset(column - self._left for column in self._seen.uncalculated),
+            sheet=name,
+            hidden_rows=() if self._skips_hidden else [row + 1 for row in self._hidden],
+            hidden_columns=frozenset(column - self._left for column in self._seen.hidden_columns),
+            merged={
+                position: [range(rows.start + 1, rows.stop + 1) for rows in merged]
+                for position, merged in self._merged.items()
+            },
+        )
+
+    def _values(self) -> Iterator[list[object]]:
+        return iter(self._sheet.iter_rows() if self._sheet.start is not None else ())  # type: ignore[arg-type]
+
+    def _rows(self) -> Iterator[Row]:
+        rows = self._values()
+        units = [
+            (column - self._left, _Quantities(unit), frozenset(indices))
+            for (column, unit), indices in self._seen.units.items()
+            if 0 <= column - self._left < self._sheet.width
+        ]
+        if units:
+            rows = _with_units(rows, units)
+        if self._merged:
+            rows = _filled(rows, self._merged)
+        if self._skips_hidden:
+            hidden = frozenset(self._hidden)
+            return (Skipped("hidden rows") if index in hidden else row for index, row in enumerate(rows))
+        return rows
 
 
-def _check_extent(path: Path) -> Collection[int]:
-    """Return the columns, from 0, in which a sheet has formulas without a result."""
-    uncalculated = set[int]()
-    if not zipfile.is_zipfile(path):
-        return uncalculated  # .xls has at most 65,536 rows of 256 cells
-    with zipfile.ZipFile(path) as archive:
-        is_new = _is_to_be_calculated(archive)
-        for part in archive.infolist():
-            if not part.filename.lower().endswith((".xml", ".bin")):
-                continue
-            if part.file_size > MAX_XML:
-                raise _too_large(path)
-            if re.fullmatch(r"xl/worksheets/[^/]+\.xml", part.filename, re.IGNORECASE):
-                cells = _xlsx_cells(archive, part, uncalculated, zeros=is_new)
-            elif part.filename == "content.xml":
-                cells = _ods_cells(archive, part)
-            elif part.filename.lower() == "xl/workbook.bin":
-                raise ValueError("a binary workbook")
-            else:
-                continue
-            if cells > MAX_CELLS:
-                raise _too_large(path)
-    return uncalculated
+class _Quantities(dict[float, Quantity]):
+    """Numbers as a format with a unit shows them, each made once."""
+
+    def __init__(self, unit: str) -> None:
+        self._unit = unit
+
+    def __missing__(self, number: float) -> Quantity:
+        shown = Quantity(float(f"{number * 100:.15g}") if self._unit == "%" else number, self._unit)
+        if len(self) < _MEMORY:
+            self[number] = shown
+        return shown
 
 
-def _is_to_be_calculated(archive: zipfile.ZipFile) -> bool:
-    """Return whether a spreadsheet is to calculate all formulas first: some programs write 0 for each until then."""
-    names = [name for name in archive.namelist() if name.lower() == "xl/workbook.xml"]
-    if not names:
-        return False
-    with archive.open(names[0]) as file:
-        return re.search(rb"fullCalcOnLoad=[\"'](1|true)", file.read(_CHUNK)) is not None
+def _with_units(
+    rows: Iterator[list[Any]], units: Sequence[tuple[int, _Quantities, frozenset[int]]]
+) -> Iterator[list[object]]:
+    """Yield the rows with units. `units` has a position, its unit, and the indices of the rows that show it."""
+    for index, row in enumerate(rows):
+        for position, quantities, indices in units:
+            if index in indices and type(row[position]) in (int, float):
+                row[position] = quantities[row[position]]
+        yield row
 
 
-def _xlsx_cells(archive: zipfile.ZipFile, part: zipfile.ZipInfo, uncalculated: set[int], *, zeros: bool) -> int:
-    """Return how many cells lie between the first and the last one; add the columns of formulas without a result.
-
-    Args:
-        archive: The workbook.
-        part: The sheet.
-        uncalculated: To which they are added.
-        zeros: Whether 0 is not a result either.
-    """
-    columns, rows, rest, read = b"A", 1, b"", 0
-    with archive.open(part) as file:
-        while chunk := file.read(_CHUNK):
-            read += len(chunk)
-            if read > MAX_XML:
-                return MAX_CELLS + 1
-            text = rest + chunk
-            for column, row in _CELL.findall(text):
-                if len(column) > len(columns) or (len(column) == len(columns) and column > columns):
-                    columns = column
-                last = row
-                rows = max(rows, int(last))
-            for column, result in _FORMULA.findall(text) if b"<f" in text or b":f" in text else ():
-                if zeros or not result:
-                    uncalculated.add(_number(column) - 1)
-            rest = text[-_LONGEST_TAG:]
-    return _number(columns) * rows
-
-
-def _number(letters: bytes) -> int:
-    """Return the number of a column, 1 for A."""
-    number = 0
-    for letter in letters:
-        number = number * 26 + letter - 64
-    return number
-
-
-def _ods_cells(archive: zipfile.ZipFile, part: zipfile.ZipInfo) -> int:
-    """Return how many cells the largest table has up to its last one with content."""
-    extent = _OdsExtent()
-    parser = expat.ParserCreate()
-    parser.StartElementHandler = extent.start
-    parser.EndElementHandler = extent.end
-    with archive.open(part) as file:
-        parser.ParseFile(file)
-    return extent.largest
-
-
-class _OdsExtent:
-    """Follow a document, in which one element may stand for a million equal cells or rows."""
-
-    def __init__(self) -> None:
-        self.largest = 0
-        self._rows = self._cells = self._width = self._filled_rows = self._widest = self._repeated = 0
-
-    def start(self, name: str, attributes: dict[str, str]) -> None:
-        if name == "table:table":
-            self._rows = self._filled_rows = self._widest = 0
-        elif name == "table:table-row":
-            self._cells = self._width = 0
-            self._repeated = int(attributes.get("table:number-rows-repeated", 1))
-        elif name in ("table:table-cell", "table:covered-table-cell"):
-            self._cells += int(attributes.get("table:number-columns-repeated", 1))
-            if "office:value-type" in attributes:
-                self._width = self._cells
-
-    def end(self, name: str) -> None:
-        if name == "table:table-row":
-            self._rows += self._repeated
-            if self._width:
-                self._filled_rows, self._widest = self._rows, max(self._widest, self._width)
-            self.largest = max(self.largest, self._filled_rows * self._widest)
+def _filled(rows: Iterator[list[object]], merged: dict[int, list[range]]) -> Iterator[list[object]]:
+    """Yield the rows, with the value of a merged cell in each row that continues it."""
+    starts = defaultdict(list)
+    for position, ranges in merged.items():
+        for continued in ranges:
+            starts[continued.start - 1].append((position, continued.stop))
+    open_cells: dict[int, tuple[object, int]] = {}
+    for index, row in enumerate(rows):
+        open_cells = {position: cell for position, cell in open_cells.items() if index < cell[1]}
+        for position, (value, _) in open_cells.items():
+            row[position] = value
+        open_cells |= {position: (row[position], end) for position, end in starts.get(index, ())}
+        yield row
 
 
 def _too_large(path: Path) -> TableError:

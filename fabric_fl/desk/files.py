@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import IO
 
 from fabric_fl.data.errors import TableError
+from fabric_fl.data.question import without_options
 from fabric_fl.desk.folder import Desk
 from fabric_fl.errors import FabricFLError
 from hlf.machine import system
@@ -60,10 +61,11 @@ class BroughtFile:
     since: str
 
     def named(self, error: TableError) -> TableError:
-        """Return an error about this table that calls it as its owner does, and not as it lies here."""
+        """Return an error about this table for a page: with the name that its owner gave it, and without options."""
         message = re.sub(rf"^\S*{_TABLE}(?= (?:is|has|cannot)\b)", lambda _: self.name, error.message)
         remedy = (error.remedy or "").replace(repr(_TABLE), repr(self.name))
-        return TableError(message, code=error.code, remedy=remedy)
+        remedy = f"{without_options(remedy).rstrip('.') or 'Correct the table, and add it again'}."
+        return TableError(without_options(message), code=error.code, remedy=remedy)
 
 
 class Arriving:

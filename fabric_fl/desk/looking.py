@@ -17,15 +17,17 @@ import numpy as np
 from fabric_fl.data import ReadingOptions, Schema, TableError, examine
 from fabric_fl.data.codes import Code, codes_of
 from fabric_fl.data.dates import is_date
-from fabric_fl.data.errors import Problem
-from fabric_fl.data.header import SINCE, UNTIL, HeaderFinder, unit_in
+from fabric_fl.data.errors import OpenQuestionError, Problem
+from fabric_fl.data.header import SINCE, UNTIL, HeaderFinder
 from fabric_fl.data.matching import Match, Own, matches, own_columns
 from fabric_fl.data.options import and_also, meanings
 from fabric_fl.data.plausible import same_measure
+from fabric_fl.data.question import Question as OpenQuestion
+from fabric_fl.data.question import without_options
 from fabric_fl.data.reading import Examination
 from fabric_fl.data.schema import SPANS, Category, Column, Level, Number, YesNo
-from fabric_fl.data.schemafile import units_of
-from fabric_fl.data.words import BIRTHDAYS, heading, word_of
+from fabric_fl.data.units import conversions, offered_units, unit_in
+from fabric_fl.data.words import is_birthday, word_of
 from fabric_fl.desk.choices import Known
 from fabric_fl.desk.seen import ASKED, FITS, LACKS, LOOK, Line, Misfit, Question, Seen, Span, Word
 from fabric_fl.ledger.names import capitalised
@@ -38,8 +40,6 @@ _MOST_WORDS = 6
 _CELL = re.compile(r"row (?P<row>[0-9]+), (?P<column>.+?): (?P<what>[^:]+)")
 _ASKED = re.compile(r"(?P<column>.+?): .*(?:which is yes|yes or no)\?")
 _MORE = re.compile(r".+: [0-9]+ more such cells")
-_OPTIONS = re.compile(r"; as |; name the right one|[:;.] [^:;]*--")
-"""Where a sentence begins to tell options of a command: a page has fields for them."""
 
 
 def look(data: Path, schema: Schema, said: ReadingOptions, known: Mapping[str, Known] | None = None) -> Seen:
@@ -95,14 +95,14 @@ class _Look:
         """Return the dates between which an earlier table's times were counted, as header and meaning."""
         settled = {name for each in self._chosen.values() for meaning in meanings(each) for name in _named(meaning)}
         free = {header for header in self._own if self._chosen.get(header, SINCE).endswith((SINCE, UNTIL))}
-        found = []
+        known_ends = []
         for column in self._schema.of_files:
             if isinstance(column, Number) and column.unit in SPANS and column.name not in {*settled, *said.absent}:
                 ends = [
                     (known[end].header, end) for role in (SINCE, UNTIL) if (end := f"{column.name}.{role}") in known
                 ]
-                found += ends if all(header in free for header, _ in ends) else []
-        return found
+                known_ends += ends if all(header in free for header, _ in ends) else []
+        return known_ends
 
     def _matched(self, said: ReadingOptions, known: Mapping[str, Known]) -> dict[str, Match]:
         """Return what is proposed for columns of which nobody has said anything."""
@@ -136,10 +136,8 @@ class _Look:
                 # so that all others are shown as they are understood
                 reading = replace(self._reading, absent=tuple({*self._reading.absent, *lacks}))
                 examined = examine(self._data, self._schema, reading, Path(folder) if is_large else None)
-            except TableError as error:
+            except OpenQuestionError as error:
                 question = self._open_question(error)
-                if question is None:
-                    raise
                 lines = [self._line(column, None, ()) for column in self._schema.of_files]
                 return Seen(lines, [*self._own], [question], reading=self._reading)
             return self._examined(examined)
@@ -149,7 +147,9 @@ class _Look:
         dated = {span.column for span in spans}
         for problem in examined.problems:
             asked, cell = _ASKED.match(problem.text), _CELL.fullmatch(problem.text)
-            if asked is not None and asked["column"] in self._headers:
+            if problem.question is not None:
+                questions.append(self._question(problem.question))
+            elif asked is not None and asked["column"] in self._headers:
                 header = self._headers[asked["column"]]
                 questions.append(Question("yes", asked["column"], header, self._words(asked["column"])))
             elif problem.column in dated:
@@ -158,6 +158,11 @@ class _Look:
                 cells.append((cell, problem.shown))
             elif not _MORE.fullmatch(problem.text):
                 others.append(_plain(problem))
+        questions = list(
+            {
+                each.asked or each.column: each for each in (*questions, *map(self._question, examined.questions))
+            }.values()
+        )
         asked_about, unfit = {each.column for each in questions}, {cell["column"] for cell, _ in cells}
         lines = [self._line(column, examined, asked_about, unfit) for column in self._schema.of_files]
         table = examined.table
@@ -173,7 +178,7 @@ class _Look:
             questions,
             self._misfits(cells),
             others,
-            [_OPTIONS.split(note)[0] for note in examined.notes],
+            [*map(without_options, examined.notes)],
             [header for header in self._own if header not in used],
             0 if table is None else len(table),
             complete,
@@ -181,19 +186,19 @@ class _Look:
             self._reading,
         )
 
-    def _open_question(self, error: TableError) -> Question | None:
-        """Return the question behind an error that says that a file can be read in several ways."""
-        if error.code != "FL-DATA-AMBIGUOUS":
-            return None
+    def _open_question(self, error: OpenQuestionError) -> Question:
+        """Return the question without whose answer the file cannot be read at all."""
+        question = self._question(error.question)
+        if question.option == "sheet":
+            return question
         header = self._headers.get(error.message.partition(":")[0].rpartition(", ")[2], "")
-        if "decimal mark" in error.message:
-            return Question("decimal", "", header, [Word(",", "a comma, as in 1,5"), Word(".", "a point, as in 1.5")])
-        if "day or the month" in error.message:
-            first = Word("day-first", "the day: 03/04 is in April"), Word("month-first", "the month: 03/04 is in March")
-            return Question("dates", "", header, first)
-        import python_calamine as calamine
+        return replace(question, header=header, asked="")
 
-        return Question("sheet", "", "", [Word(name) for name in calamine.load_workbook(self._data).sheet_names])
+    def _question(self, question: OpenQuestion) -> Question:
+        """Return a question of the table's reader, with the header that it is about."""
+        header = self._headers.get(question.key.rpartition(":")[0] or question.key, "")
+        words = [Word(answer, meaning) for answer, meaning in question.choices.items()]
+        return Question(question.option, question.key, header, words, question.text, question.sentence)
 
     def _words(self, name: str) -> list[Word]:
         """Return the words of a column of yes and no, with what the table tells of who has them."""
@@ -230,7 +235,7 @@ class _Look:
     def _spans(self) -> Iterator[Span]:
         """Yield the times that nobody has said how to count, where the table has two dates between which it can be."""
         dates = [header for header, own in self._own.items() if _are_dates(own)]
-        births = [header for header in dates if BIRTHDAYS & set(heading(header).split())]
+        births = [header for header in dates if is_birthday(header)]
         starts = [ends[SINCE] for ends in self._ends.values() if SINCE in ends]
         ends_ = {ends[UNTIL] for ends in self._ends.values() if UNTIL in ends}
         others = [header for header in (*starts, *dates) if header not in {*births, *ends_}]
@@ -275,8 +280,8 @@ class _Look:
             state = LACKS
         elif match.header and not match.fits:
             state, why = LOOK, "a guess"
-        units = [*units_of(column)] if isinstance(column, Number) else []
-        if state == FITS and column.name in self._match and self._leaves_unit_open(column, units, header):
+        units = offered_units(column) if isinstance(column, Number) and not ends and state != ASKED else []
+        if state == FITS and column.name in self._match and self._leaves_unit_open(column, header):
             state, why = LOOK, f"in {units[0]}?"
         if state == FITS and column.name in unfit:
             state, why = LOOK, "not all cells fit: see below"
@@ -298,16 +303,17 @@ class _Look:
             self._reading.units.get(column.name, ""),
         )
 
-    def _leaves_unit_open(self, column: Column, units: Sequence[str], header: str) -> bool:
-        """Return whether nobody says in which of several units the numbers are."""
-        known = {heading(unit): unit for unit in units}
-        return len(units) > 1 and column.name not in self._reading.units and unit_in(header, known) == (None, None)
+    def _leaves_unit_open(self, column: Column, header: str) -> bool:
+        """Return whether nobody says in which of the schema's several units the numbers are."""
+        if not isinstance(column, Number) or not column.units:
+            return False
+        return column.name not in self._reading.units and unit_in(header, conversions(column)) == (None, None)
 
 
 def _applicable(reading: ReadingOptions, schema: Schema) -> ReadingOptions:
     """Return the options that fit a schema. Another question may have had other units, categories or columns."""
     yes_no = {column.name for column in schema.of_files if isinstance(column, YesNo)}
-    units = {column.name: units_of(column) for column in schema.of_files if isinstance(column, Number)}
+    units = {column.name: conversions(column) for column in schema.of_files if isinstance(column, Number)}
     levels = {
         column.name: {word: level for word, level in reading.levels[column.name].items() if level in column.answers}
         for column in schema.of_files
@@ -332,7 +338,7 @@ def _written(value: str | bool | None, column: Column) -> str:
 
 def _plain(problem: Problem) -> str:
     """Return a problem without the options of a command."""
-    return capitalised(_OPTIONS.split(problem.told(values=True))[0])
+    return capitalised(without_options(problem.told(values=True)))
 
 
 def _are_dates(own: Own) -> bool:

@@ -33,16 +33,20 @@ class Question:
     """What only people know.
 
     Attributes:
-        option: The reading option that it answers: yes, decimal, dates or sheet.
-        column: Of the schema, for yes; "" elsewhere.
+        option: The reading option that it answers: yes, decimal, dates, sheet, unit or answer.
+        column: Of the schema, for yes and unit; the question's key, for answer; "" elsewhere.
         header: What stands above it in the table.
         words: To choose from.
+        asked: The question as the reader of the table words it; "" if the page has its own words.
+        sentence: The same for a terminal, with the options that answer it.
     """
 
     option: str
     column: str
     header: str
     words: Sequence[Word]
+    asked: str = ""
+    sentence: str = ""
 
     @property
     def text(self) -> str:
@@ -170,7 +174,7 @@ class Seen:
     @property
     def still_open(self) -> str:
         """Return in words what keeps the table from taking part."""
-        asked = [question.header or question.option for question in self.questions]
+        asked = [question.header or "your table" for question in self.questions]
         asked += [span.column for span in self.spans]
         lacks = [f"your column for {line.name}" for line in self.lines if line.state == LACKS]
         cells = [misfit.where for misfit in self.misfits]

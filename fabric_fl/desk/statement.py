@@ -9,7 +9,7 @@ import hashlib
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self
 
@@ -67,7 +67,7 @@ class Basis:
             shared = {name: value for name, value in terms.items() if name not in ("counts", "scaling", "counted")}
             plan = {"data": shared, "trainers": list(task.trainers), "masked": task.masking is not None}
         kept = plain_digest(holdout) if isinstance(holdout, Path) else holdout
-        match = {"reading": asdict(reading or ReadingOptions()), "holdout": kept}
+        match = {"reading": (reading or ReadingOptions()).to_json(), "holdout": kept}
         return cls(_digest(plan), _digest(match), "" if data is None else plain_digest(data))
 
 
@@ -298,6 +298,7 @@ def _match(reading: ReadingOptions) -> Iterator[str]:
         yield f"{listed(reading.missing)} means that nobody knows the value."
     if reading.dates:
         yield f"Dates are read {reading.dates}."
+    yield from (f"{capitalised(meaning)}." for meaning in reading.meanings_of_answers.values())
 
 
 def _sentence(text: str) -> str:

@@ -153,7 +153,9 @@ class OwnTable:
             raise DataError(error.message, code=error.code, remedy=error.remedy) from error
 
     def one_answer(self, data: str) -> str | None:
-        """Return a question where all records say the same of what a task's `data` predicts; None elsewhere.
+        """Return what to ask before joining a task with this `data`; None if there is nothing.
+
+        That is what the table leaves open, and whether all records really have the same outcome.
 
         Raises:
             DataError: The table does not fit.
@@ -162,9 +164,10 @@ class OwnTable:
         if terms.policy is not None or terms.crossing is not None:  # there others have the rest
             return None
         try:
-            return one_answer(self.records(terms.schema, held_out=False)[0])
+            table = self.records(terms.schema, held_out=False)[0]
         except TableError as error:
             raise DataError(error.message, code=error.code, remedy=error.remedy) from error
+        return "\n".join(filter(None, [*(f"{each.sentence}." for each in table.questions), one_answer(table)])) or None
 
     def require_readable(self, data: str) -> None:
         """Refuse a table that does not have the columns of a task's `data`, whatever values its records lack.

@@ -21,12 +21,14 @@ from fabric_fl.curvestask import KIND as CURVES
 from fabric_fl.data import ReadingOptions, SchemaError, Table, Terms, examine
 from fabric_fl.data.codes import Code, codes_of
 from fabric_fl.data.drafting import DATE, DATES, YES_NO, SchemaDraft, count_records, draft_schema, flow
-from fabric_fl.data.errors import Problem, TableError
+from fabric_fl.data.errors import OpenQuestionError, Problem, TableError
+from fabric_fl.data.question import Question, without_options
 from fabric_fl.data.reading import Examination
 from fabric_fl.data.schema import SPANS, Category, Column, Number, Schema, YesNo
 from fabric_fl.data.schemafile import UNANSWERED, schema_of
 from fabric_fl.data.spoken import spoken
-from fabric_fl.data.words import BIRTHDAYS, NOTHING, heading
+from fabric_fl.data.suspicious import typical_range
+from fabric_fl.data.words import NOTHING, heading, is_birthday
 from fabric_fl.ledger.names import capitalised, listed
 from fabric_fl.statistics.errors import StudyError
 from fabric_fl.statistics.reach import smallest
@@ -60,6 +62,8 @@ survtime followed tenure
 _MOST_COUNTED = 10  # where most numbers of a column are no larger, they count events
 _YES = "means_yes"
 """Stands in the draft's note on two codes, about which the question itself asks."""
+_ASKS = "Answer with"
+"""Is in the draft's notes that are questions, which reading the table raises again."""
 _MOST_ODD = 5  # words of a column that do not fit are shown
 
 
@@ -84,6 +88,10 @@ class Said:
         dates: Whether the day or the month comes first.
         trial: yes, no or unknown: whether the column that is asked about was given by lot.
         trees: Whether trees predict, which find curves and products by themselves.
+        units: By column, the unit of its numbers, if the table does not name it.
+        sheet: Which sheet of a workbook is read.
+        decimal: The decimal mark.
+        answers: Answers to the other questions about the table, by key.
     """
 
     kind: str = ""
@@ -102,12 +110,24 @@ class Said:
     aged: str = ""
     kinds: Mapping[str, str] = field(default_factory=dict)
     missing: tuple[str, ...] = ()
+    units: Mapping[str, str] = field(default_factory=dict)
+    sheet: str = ""
+    decimal: str = ""
+    answers: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def reading(self) -> ReadingOptions:
         """Return how the table is read."""
         yes = {name: word for name, word in self.yes.items() if self.kinds.get(name, YES_NO) == YES_NO}
-        return ReadingOptions(yes=yes, dates=self.dates or None, missing=self.missing)
+        return ReadingOptions(
+            yes=yes,
+            dates=self.dates or None,
+            missing=self.missing,
+            units=self.units,
+            sheet=self.sheet or None,
+            decimal=self.decimal or None,
+            answers=self.answers,
+        )
 
 
 @dataclass(frozen=True)
@@ -138,6 +158,7 @@ class Seen:
         kind: What it is: yes-no, number, category or date; "" where nobody can choose.
         odd: Cells that are not of this kind.
         until: The date until which an age can be counted from this one.
+        units: The units among which its owner can choose; none if the table names the unit.
     """
 
     name: str
@@ -152,6 +173,7 @@ class Seen:
     kind: str = ""
     odd: tuple[Odd, ...] = ()
     until: str = ""
+    units: tuple[str, ...] = ()
 
     @property
     def is_age(self) -> bool:
@@ -206,6 +228,7 @@ class Understood:
         curves: Options of the survival study that follows it; none where none does.
         shows: By number of organisations like this one, the smallest difference that would be seen, in words.
         between: Whose difference that is: "by therapy".
+        questions: What else the table leaves open.
     """
 
     said: Said
@@ -227,6 +250,7 @@ class Understood:
     curves: Mapping[str, Any] = field(default_factory=dict)
     shows: tuple[tuple[int, float, str], ...] = ()
     between: str = ""
+    questions: tuple[Question, ...] = ()
 
     @property
     def question(self) -> str:
@@ -302,7 +326,8 @@ class _Understanding:
     def __init__(self, path: Path, said: Said, draft: SchemaDraft, options: ReadingOptions) -> None:
         self._path = path
         self._draft = draft
-        self._options = options
+        self._options = replace(options, units={})
+        self._questions: list[Question] = []  # about columns that cannot be used until they are answered
         self._target = draft.target
         self._dates = [header for header, why in draft.left_out.items() if why == DATES]
         self._said = replace(said, target=draft.target)
@@ -321,28 +346,32 @@ class _Understanding:
             width=len(self._draft.columns) + len(self._draft.left_out) + (self._draft.group is not None),
             dates=tuple(self._dates),
             targets=tuple(name for name in self._columns if name != time),
-            notes=tuple(note for note in self._draft.notes if _YES not in note),
+            notes=tuple(without_options(note) for note in self._draft.notes if _YES not in note and _ASKS not in note),
         )
         codes = self._codes()
         left_out = [self._left_out(header) for header in self._draft.left_out]
         try:
             whole, examined = self._examined()
         except TableError as error:
-            asks = error.code == "FL-DATA-AMBIGUOUS" and "month" in error.message
-            why: tuple[str, ...] = () if asks else (f"{capitalised(error.message)}.",)
-            return replace(told, asks_order=asks, problems=why, codes=codes, columns=(*self._unread(), *left_out))
+            asked: tuple[Question, ...] = (error.question,) if isinstance(error, OpenQuestionError) else ()
+            why: tuple[str, ...] = () if asked else (f"{capitalised(error.message)}.",)
+            asks = any(question.option == "dates" for question in asked)
+            told = replace(told, asks_order=asks, questions=() if asks else asked)
+            return replace(told, problems=why, codes=codes, columns=(*self._unread(), *left_out))
+        told = replace(told, questions=tuple(self._questions))
         if time in self._aside:
             time = ""
         if examined.table is None or examined.problems:
             texts = [problem for problem in examined.problems if problem.column != self._target]
-            why = tuple(f"{problem.told(True)}." for problem in texts[:5])
+            why = tuple(f"{without_options(each.told(True))}." for each in texts[:5] if each.question is None)
             if len(texts) < len(examined.problems):
                 self._odd[self._target] = _odd_cells(examined.problems)
                 why = (f"Some cells of {self._target} do not fit: see below.", *why)
             return replace(told, problems=why, codes=codes, columns=(*self._unread(), *left_out))
         table = examined.table
         said = self._guess(table, time)
-        aside = self._unread(self._aside)
+        aside, unused = self._unread(self._aside), self._columns.keys() - {*(said.used or ())}
+        asked = tuple(each for each in examined.questions if each.key.rpartition(":")[0] not in unused)
         told = replace(
             told,
             said=said,
@@ -353,11 +382,16 @@ class _Understanding:
             times=() if time and time == self._span_name else tuple(self._times()),
             time=time,
             codes=None if said.kind == WHO else self._codes(table, time),
-            notes=(*told.notes, *table.notes),
+            notes=(*told.notes, *map(without_options, examined.notes)),
+            questions=(*asked, *told.questions),
+            records=len(table),
         )
+        if asked:
+            return told
         problems = (*self._wrong, *self._problems(said, table, time))
         if problems or told.codes is not None or (said.kind == SOON and not said.trial):
             return replace(told, problems=problems)
+        self._add_usual(table)
         model = self._model(said, whole, time)
         shows, between = self._shows(said, table, time)
         schema = self._written(said.used or ())
@@ -374,7 +408,14 @@ class _Understanding:
             self._aside[name] = self._columns.pop(name)
         while True:
             whole = schema_of(loads(self._written(tuple(self._columns)), "the table", SchemaError))
-            examined = examine(self._path, whole, self._options)
+            units = {
+                name: unit
+                for name, unit in self._said.units.items()
+                if name in self._columns and unit in self._units(name)
+            }
+            examined = examine(self._path, whole, replace(self._options, units=units))
+            asked = (problem.question for problem in examined.problems)
+            self._questions += [each for each in dict.fromkeys(asked) if each and each not in self._questions]
             odd = {problem.column for problem in examined.problems}
             if not odd or not odd <= self._columns.keys() - {self._target} or len(odd) > len(self._columns) - 2:
                 return whole, examined
@@ -408,21 +449,38 @@ class _Understanding:
         return f"gives {listed(spans)}" if spans else "not used"
 
     def _answered(self, column: Mapping[str, Any]) -> dict[str, Any]:
-        """Return a column's fields with a range, and with what is usual, in two digits."""
+        """Return a column's fields with its unit and a range."""
         name, fields = str(column["name"]), dict(column)
         if fields["kind"] != "number":
             return fields
+        unit = self._said.units.get(name, "")
+        if "units" not in fields and unit in self._units(name) and unit != fields.get("unit"):
+            fields |= {"unit": unit, "low": UNANSWERED, "high": UNANSWERED}
         low, high = self._range(name)
         around = self._draft.around.get(name, ("", ""))
         for end, given, proposed in (("low", low, around[0]), ("high", high, around[1])):
             if given or fields[end] == UNANSWERED:
                 fields[end] = _number(given or proposed)
-        quarters = self._draft.quarters.get(name, ())
-        if len(quarters) > 1 and float(fields["low"]) <= float(quarters[0]) < float(quarters[-1]) <= float(
-            fields["high"]
-        ):
-            fields["usual"] = [_number(quarters[0]), _number(quarters[-1])]
         return fields
+
+    def _units(self, name: str) -> tuple[str, ...]:
+        """Return the units among which the analyst chooses for a number whose unit the table does not name."""
+        fields = next((each for each in self._draft.columns if each["name"] == name), {})
+        if fields.get("kind") != "number" or name in self._draft.with_unit:
+            return ()
+        if "units" in fields:
+            return (fields["unit"], *fields["units"])
+        is_time = name == self._said.time or bool({*_TIMES.split()} & {*heading(name).split()})
+        return SPANS[::-1] if fields.get("unit") in SPANS or ("unit" not in fields and is_time) else ()
+
+    def _add_usual(self, table: Table) -> None:
+        """Give each number its typical values, with which the other organisations compare theirs."""
+        for column in table.schema.columns:
+            typical = typical_range(column, table.values[column.name]) if isinstance(column, Number) else None
+            if isinstance(column, Number) and typical is not None:
+                low, high = max(typical[0], float(column.low)), min(typical[1], float(column.high))
+                if low < high:
+                    self._columns[column.name]["usual"] = [_number(str(low)), _number(str(high))]
 
     def _range(self, name: str) -> tuple[str, str]:
         """Return what somebody has said to be plausible in a column; "" where that is no range."""
@@ -440,7 +498,7 @@ class _Understanding:
         """Count the age in years, where the table has a date of birth instead."""
         born, aged = self._said.born, self._said.aged
         if not born and AGE not in {name.lower() for name in self._columns}:
-            born = next((date for date in self._dates if BIRTHDAYS & set(heading(date).split())), "")
+            born = next((date for date in self._dates if is_birthday(date)), "")
         others = [date for date in self._dates if date != born]
         if born not in self._dates or not others:
             self._said = replace(self._said, born=born if born == "-" else "", aged="")
@@ -549,6 +607,11 @@ class _Understanding:
         if not self._fits(said.kind, table, time):
             yield f"{sentence(said)} This needs {_NEEDS[said.kind]}. Choose another sentence, or another outcome."
             return
+        if said.kind == SOON and table.has_periods:
+            yield (
+                "Each row is a period of a patient, with a start and a stop. This question needs one row per patient, "
+                "with what was known on the first day."
+            )
         if isinstance(target, YesNo):
             yes = int(np.sum(table.values[target.name][table.given(target.name)] == 1))
             least, known = table.schema.least, int(table.given(target.name).sum())
@@ -599,7 +662,10 @@ class _Understanding:
             is_asked = column.name in self._draft.questions
             since = _header(column.since) if column.since else ""
             kind = "" if since else column.kind
-            return Seen(column.name, what, first, column.low, column.high, unit, is_asked, since=since, kind=kind)
+            units = self._units(column.name)
+            return Seen(
+                column.name, what, first, column.low, column.high, unit, is_asked, since=since, kind=kind, units=units
+            )
         counts = np.bincount(values[given].astype(np.int64), minlength=len(column.answers)).tolist()
         if isinstance(column, YesNo):
             return Seen(column.name, f"{counts[1]:,} yes, {counts[0]:,} no", first, kind=column.kind)
@@ -622,6 +688,7 @@ class _Understanding:
                 since=since,
                 kind="" if since else str(fields["kind"]),
                 odd=self._odd.get(name, ()),
+                units=self._units(name),
             )
 
     def _shows(self, said: Said, table: Table, time: str) -> tuple[tuple[tuple[int, float, str], ...], str]:
@@ -734,11 +801,13 @@ def _odd_cells(problems: Iterable[Problem]) -> tuple[Odd, ...]:
     rows: dict[tuple[str, str], list[int]] = {}
     others = []
     for problem in problems:
-        why = problem.text.partition(f"{problem.column}: ")[2]
-        if problem.row:
+        why = without_options(problem.text).partition(f"{problem.column}: ")[2]
+        if problem.question is not None:
+            others.append(Odd("", "answer the question above"))
+        elif problem.row:
             rows.setdefault((problem.shown, why), []).append(problem.row)
         else:
-            others.append(Odd("", why.partition("; as ")[0]))
+            others.append(Odd("", why))
     odd = [
         Odd(says, f"{why}: row {places[0]}" + (f" and {len(places) - 1} more" if len(places) > 1 else ""))
         for (says, why), places in rows.items()

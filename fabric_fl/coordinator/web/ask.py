@@ -291,7 +291,9 @@ def _said(before: Said, fields: Mapping[str, str]) -> Said:
         return {name.removeprefix(what): value for name, value in fields.items() if name.startswith(what) and value}
 
     target, kinds = fields.get("target", before.target), by_column("kind:")
-    low, high = by_column("low:"), by_column("high:")
+    low, high, units = by_column("low:"), by_column("high:"), by_column("unit:")
+    ranges = {**before.ranges, **{name: (low[name], high[name]) for name in low if name in high}}
+    answers = {**before.answers, **by_column("answer:")}
     missing, values = (*before.missing, *by_column("missing:")), by_column("value:")
     is_same = "columns" in fields and target == before.target and fields.get("born", before.born) == before.born
     chosen = (*by_column("use:"), *kinds) if is_same else None
@@ -301,7 +303,7 @@ def _said(before: Said, fields: Mapping[str, str]) -> Said:
         about=fields.get("about", before.about),
         used=chosen,
         yes={**before.yes, **by_column("yes:")},
-        ranges={**before.ranges, **{name: (low[name], high[name]) for name in low if name in high}},
+        ranges={name: ends for name, ends in ranges.items() if name not in units},  # a new unit needs a new range
         since=fields.get("since", before.since),
         until=fields.get("until", before.until),
         dates=fields.get("dates", before.dates),
@@ -312,6 +314,10 @@ def _said(before: Said, fields: Mapping[str, str]) -> Said:
         aged=fields.get("aged", before.aged),
         kinds={**before.kinds, **kinds},
         missing=tuple(word for word in missing if word not in values),
+        units={**before.units, **units},
+        sheet=fields.get("sheet", before.sheet),
+        decimal=fields.get("decimal", before.decimal),
+        answers={key: answer for key, answer in answers.items() if key not in by_column("change:")},
     )
 
 

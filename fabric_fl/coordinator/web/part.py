@@ -384,6 +384,7 @@ def said(form: Mapping[str, str], before: ReadingOptions) -> ReadingOptions:
             (yes if answer == "yes" else no).setdefault(name, []).append(word)
         else:
             levels.setdefault(name, {})[word] = answer
+    answers = {**before.answers, **given.get("answer", {})}
     return ReadingOptions(
         columns,
         given.get("unit", {}),
@@ -396,6 +397,7 @@ def said(form: Mapping[str, str], before: ReadingOptions) -> ReadingOptions:
         yes,
         no,
         levels=levels,
+        answers={key: answer for key, answer in answers.items() if key not in given.get("change", {})},
     )
 
 

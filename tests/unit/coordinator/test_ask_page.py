@@ -221,3 +221,18 @@ def test_a_page_goes_on_with_what_was_sent_before_it_was_ended(pages, doctor, qu
     assert organisation.created == ["therapy-relapse"]
     pages.taking.forget_ended(pages.service.has_ended)
     assert draft.id not in [kept.id for kept in drafts.all()]
+
+
+def test_the_analyst_answers_what_the_table_leaves_open_and_chooses_the_unit_of_an_age(doctor):
+    lines = [f"{number % 90 + 1},{999 if number % 9 == 0 else 150 + number},{number % 2}" for number in range(120)]
+    table = "\n".join(["age,platelets,relapse", *lines])
+    question = doctor.post("/ask", file=doctor.put(table).json["id"]).headers["Location"]
+
+    page = doctor.get(question).text
+    assert "14 of 120 values are exactly 999" in page
+    assert "--answer" not in page
+    assert doctor.get(f"{question}/plan").status == 303
+
+    doctor.post(question, answer__platelets__999="missing", unit__age="months", low__age="0", high__age="120")
+    assert "999 in platelets counts as missing" in doctor.get(question).text
+    assert "0 to 200 months" in doctor.get(f"{question}/plan").text

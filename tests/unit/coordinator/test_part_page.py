@@ -287,3 +287,9 @@ def test_where_somebody_approves_the_page_asks_before_anything_runs(tmp_path):
 
         assert parts.wish("stroke") is None
         assert pages.taking.files.all() == []
+
+
+def test_a_form_adds_and_changes_answers_about_a_table():
+    before = ReadingOptions(answers={"hidden-rows": "exclude", "repeated-rows": "include"})
+    said = part.said({"answer.size:99.9": "missing", "change.hidden-rows": "1"}, before)
+    assert said.answers == {"repeated-rows": "include", "size:99.9": "missing"}

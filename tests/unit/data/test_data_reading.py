@@ -325,7 +325,9 @@ def test_dates_that_are_day_or_month_first_are_asked_for_and_mixed_ones_refused(
         read(open_)
     assert [row["age"] for row in read(open_, dates="day-first")] == ["60", "59"]
     mixed = head + "13/04/1960,05/04/2020,180,f,yes\n04/13/1960,04/04/2020,180,f,yes\n"
-    assert problems(mixed) == ["row 3, age: is not a date, or leaves the century open"]
+    assert problems(mixed) == [
+        "row 3, age: has the month first, and the other dates are read with the day first: write all in one order"
+    ]
 
 
 @pytest.mark.parametrize(
@@ -521,8 +523,8 @@ def test_an_option_that_does_not_hold_is_named(tmp_path, weights):
     path.write_text("weight lb,fever,sick\n200,37,yes\n160,38,no\n")
     options = ReadingOptions(units={"weight": "kg"}, missing=("37", "-9"))
     assert read_table(path, weights, options).doubts == (
-        "weight: the file says that these are lb, so that --unit weight=kg has no effect",
-        "fever: 37 is plausible, and stays a value although --missing names it",
+        "weight: the file says that these are lb; --unit weight=kg has no effect",
+        "fever: 37 is plausible, and stays a value; to count it as missing, use --answer fever:37=missing",
     )
 
 
@@ -593,7 +595,7 @@ def resaved(path, schema, target):
     from fabric_fl.data.reading import _best, layouts_of
 
     options = ReadingOptions()
-    layout, _, _ = _best(layouts_of(path, options), HeaderFinder(schema, options), len(schema.columns))
+    layout, *_ = _best(layouts_of(path, options), HeaderFinder(schema, options), len(schema.columns))
     write_workbook(target, [[_cell(value) for value in row] for row in layout.rows()])
     return target
 

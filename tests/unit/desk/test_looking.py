@@ -179,3 +179,26 @@ def test_the_dates_between_which_a_time_was_counted_are_remembered(tmp_path):
 
     assert (time.since, time.until, time.shown[0]) == ("OP", "Kontakt", "10 days")
     assert (age.since, age.until) == ("geb.", "OP")
+
+
+def follow_up(folder, header):
+    return written(folder, *(f"{10 + number};{number % 2}" for number in range(30)), header=f"{header};death")
+
+
+TIMED = Schema((Number("time", low="0", high="6000", unit="days", usual=("400", "1500")), YesNo("death")), "death")
+
+
+def test_months_are_converted_if_the_header_names_them_and_asked_about_if_it_does_not(tmp_path):
+    named = look(follow_up(tmp_path, "Suivi (mois)"), TIMED, ReadingOptions(columns={"Suivi (mois)": "time"}))
+    assert named.is_ready
+    assert named.lines[0].shown[0] == "304 days"  # 10 months of 30.4 days
+
+    unnamed = look(follow_up(tmp_path, "time"), TIMED, ReadingOptions())
+    (question,) = unnamed.questions
+    assert (question.option, question.column, question.words[0].word) == ("unit", "time", "months")
+    assert "--" not in question.asked
+    assert not unnamed.is_ready
+
+    answered = look(follow_up(tmp_path, "time"), TIMED, ReadingOptions(units={"time": "months"}))
+    assert answered.is_ready
+    assert answered.lines[0].units == ["days", "weeks", "months", "years"]

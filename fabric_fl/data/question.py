@@ -1,0 +1,109 @@
+"""Questions that only the owner of a table can answer, and what each answer means.
+
+Commands, programs and web pages ask the same questions. The answers are kept in `ReadingOptions.answers`, by a key
+such as `hidden-rows` for the whole table or `platelets:999` for one column.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Self
+
+HIDDEN_ROWS, REPEATED_ROWS, ROWS = "hidden-rows", "repeated-rows", "rows"
+DAY_NUMBERS, PARTIAL_DATES = "day-numbers", "partial-dates"
+UNIT, PERCENT, CLOCK, FLAGS, ORDER = "unit", "percent", "clock", "flags", "order"
+ALL_SHEETS = "*"
+"""Stands for all sheets that have the same columns. Spreadsheets allow this character in no sheet's name."""
+
+_OF_TABLE = {
+    HIDDEN_ROWS: {"exclude": "hidden rows are excluded", "include": "hidden rows are included"},
+    REPEATED_ROWS: {"exclude": "copies of a row are excluded", "include": "equal rows count as different records"},
+    ROWS: {
+        "counts": "each row stands for as many records as its count says",
+        "visits": "the rows of one patient are combined into one record",
+        "records": "each row is one record",
+    },
+    DAY_NUMBERS: {
+        "excel": "dates are days since 1900, as in Excel",
+        "sas": "dates are days since 1960, as in SAS and Stata",
+        "r": "dates are days since 1970, as in R",
+    },
+    PARTIAL_DATES: {
+        "middle": "a date without a day counts as the middle of its month or year",
+        "missing": "a date without a day counts as missing",
+    },
+}
+_OF_COLUMN = {
+    UNIT: {"same": "the numbers in {name} are used as they are"},
+    PERCENT: {"shown": "46% in {name} is read as 46", "fraction": "46% in {name} is read as 0.46"},
+    CLOCK: {
+        "hours": "36:15 in {name} is read as hours and minutes",
+        "minutes": "36:15 in {name} is read as minutes and seconds",
+    },
+    FLAGS: {"ignore": "H and L after a number in {name} are ignored"},
+    ORDER: {
+        "swapped": "day and month in {name} are swapped back",
+        "correct": "the dates in {name} are used as they are",
+    },
+}
+_OF_CODE = {"missing": "{kind} in {name} counts as missing", "value": "{kind} in {name} counts as a value"}
+_CODE = re.compile(r"-?[0-9]{1,15}(\.[0-9]{1,9})?")
+
+
+def without_options(text: str) -> str:
+    """Return a message for a web page, which has fields instead: without the clauses that name a command's options."""
+    option = re.search(r"(?<![\w-])--[a-z]", text)
+    if option is None:
+        return text
+    ends = [end.start() for end in re.finditer(r"[:;.] |(?<=\?) ", text[: option.start()])]
+    return text[: ends[-1]] if ends else ""
+
+
+def meanings_of(key: str) -> dict[str, str]:
+    """Return the possible answers to the question with this key, each with its meaning; none if the key is unknown."""
+    name, _, kind = key.rpartition(":")
+    known = (_OF_CODE if _CODE.fullmatch(kind) else _OF_COLUMN.get(kind, {})) if name else _OF_TABLE.get(kind, {})
+    return {answer: meaning.format(name=name, kind=kind) for answer, meaning in known.items()}
+
+
+@dataclass(frozen=True)
+class Question:
+    """Something that a table leaves open.
+
+    Attributes:
+        text: The question. It names no option and quotes no record, so that pages and logs can show it.
+        key: What the answer is about, such as `hidden-rows`, or the column whose unit is asked for.
+        choices: The possible answers, each with its meaning.
+        option: The option that takes the answer: answer, unit, sheet, decimal or dates.
+        assumed: The answer by which the table is read until its owner answers; "" if it is rejected until then.
+    """
+
+    text: str
+    key: str
+    choices: Mapping[str, str] = field(hash=False)
+    option: str = "answer"
+    assumed: str = ""
+
+    @classmethod
+    def of(cls, key: str, text: str, *answers: str, assumed: str = "") -> Self:
+        """Return a question that `--answer` answers, with these of its answers; by default with all."""
+        known = meanings_of(key)
+        return cls(text, key, {answer: known[answer] for answer in answers or known}, assumed=assumed)
+
+    @property
+    def remedy(self) -> str:
+        """Return the options with which a command takes each answer."""
+        ways = (
+            f"--{self.option} {shlex.quote(f'{self.key}={answer}' if self.key else answer)} ({meaning})"
+            for answer, meaning in self.choices.items()
+        )
+        return f"Answer with {' or '.join(ways)}"
+
+    @property
+    def sentence(self) -> str:
+        """Return the question for a terminal or a log: how to answer it, and what happens until then."""
+        until = f". Without an answer, {self.choices[self.assumed]}" if self.assumed else ""
+        return f"{self.text} {self.remedy}{until}"

@@ -1,0 +1,184 @@
+"""Workbooks are read as a spreadsheet shows them."""
+
+from datetime import date, timedelta
+
+import pytest
+import xlsxwriter
+import xlwt
+from owntables import column_of, number, open_questions, schema_with, with_outcome, write_csv
+from workbooks import write_ods, write_xlsx
+
+from fabric_fl.data import ReadingOptions, TableError, examine, read_table
+from fabric_fl.data.appearance import unit_of_format
+from fabric_fl.data.drafting import draft_schema
+
+ARM = "name: arm, kind: category, levels: [drug, placebo]"
+SHOWN = schema_with(ARM, number("share", 'unit: "%"', 100))
+ROWS = [
+    ["arm", "share", "note", "sick"],
+    ["drug", 0.46, "a", "yes"],
+    ["", 0.07, "b", "no"],
+    ["placebo", 0.5, "c", "no"],
+]
+
+
+def book(folder, *sheets, formats=(), merged=()):
+    """Write a workbook with sheets called S1, S2 and so on; `formats` has the number format of each column."""
+    path = folder / "table.xlsx"
+    with xlsxwriter.Workbook(path, {"default_date_format": "dd/mm/yyyy"}) as written:
+        for index, rows in enumerate(sheets, 1):
+            sheet = written.add_worksheet(f"S{index}")
+            for area in merged:
+                sheet.merge_range(area, "")
+            for column, code in enumerate(formats):
+                sheet.set_column(column, column, None, written.add_format({"num_format": code}))
+            for place, row in enumerate(rows):
+                sheet.write_row(place, 0, row)
+    return path
+
+
+def as_xlsx(path):
+    with xlsxwriter.Workbook(path) as written:
+        sheet = written.add_worksheet()
+        sheet.merge_range("B3:B4", "")
+        sheet.set_column(2, 2, None, written.add_format({"num_format": "0.0%"}))
+        sheet.set_column(3, 3, options={"hidden": True})
+        sheet.set_row(4, options={"hidden": True})
+        for index, row in enumerate(ROWS, 1):
+            sheet.write_row(index, 1, row)
+
+
+def as_xls(path):
+    written = xlwt.Workbook()
+    sheet = written.add_sheet("S", cell_overwrite_ok=True)
+    for index, row in enumerate(ROWS, 1):
+        for column, cell in enumerate(row, 1):
+            sheet.write(index, column, cell, xlwt.easyxf(num_format_str="0%" if column == 2 else "General"))
+    sheet.write_merge(2, 3, 1, 1, "drug")
+    sheet.row(4).hidden = sheet.col(3).hidden = True
+    written.save(str(path))
+
+
+def as_ods(path):
+    def cell(value):
+        if isinstance(value, float):
+            return f'<table:table-cell office:value-type="percentage" office:value="{value}"/>'
+        spanned = ' table:number-rows-spanned="2"' * (value == "drug")
+        text = f'<table:table-cell office:value-type="string"{spanned}><text:p>{value}</text:p></table:table-cell>'
+        return text if value else "<table:covered-table-cell/>"
+
+    hidden = ' table:visibility="filter"'
+    rows = [
+        f"<table:table-row{hidden * ('c' in row)}>{''.join(map(cell, ['', *row]))}</table:table-row>" for row in ROWS
+    ]
+    columns = '<table:table-column table:number-columns-repeated="3"/><table:table-column table:visibility="collapse"/>'
+    write_ods(path, f"{columns}<table:table-row><table:table-cell/></table:table-row>{''.join(rows)}")
+
+
+@pytest.mark.parametrize("write", [as_xlsx, as_xls, as_ods])
+def test_each_kind_of_workbook_shows_per_cent_and_merged_cells_and_asks_about_hidden_rows(tmp_path, write):
+    write(path := tmp_path / f"table.{write.__name__[3:]}")
+
+    assert column_of(path, SHOWN, "share") == ["46", "7", "50"]
+    assert column_of(path, SHOWN, "arm") == ["drug", "drug", "placebo"]
+    assert open_questions(path, SHOWN) == {"hidden-rows": "include"}
+    assert any("1 of 3 rows are hidden" in doubt for doubt in read_table(path, SHOWN).doubts)
+    assert open_questions(path, SHOWN, answers={"hidden-rows": "include"}) == {}
+    visible = read_table(path, SHOWN, ReadingOptions(answers={"hidden-rows": "exclude"}))
+    assert visible.rows.tolist() == [3, 4]
+    assert "1 hidden row passed over" in visible.notes
+    assert draft_schema(path, None).left_out["note"] == "it is hidden in the sheet"
+
+
+def test_rows_are_found_hidden_in_xml_that_numbers_no_cells(tmp_path):
+    def row(*cells, more=""):
+        texts = "".join(f'<c t="inlineStr"><is><t>{cell}</t></is></c>' for cell in cells)
+        return f"<row{more}>{texts}</row>"
+
+    write_xlsx(path := tmp_path / "table.xlsx", row("age", "sick") + row(1, "no", more=' hidden="true"') + row(2, "no"))
+    assert column_of(path, schema_with(number("age")), "age", answers={"hidden-rows": "exclude"}) == ["2"]
+
+
+@pytest.mark.parametrize(
+    ("code", "unit"),
+    [
+        ("0.0%", "%"),
+        ('0"%"', None),
+        (r"0\%", None),
+        ('0.0 "kg"', "kg"),
+        (r"0\ \l\b", "lb"),
+        ('0 "€"', None),
+        ("0", None),
+    ],
+)
+def test_a_number_format_shows_a_unit(code, unit):
+    assert unit_of_format(code) == unit
+
+
+def test_per_cent_in_a_column_without_that_unit_follows_the_range_or_is_asked(tmp_path):
+    path = book(tmp_path, with_outcome(["share"], [[0.46], [0.07]]), formats=["0%"])
+    fraction, whole = schema_with(number("share", "decimals: 2", 1)), schema_with(number("share", high=100))
+    either = schema_with(number("share", "decimals: 2", 100))
+
+    assert (column_of(path, fraction, "share"), open_questions(path, fraction)) == (["0.46", "0.07"], {})
+    assert (column_of(path, whole, "share"), open_questions(path, whole)) == (["46", "7"], {})
+    assert open_questions(path, either) == {"share:percent": "fraction"}
+    assert column_of(path, either, "share", answers={"share:percent": "shown"}) == ["46.00", "7.00"]
+
+
+def test_durations_and_units_in_number_formats_are_converted(tmp_path):
+    rows = with_outcome(["run", "weight"], [[36.25 / 24, 200], [0.5 / 24, 100], [2, 150]])
+    path = book(tmp_path, rows, formats=["[h]:mm:ss", '0 "lb"'])
+    schema = schema_with(number("run", "unit: h, decimals: 2"), number("weight", "unit: kg, units: {lb: 0.45}"))
+
+    assert column_of(path, schema, "run") == ["36.25", "0.50", "48.00"]
+    assert column_of(path, schema, "weight") == ["90", "45", "68"]
+
+
+def test_a_row_that_only_continues_merged_cells_is_no_second_record(tmp_path):
+    rows = [["age", "sick", "drugs"], [50, "yes", "aspirin"], ["", "", "heparin"], [60, "no", "none"]]
+    path = book(tmp_path, rows, merged=["A2:A3", "B2:B3"])
+    assert column_of(path, schema_with(number("age")), "age") == ["50", "60"]
+
+
+@pytest.mark.parametrize("is_workbook", [True, False])
+def test_two_rows_of_headers_are_joined(tmp_path, is_workbook):
+    rows = [["age", "Glucose", "", "sick"], ["", "baseline", "month 6", ""], [50, 90, 95, "yes"], [60, 80, 85, "no"]]
+    path = book(tmp_path, rows, merged=["A1:A2", "B1:C1", "D1:D2"]) if is_workbook else write_csv(tmp_path, rows)
+    schema = schema_with(number("age"), number("Glucose baseline"), number("Glucose month 6"))
+
+    assert column_of(path, schema, "Glucose month 6") == ["95", "85"]
+    assert read_table(path, schema).rows.tolist() == [3, 4]
+
+
+def test_sheets_with_the_same_columns_are_read_as_one_table_on_request(tmp_path):
+    january = with_outcome(["age"], [[age] for age in range(30, 60)])
+    path = book(tmp_path, january, [["February"], ["sick", "age"], ["no", 70]], [["code", "meaning"], ["a", "b"]])
+    schema = schema_with(number("age"))
+
+    with pytest.raises(TableError, match=r"2 sheets have these columns\n.*--sheet '\*'"):
+        read_table(path, schema)
+    assert "--sheet '*'" in draft_schema(path, "sick").notes[0]
+    table = read_table(path, schema, ReadingOptions(sheet="*"))
+    assert [record["age"] for record in table.records()][-2:] == ["59", "70"]
+    assert table.notes == (
+        "2 sheets are read as one table: S1 from row 1, S2 from row 32",
+        "the sheet S3 has other columns, and is not read",
+    )
+    assert len(read_table(path, schema, ReadingOptions(sheet="S2/S1"))) == 31
+    with pytest.raises(TableError, match="the sheet S3 has other columns"):
+        read_table(path, schema, ReadingOptions(sheet="S1/S3"))
+    lacking = examine(path, schema_with(number("age"), number("size")), ReadingOptions(absent=("size",)))
+    assert [(question.option, question.assumed) for question in lacking.questions] == [("sheet", "S1")]
+
+
+def test_dates_whose_day_and_month_a_spreadsheet_has_swapped_are_asked_about(tmp_path):
+    days = [date(2018, 1, 1) + timedelta(5 * step) for step in range(40)]
+    opened = [[date(day.year, day.day, day.month) if day.day <= 12 else f"{day:%d/%m/%Y}"] for day in days]
+    schema = schema_with(number("time", 'unit: days, since: "2018-01-01", until: [seen]'))
+    path = book(tmp_path, with_outcome(["seen"], opened))
+
+    assert open_questions(path, schema) == {"seen:order": ""}
+    assert column_of(path, schema, "time", answers={"seen:order": "swapped"}) == [str(5 * step) for step in range(40)]
+    typed_in = book(tmp_path, with_outcome(["seen"], [*([day] for day in days), ["25/04/2018"]]))
+    assert open_questions(typed_in, schema) == {}

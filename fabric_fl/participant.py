@@ -31,6 +31,8 @@ from fabric_fl.blobs import BlobReader, BlobStore, BlobUnavailableError, StoreWa
 from fabric_fl.countingtask import KIND as COUNTS
 from fabric_fl.countingtask import counting_of, in_threes, name_of, newest_record
 from fabric_fl.data import Terms
+from fabric_fl.desk.approvals import Approvals
+from fabric_fl.desk.folder import Desk
 from fabric_fl.errors import FabricFLError
 from fabric_fl.explain.best import number_to_use
 from fabric_fl.explain.leaving import who_left
@@ -422,6 +424,7 @@ class Participant:
             ShownError: the sums of this task and of others would show somebody's update, and `accept` does not say that
                 this is meant; asked once, before joining.
             JobRunningError: another process takes part in the task from the same private folder.
+            ApprovalMissing: an approver of this organisation has declined the task, or withdrawn an approval.
             NotNamedError: the task names this organisation neither as trainer nor as validator.
             FabricFLError: the data does not fit, training diverged, the store is full: nothing is lost; mend it and
                 run again.
@@ -493,6 +496,7 @@ class Participant:
         newcomers = Newcomers(lambda text: self._on_wait(with_names(text, self.ledger)))
         with _Wakeups(self.ledger, task) as wakeups, TaskBar(shown=progress) as bar:
             while stop is None or not stop.is_set():
+                self._require_no_refusal(name_of(part.task))
                 told = None if seen is None else wakeups.tell(seen, self.msp_id)
                 if told is None:
                     wakeups.forget()
@@ -918,8 +922,17 @@ class Participant:
         require_kind(task.model.kind, task.model.architecture)
         return trainer_in(task.model.kind, self._trainer, self._private)
 
+    def _require_no_refusal(self, question: str) -> None:
+        if self.profile is not None:
+            Approvals(Desk(self.profile)).require_no_refusal(question)
+
     def _participation(self, task: str, accept: bool = False, approval: str | None = None) -> Participation:
         record = self.ledger.task(task)
+
+        def observe(step: str, of: str, number: int) -> None:
+            self._on_step(step, of, number)
+            self._require_no_refusal(name_of(record))  # an update that was trained meanwhile is not sent
+
         return Participation(
             msp_id=self.msp_id,
             task=record,
@@ -928,7 +941,7 @@ class Participant:
             store=self._store,
             reader=self._reader,
             trainer=self._trainer_in(record),
-            observer=self._on_step,
+            observer=observe,
             accept=accept,
             spending=self.spending if record.privacy is not None and self.msp_id in record.trainers else None,
             private=self._private,

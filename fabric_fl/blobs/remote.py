@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import errno
 import hashlib
 import http
+import ipaddress
 import secrets
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -332,6 +334,25 @@ def longest(size: int) -> float:
     return 2 * _ANSWER_S + size / _SLOWEST
 
 
+async def _check_redirect(_session: Any, _context: Any, redirect: Any) -> None:
+    """Reject a redirect that could lead into the reader's own network: another member runs the store.
+
+    It may stay on the same server, or go to a public address over TLS.
+    """
+    asked, headers = redirect.url, redirect.response.headers
+    target = asked.join(type(asked)(headers.get("Location") or headers.get("URI") or ""))
+    is_upgrade = (target.scheme, target.port) == ("https", 443)
+    if target.host == asked.host and (target.port == asked.port or is_upgrade):
+        return
+    if target.scheme == "https":
+        with suppress(OSError, UnicodeError):
+            found = await asyncio.get_running_loop().getaddrinfo(target.host, target.port)
+            if all(ipaddress.ip_address(address[0]).is_global for *_, address in found):
+                return
+    redirect.response.close()
+    raise ValueError(f"it redirects to {target.scheme}://{target.host}:{target.port}, which is no public https address")
+
+
 def _web(url: str) -> tuple[str, dict[str, Any]]:
     """Return a web server's URL without a password, which the driver would log, and the driver's options.
 
@@ -342,8 +363,11 @@ def _web(url: str) -> tuple[str, dict[str, Any]]:
     parts = urlsplit(url)
     credentials, at, host = parts.netloc.rpartition("@")
     limits = aiohttp.ClientTimeout(total=None, sock_connect=_ANSWER_S, sock_read=_ANSWER_S)
+    redirects = aiohttp.TraceConfig()
+    redirects.on_request_redirect.append(_check_redirect)
+    client = {"timeout": limits, "trace_configs": [redirects]}
     through = next(iter(outside.proxies(url).values()), None)
-    options: dict[str, Any] = {"client_kwargs": {"timeout": limits}, **({"proxy": through} if through else {})}
+    options: dict[str, Any] = {"client_kwargs": client, **({"proxy": through} if through else {})}
     if at:
         encoded = base64.b64encode(unquote_to_bytes(credentials)).decode()
         options["headers"] = {"Authorization": f"Basic {encoded}"}

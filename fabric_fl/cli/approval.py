@@ -79,7 +79,7 @@ def ask(
 @approval.command()
 @click.argument("task")
 @with_name
-@click.option("--newer", is_flag=True, help="Newer exports of the same table are approved, too.")
+@click.option("--newer", is_flag=True, help="Also approve newer exports in which most rows are unchanged.")
 @with_profile
 @with_output
 def paper(task: str, by: str, newer: bool, profile: Path, out: Output) -> None:
@@ -94,6 +94,8 @@ def paper(task: str, by: str, newer: bool, profile: Path, out: Output) -> None:
         with open_session(profile) as session:
             declare_approved(session, asked, ConnectionProfile.load(profile).participant.private)
 
+    if newer and asked.export is None:
+        raise click.UsageError("--newer needs a request about a table in one file. Run `approval ask` again with one.")
     decision = approvals.approve(task, asked.digest, by, ON_PAPER, newer=newer, declare=declare)
     declared = f" The table is declared for {asked.declares.purpose}." if asked.declares else ""
     out.text(f"{_told(decision)}{declared} `participant run` takes part now.", _decided(decision))

@@ -127,7 +127,7 @@ def _compare(question: Question, heard: str | None) -> None:
     request = question.request
     click.echo(f"{request.name} ({request.entry.msp_id}) asks to join. Your programs will call:", err=True)
     for address in question.addresses:
-        inside = ", in your own network" if address.inside else ""
+        inside = ", in your own network" if address.inside else ", not found from here" if address.is_unknown else ""
         click.echo(f"  {address.what}  {address.address}{inside}", err=True)
     if heard is None:
         click.echo(f"Call {request.name}, at a number that you know already. They read:", err=True)

@@ -14,14 +14,17 @@ import hmac
 import json
 import re
 import secrets
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import asdict, dataclass, field, replace
+from enum import Enum
+from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
 from fabric_fl.data import ReadingOptions
+from fabric_fl.desk.exports import Export
 from fabric_fl.desk.folder import Desk
-from fabric_fl.desk.people import APPROVER, House, open_private
+from fabric_fl.desk.people import APPROVER, CERTIFICATE, Actor, House, open_private
 from fabric_fl.desk.seen import reading_of
 from fabric_fl.desk.statement import Basis, Statement
 from fabric_fl.errors import FabricFLError
@@ -76,6 +79,8 @@ class Asked:
         at: When, in UTC.
         secret: With which the digest is made.
         declares: What is declared with it; None where the task takes any data.
+        hands: Everyone who added or matched the table, or asked. None of them can approve.
+        export: By which a newer export of the table is recognised; None for other data.
     """
 
     task: str
@@ -85,6 +90,8 @@ class Asked:
     at: str
     secret: str = field(repr=False)
     declares: Declaring | None = None
+    hands: tuple[Actor, ...] = ()
+    export: Export | None = None
 
     @property
     def digest(self) -> str:
@@ -92,13 +99,19 @@ class Asked:
         page = json.dumps([asdict(self.statement), asdict(self.basis)], sort_keys=True, ensure_ascii=False)
         return hmac.new(bytes.fromhex(self.secret), page.encode(), hashlib.sha256).hexdigest()
 
-    def challenge(self, number: str) -> bytes:
+    def challenge(self, number: str, *, newer: bool = False) -> bytes:
         """Return what a passkey signs to approve exactly this page.
 
         Args:
             number: A random number of this approval.
+            newer: Whether newer exports are approved, too.
         """
-        return hashlib.sha256(f"fabric-fl approval\n{self.digest}\n{self.task}\n{number}".encode()).digest()
+        lines = ["fabric-fl approval", self.digest, self.task, number, *["newer exports"] * newer]
+        return hashlib.sha256("\n".join(lines).encode()).digest()
+
+    def involves(self, who: Actor) -> Actor | None:
+        """Return a person who had a hand in this request and could be `who`; None if `who` is a second person."""
+        return next((hand for hand in self.hands or (Actor(self.by),) if who.may_be(hand)), None)
 
 
 @dataclass(frozen=True)
@@ -125,12 +138,33 @@ class Decision:
     newer: bool = False
     proof: Mapping[str, str] | None = None
 
-    def covers(self, basis: Basis) -> bool:
+    def covers(self, basis: Basis, export: Export | None = None) -> bool:
         """Return whether this lets the organisation take part with a table."""
-        approved = self.asked.basis
-        return self.what == APPROVED and (
-            approved == basis or (self.newer and replace(approved, table=basis.table) == basis)
-        )
+        approved, earlier = self.asked.basis, self.asked.export
+        is_newer = self.newer and export is not None and earlier is not None and export.continues(earlier)
+        return self.what == APPROVED and basis == (replace(approved, table=basis.table) if is_newer else approved)
+
+
+class Answer(Enum):
+    """Whether the organisation may take part in a question."""
+
+    YES = "yes"
+    NO = "no"
+    NOT_YET = "not yet"
+    NOT_NEEDED = "not needed"
+
+
+@dataclass(frozen=True)
+class Consent:
+    """An answer, and the decision behind it: the approval for YES, the refusal for NO, otherwise the latest one."""
+
+    answer: Answer
+    decision: Decision | None = None
+
+    @property
+    def allows(self) -> bool:
+        """Whether data may be sent."""
+        return self.answer in (Answer.YES, Answer.NOT_NEEDED)
 
 
 class Approvals:
@@ -141,17 +175,29 @@ class Approvals:
         self._desk = desk
         self._house = House(desk)
 
-    def ask(self, task: str, statement: Statement, basis: Basis, by: str, declares: Declaring | None = None) -> Asked:
-        """Ask for a decision about a page. An earlier page that nobody has decided about is asked no longer."""
-        known = self.asked(task)
+    def ask(
+        self,
+        task: str,
+        statement: Statement,
+        basis: Basis,
+        by: Actor | str,
+        declares: Declaring | None = None,
+        *,
+        hands: Iterable[Actor] = (),
+        export: Export | None = None,
+    ) -> Asked:
+        """Request a decision about a page. It replaces an earlier request that is still open."""
+        asker, known = Actor.of(by), self.asked(task)
+        involved = [*hands, asker]
+        if known is not None and known.basis.table == basis.table:  # asking again does not remove anyone
+            involved[:0] = known.hands or (Actor(known.by),)
+        asked = Asked(task, statement, basis, asker.name, _now(), secrets.token_hex(32))
         if known is not None and (known.statement, known.basis) == (statement, basis):
-            if known.declares != declares:  # the table lies elsewhere now
-                known = replace(known, declares=declares)
-                _write(self._folder(task) / "asked.json", asdict(known))
-            return known
-        asked = Asked(task, statement, basis, by, _now(), secrets.token_hex(32), declares)
+            asked = known
+        else:
+            self._house.log(asker.name, f"asked for an approval of {task}")
+        asked = replace(asked, declares=declares, hands=tuple(dict.fromkeys(involved)), export=export)
         _write(self._folder(task) / "asked.json", asdict(asked))
-        self._house.log(by, f"asked for an approval of {task}")
         return asked
 
     def asked(self, task: str) -> Asked | None:
@@ -163,40 +209,68 @@ class Approvals:
         """Return what was decided, the newest first."""
         return [_decision(_read(file)) for file in sorted(self._folder(task).glob("[0-9]*.json"), reverse=True)]
 
-    def waiting(self) -> list[Asked]:
-        """Return the pages that wait for a decision, of all questions."""
-        folders = sorted(folder.name for folder in self._desk.approvals.iterdir() if _TASK.fullmatch(folder.name))
-        return [asked for name in folders if (asked := self.asked(name)) is not None and not self._decided(asked)]
+    def consent(self, task: str, *, is_needed: bool, is_covered: Callable[[Decision], bool]) -> Consent:
+        """Return whether the organisation may take part. Pages, commands and programs all ask this.
 
-    def refusal(self, task: str) -> Decision | None:
-        """Return the newest decision if it says no to the page that was asked last."""
-        asked, newest = self.asked(task), next(iter(self.decisions(task)), None)
-        if asked is None or newest is None or newest.what == APPROVED:
-            return None
-        return newest if newest.asked.digest == asked.digest else None
+        A refusal or a withdrawal always counts, and ends all earlier approvals.
+
+        Args:
+            task: The question.
+            is_needed: Whether silence means "not yet".
+            is_covered: Returns whether an approval is about the present plan and table. It is called only if there is
+                one, because it may read a large file.
+        """
+        decisions = self.decisions(task)
+        if decisions and decisions[0].what != APPROVED:
+            return Consent(Answer.NO, decisions[0])
+        for decision in takewhile(lambda each: each.what == APPROVED, decisions):
+            if is_covered(decision):
+                return Consent(Answer.YES, decision)
+        return Consent(Answer.NOT_YET if is_needed else Answer.NOT_NEEDED, next(iter(decisions), None))
+
+    def consent_to(self, asked: Asked) -> Consent:
+        """Return the answer to a request."""
+        return self.consent(asked.task, is_needed=True, is_covered=lambda each: each.covers(asked.basis, asked.export))
 
     def given(self, task: str, basis: Basis) -> Decision | None:
-        """Return the approval with which the organisation may take part; None where it may not.
-
-        Whoever refuses, or takes an approval back, ends all earlier ones.
-        """
-        for decision in self.decisions(task):
-            if decision.what != APPROVED:
-                return None
-            if decision.covers(basis):
-                return decision
-        return None
+        """Return the approval of exactly this plan and table, if it still counts."""
+        consent = self.consent(task, is_needed=True, is_covered=lambda each: each.covers(basis))
+        return consent.decision if consent.allows else None
 
     def stands(self, task: str) -> Decision | None:
-        """Return the newest decision if it is an approval."""
-        newest = next(iter(self.decisions(task)), None)
-        return newest if newest is not None and newest.what == APPROVED else None
+        """Return the latest decision if it is an approval."""
+        consent = self.consent(task, is_needed=True, is_covered=lambda _: True)
+        return consent.decision if consent.allows else None
+
+    def refusal(self, task: str) -> Decision | None:
+        """Return the latest decision if it is a refusal or a withdrawal."""
+        consent = self.consent(task, is_needed=False, is_covered=lambda _: True)
+        return None if consent.allows else consent.decision
+
+    def require_no_refusal(self, task: str) -> None:
+        """Stop anything that is about to send data for a question which an approver has declined.
+
+        Raises:
+            ApprovalMissing: It names the approver and the reason.
+        """
+        has_decisions = (self._desk.profile / "desk").exists()  # a program may not be allowed to create it
+        if has_decisions and (no := self.refusal(task)) is not None:
+            raise ApprovalMissing(
+                f"{no.who} has {no.what} the approval of {task}: {no.why}",
+                remedy="Nothing is sent for this question unless an approver approves it.",
+            )
+
+    def waiting(self) -> list[Asked]:
+        """Return the requests that wait for a decision, of all questions."""
+        folders = sorted(folder.name for folder in self._desk.approvals.iterdir() if _TASK.fullmatch(folder.name))
+        requests = filter(None, map(self.asked, folders))
+        return [asked for asked in requests if not self.is_decided(asked) and not self.consent_to(asked).allows]
 
     def approve(
         self,
         task: str,
         digest: str,
-        who: str,
+        who: Actor | str,
         how: str,
         *,
         newer: bool = False,
@@ -215,18 +289,17 @@ class Approvals:
             declare: Declares the table on the ledger. If it cannot, nothing is approved.
 
         Raises:
-            ApprovalError: The page has changed meanwhile, or this person has brought the table, and is not alone here.
+            ApprovalError: The page has changed meanwhile, or this person had a hand in the request.
         """
-        asked = self.require(task, digest)
-        if how != ON_PAPER and who == asked.by and (others := self.others(who, how)):
-            remedy = f"{' or '.join(others)} can approve it."
-            raise ApprovalError("nobody approves a table that he has brought himself", remedy=remedy)
+        asked, approver = self.require(task, digest), Actor.of(who)
+        if objection := self.objection(asked, approver, how):
+            raise objection
         used = {(decision.proof or {}).get("number") for decision in self.decisions(task)}
         if proof is not None and proof["number"] in used:
             raise ApprovalError("this signature was used before")
         if declare is not None and asked.declares is not None:
             declare(asked)
-        return self._decide(Decision(APPROVED, asked, who, how, _now(), newer=newer, proof=proof))
+        return self._decide(Decision(APPROVED, asked, approver.name, how, _now(), newer=newer, proof=proof))
 
     def refuse(self, task: str, digest: str, who: str, how: str, why: str) -> Decision:
         """Refuse a page, and say why."""
@@ -243,12 +316,81 @@ class Approvals:
             raise ApprovalError(f"nothing is approved for {task}", remedy="There is nothing to take back.")
         return self._decide(replace(given, what=TAKEN_BACK, who=who, how=how, at=_now(), why=_reason(why), proof=None))
 
-    def others(self, who: str, how: str) -> list[str]:
-        """Return who else of the house could approve on the page."""
-        people = self._house.colleagues()
-        able = [colleague.name for colleague in people if APPROVER in colleague.roles and colleague.passkeys]
-        certified = ["whoever has the organisation's certificate"] * (how == BY_PASSKEY)
-        return [*(name for name in able if name != who), *certified]
+    def approvers(self, asked: Asked) -> list[str]:
+        """Return the colleagues who could approve a request on the page."""
+        return [each.name for each in self._approvers() if asked.involves(each) is None]
+
+    def others(self, who: str, _how: str) -> list[str]:
+        """Return the other colleagues who could approve."""
+        return [each.name for each in self._approvers() if each.name != who]
+
+    def objection(self, asked: Asked, who: Actor, how: str) -> ApprovalError | None:
+        """Return why a person cannot approve a request; None if they can.
+
+        A person with a certificate, or on paper, may approve their own request only while no colleague could.
+        """
+        hand, others = asked.involves(who), self.approvers(asked)
+        if how == BY_PASSKEY:
+            others.append("a person with the organisation's certificate")
+        if hand is None or not others:
+            return None
+        remedy = f"Another person must approve it: {' or '.join(others)}."
+        if who.is_same(hand):
+            return ApprovalError(f"{who.name} has added this table or asked for its approval", remedy=remedy)
+        message = f"{hand.name} has prepared this request, and also made the link for {who.name}'s passkey"
+        return ApprovalError(message, remedy=f"{remedy} Or ask another administrator for a new link.")
+
+    def require_approvals(self, by: Actor) -> None:
+        """Let the organisation take part only with an approval from now on."""
+        need(self._desk.profile, yes=True)
+        self._ending.unlink(missing_ok=True)
+        self._house.mark_set_up()
+        self._house.notify(by, "made approvals required")
+
+    def propose_ending(self, by: Actor) -> None:
+        """Make approvals optional once an approver confirms it; at once if no second person could."""
+        self._house.mark_set_up()
+        if not needed(self._desk.profile):
+            return
+        if by.id.startswith(CERTIFICATE) and not self._approvers():
+            self._end(by, "made approvals optional")
+            return
+        _write(self._ending, asdict(by))
+        self._house.notify(by, "proposed to make approvals optional")
+
+    def ending_proposed_by(self) -> Actor | None:
+        """Return who waits for an approver's confirmation that approvals become optional."""
+        return Actor.from_json(_read(self._ending)) if self._ending.exists() else None
+
+    def decide_ending(self, by: Actor, *, confirms: bool) -> None:
+        """Confirm or decline the proposal to make approvals optional.
+
+        Raises:
+            ApprovalError: There is none, or this is not a second person.
+        """
+        proposer = self.ending_proposed_by()
+        if proposer is None:
+            raise ApprovalError("no administrator has proposed to make approvals optional")
+        if not confirms:
+            self._ending.unlink(missing_ok=True)
+            self._house.notify(by, "kept approvals required")
+        elif by.may_be(proposer) or proposer.may_be(by):
+            remedy = f"Ask an approver who neither gave {proposer.name} a link nor got one from them."
+            raise ApprovalError("making approvals optional takes a second person", remedy=remedy)
+        else:
+            self._end(by, f"confirmed {proposer.name}'s proposal: approvals are optional")
+
+    def _end(self, by: Actor, did: str) -> None:
+        need(self._desk.profile, yes=False)
+        self._ending.unlink(missing_ok=True)
+        self._house.notify(by, did)
+
+    @property
+    def _ending(self) -> Path:
+        return self._desk.root / "approvals-optional.json"
+
+    def _approvers(self) -> list[Actor]:
+        return [each.actor for each in self._house.colleagues() if APPROVER in each.roles and each.passkeys]
 
     def require(self, task: str, digest: str | None = None) -> Asked:
         """Return what was asked; refuse the digest of an earlier page.
@@ -263,7 +405,8 @@ class Approvals:
             raise ApprovalError("the page has changed since you read it")
         return asked
 
-    def _decided(self, asked: Asked) -> bool:
+    def is_decided(self, asked: Asked) -> bool:
+        """Return whether the latest decision is about this request."""
         newest = next(iter(self.decisions(asked.task)), None)
         return newest is not None and newest.asked.digest == asked.digest
 
@@ -332,7 +475,9 @@ def _asked(fields: dict[str, Any]) -> Asked:
     if declares is not None:
         declares = Declaring(**declares | {"reading": reading_of(declares["reading"])})
     known = {"statement": Statement.from_json(fields["statement"]), "basis": Basis(**fields["basis"])}
-    return Asked(**fields | known | {"declares": declares})
+    hands, export = tuple(map(Actor.from_json, fields.get("hands", ()))), fields.get("export")
+    export = export and Export(export["rows"], tuple(export["sample"]))
+    return Asked(**fields | known | {"declares": declares, "hands": hands, "export": export})
 
 
 def _decision(fields: dict[str, Any]) -> Decision:

@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING
 from fabric_fl.countingtask import KIND, name_of, newest_record
 from fabric_fl.data import ReadingOptions, Terms
 from fabric_fl.data.filekinds import holds_arrays
-from fabric_fl.desk.approvals import APPROVED, ApprovalMissing, Approvals, Asked, Decision, Declaring
+from fabric_fl.desk.approvals import Answer, ApprovalMissing, Approvals, Asked, Decision, Declaring
+from fabric_fl.desk.exports import Export
 from fabric_fl.desk.folder import Desk
 from fabric_fl.desk.leaving import leaving
 from fabric_fl.desk.statement import Basis, statement
@@ -20,7 +21,7 @@ from fabric_fl.explain.duties import command_line
 from fabric_fl.explain.leaving import REFUSED
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.maskedtasks import MaskedTasks
-from fabric_fl.ledger.names import listed
+from fabric_fl.ledger.names import distinct, listed
 from fabric_fl.roles.plan import require_plan
 from fl_chaincode.records import Join, Masking, Task
 
@@ -54,6 +55,11 @@ class Part:
         """Return what an approval is about."""
         return Basis.of(task, self.data, self.holdout, self.reading)
 
+    def export(self) -> Export | None:
+        """Return by what a newer export of the data is recognised; None unless it is a table in one file."""
+        is_table = self.data is not None and self.data.is_file() and not self.is_log and _is_table(self.data)
+        return Export.of(self.data, self.reading) if self.data is not None and is_table else None
+
 
 def ask(desk: Desk, ledger: FLLedger, task: str, part: Part, by: str, called: str = "") -> Asked:
     """Work out what would leave the house for a task, and ask for an approval of exactly that. Nothing is sent.
@@ -71,7 +77,7 @@ def ask(desk: Desk, ledger: FLLedger, task: str, part: Part, by: str, called: st
     """
     record = newest_record(ledger, task)
     me, known = part.settings.msp_id, MaskedTasks(ledger) if record.masking else None
-    names = {participant.msp_id: participant.name for participant in ledger.participants()}
+    names = distinct({participant.msp_id: participant.name for participant in ledger.participants()})
     leaves = None
     if part.data is not None and record.data is not None and not part.is_log and _is_table(part.data):
         share = part.holdout if isinstance(part.holdout, float) else None
@@ -87,7 +93,7 @@ def ask(desk: Desk, ledger: FLLedger, task: str, part: Part, by: str, called: st
     declares = None
     if record.purpose is not None and part.data is not None and not part.is_log:
         declares = Declaring(record.purpose, str(part.data.absolute()), part.reading)
-    return Approvals(desk).ask(name_of(record), asked, part.basis(record), by, declares)
+    return Approvals(desk).ask(name_of(record), asked, part.basis(record), by, declares, export=part.export())
 
 
 def require_open(ledger: FLLedger, task: str) -> None:
@@ -129,29 +135,30 @@ class Permission:
         Raises:
             ApprovalMissing: It needs one, and there is none for this plan, match and table.
         """
-        name, is_needed = name_of(task), self._part.settings.approval
-        if not is_needed and self._approvals.stands(name) is None:
-            return None  # a large table is not read for nothing
-        given = self._approvals.given(name, self._part.basis(task))
-        if given is None and is_needed:
-            raise self._missing(name, task)
-        return given
+        name = name_of(task)
+        self._approvals.require_no_refusal(name)
 
-    def _missing(self, name: str, task: Task) -> ApprovalMissing:
+        def is_covered(decision: Decision) -> bool:
+            basis = self._part.basis(task)
+            return decision.covers(basis) or (decision.newer and decision.covers(basis, self._part.export()))
+
+        consent = self._approvals.consent(name, is_needed=self._part.settings.approval, is_covered=is_covered)
+        if not consent.allows:
+            raise self._missing(name, task, consent.decision)
+        return consent.decision if consent.answer is Answer.YES else None
+
+    def _missing(self, name: str, task: Task, latest: Decision | None) -> ApprovalMissing:
         asks = command_line("approval", "ask", name, *self._part.options)
-        newest = next(iter(self._approvals.decisions(name)), None)
-        if newest is None:
+        if latest is None:
             return ApprovalMissing(
                 f"nobody has approved yet that this organisation takes part in {name}",
                 remedy=(f"`{asks}` writes the page that somebody is to approve."),
             )
-        if newest.what == APPROVED:
-            old, new = newest.asked.basis, self._part.basis(task)
-            parts = (("the plan", old.plan, new.plan), ("how the table is read", old.match, new.match))
-            changed = [what for what, before, now in (*parts, ("the table", old.table, new.table)) if before != now]
-            message = f"of {name}, {listed(changed)} is not what {newest.who} has approved"
-            return ApprovalMissing(message, remedy=f"`{asks}` writes the page that somebody is to approve now.")
-        return ApprovalMissing(f"{newest.who} has {newest.what} the approval of {name}: {newest.why}")
+        old, new = latest.asked.basis, self._part.basis(task)
+        parts = (("the plan", old.plan, new.plan), ("how the table is read", old.match, new.match))
+        changed = [what for what, before, now in (*parts, ("the table", old.table, new.table)) if before != now]
+        message = f"of {name}, {listed(changed)} is not what {latest.who} has approved"
+        return ApprovalMissing(message, remedy=f"`{asks}` writes the page that somebody is to approve now.")
 
     @contextmanager
     def watched(self, task: Task, given: Decision | None) -> Iterator[threading.Event | None]:
@@ -179,7 +186,7 @@ class Permission:
             over.set()
             watching.join()
         if back.is_set():
-            raise self._missing(name, task)
+            self._approvals.require_no_refusal(name)
 
 
 def _is_table(data: Path) -> bool:

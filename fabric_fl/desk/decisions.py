@@ -13,7 +13,7 @@ from fabric_fl.explain.duties import command_line
 from fabric_fl.explain.leaving import after_revocation, after_withdrawal
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.budgets import spent_of
-from fabric_fl.ledger.names import called, listed, organisations
+from fabric_fl.ledger.names import called, is_direction_mark, listed, organisations
 from fl_chaincode.codec import Record
 from fl_chaincode.records import (
     CANCEL,
@@ -238,6 +238,7 @@ def elect(ledger: FLLedger, task: str, validators: Sequence[str], q: int) -> Don
 
 def register(ledger: FLLedger, name: str, description: str = "", contact: str | None = None) -> Done[Participant]:
     """Record the organisation on the ledger under the name that people know; repeating it changes nothing."""
+    _require_one_direction(name, description, contact)
     record = ledger.register(name, description, contact)
     return Done(f"{record.msp_id} takes part as {record.name}.", record)
 
@@ -246,8 +247,18 @@ def introduce(
     ledger: FLLedger, name: str | None = None, description: str | None = None, contact: str | None = None
 ) -> Done[Participant]:
     """Say who the organisation is, and whom others call; None leaves a part as it is."""
+    _require_one_direction(name, description, contact)
     record = ledger.update_profile(name=name, description=description, contact=contact)
     return Done(f"{record.msp_id} takes part as {record.name}.", record)
+
+
+def _require_one_direction(*texts: str | None) -> None:
+    if any(map(is_direction_mark, "".join(filter(None, texts)))):
+        raise FabricFLError(
+            "the text has an invisible mark that changes the direction of writing",
+            code="FL-ARGUMENT-INVALID",
+            remedy="Type it again instead of pasting it.",
+        )
 
 
 def suspend(ledger: FLLedger) -> Done[Participant]:
@@ -287,6 +298,8 @@ def declare(
     last_round: int | None = None,
     reading: ReadingOptions | None = None,
     private: Path | None = None,
+    *,
+    on_page: bool = False,
 ) -> Done[Declaration]:
     """Declare the data that the organisation trains on for a purpose: a keyed digest and its size, never the data.
 
@@ -297,22 +310,26 @@ def declare(
         last_round: Of any task, the last round that may use it; None for no end.
         reading: What a table leaves open, such as its sheet.
         private: The organisation's private folder, which has the key of the digest.
+        on_page: Whether a web server calls this, which reads tables only in a separate process.
     """
-    from fabric_fl.tasks.declaring import declare_data, is_plain
+    from fabric_fl.desk.apart import apart, seconds_for
+    from fabric_fl.tasks.declaring import count_examples, declare_data, is_plain
 
-    record = declare_data(own.ledger, own.msp_id, purpose, data, last_round, reading, private)
+    count = apart(count_examples, data, reading, seconds=seconds_for(data.stat().st_size)) if on_page else None
+    record = declare_data(own.ledger, own.msp_id, purpose, data, last_round, reading, private, num_examples=count)
     end = f"up to round {record.last_round}" if record.last_round else "without an end"
     said = f"Declaration {record.number} for {purpose}: {record.num_examples} examples, {end}, {record.digest}."
     return Done(said, record, ((_OLD if is_plain(record, data) else _KEYED, ""),))
 
 
-def declare_approved(own: Connected, asked: Asked, private: Path | None) -> None:
+def declare_approved(own: Connected, asked: Asked, private: Path | None, *, on_page: bool = False) -> None:
     """Declare the table that somebody approves for the task's purpose. A last round that was set for it stays.
 
     Args:
         own: Whose data it is.
         asked: What is being approved.
         private: The organisation's private folder, which has the key of the digest.
+        on_page: As for `declare`.
 
     Raises:
         ApprovalError: The table is not there any more or has changed, or the ledger refuses its declaration.
@@ -333,7 +350,7 @@ def declare_approved(own: Connected, asked: Asked, private: Path | None) -> None
     before = [each for each in own.ledger.declarations(own.msp_id) if each.purpose == wanted.purpose][-1:]
     last_round = next((each.last_round for each in before if not each.revoked), None)
     try:
-        declare(own, wanted.purpose, data, last_round, wanted.reading, private)
+        declare(own, wanted.purpose, data, last_round, wanted.reading, private, on_page=on_page)
     except FabricFLError as error:
         raise ApprovalError(f"{cannot}: {error.message}", code=error.code, remedy=error.remedy) from error
 

@@ -11,8 +11,9 @@ import hashlib
 import json
 import os
 import secrets
+import sys
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
@@ -32,7 +33,10 @@ READER, DATA_MANAGER, APPROVER, ASKER, ADMINISTRATOR = ROLES = (
 )
 INVITED_SECONDS = 3 * 86400
 """How long the link of an invitation is good."""
+CERTIFICATE = "certificate:"
+"""Begins the ID of a person who logs in with a certificate."""
 _LONGEST_NAME = 80
+_NOTICE_DAYS = 14
 _LEDGERS = {"trainer": {DATA_MANAGER}, "validator": {DATA_MANAGER}, "coordinator": {ASKER}, "admin": set(ROLES)}
 
 
@@ -41,6 +45,40 @@ class PeopleError(FabricFLError):
 
     code = "FL-PEOPLE"
     remedy = "`/people` lists who is let in, and what each may do."
+
+
+@dataclass(frozen=True)
+class Actor:
+    """A person who adds a table, asks or decides.
+
+    Attributes:
+        name: As people read it.
+        id: A colleague's ID, or `certificate:` and the name in a certificate. It is empty if only the name is known:
+            at the command line, and in what earlier versions stored.
+        linked_by: IDs of the colleagues who could have made this person's passkey, because they made the link.
+    """
+
+    name: str
+    id: str = ""
+    linked_by: tuple[str, ...] = ()
+
+    @classmethod
+    def of(cls, who: Actor | str) -> Actor:
+        """Return a person who may be given by name only."""
+        return cls(who) if isinstance(who, str) else who
+
+    @classmethod
+    def from_json(cls, fields: Mapping[str, Any]) -> Actor:
+        """Read what `asdict` has written."""
+        return cls(fields["name"], fields["id"], tuple(fields["linked_by"]))
+
+    def is_same(self, other: Actor) -> bool:
+        """Return whether both are one person. Names decide only if an ID is missing."""
+        return self.id == other.id if self.id and other.id else self.name.casefold() == other.name.casefold()
+
+    def may_be(self, other: Actor) -> bool:
+        """Return whether `other` could be acting under this name, and so does not count as a second person."""
+        return self.is_same(other) or other.id in self.linked_by
 
 
 @dataclass(frozen=True)
@@ -71,6 +109,8 @@ class Colleague:
         passkeys: With which he logs in; none before the first visit.
         invited: SHA-256 of the word in a link that has not been used; "" where there is none.
         until: When that link ends, in seconds since 1970.
+        linked_by: See `Actor`.
+        link_makers: What `linked_by` becomes when the open link is used.
     """
 
     id: str
@@ -79,6 +119,13 @@ class Colleague:
     passkeys: tuple[Passkey, ...] = ()
     invited: str = ""
     until: int = 0
+    linked_by: tuple[str, ...] = ()
+    link_makers: tuple[str, ...] = ()
+
+    @property
+    def actor(self) -> Actor:
+        """This colleague as the person who does something."""
+        return Actor(self.name, self.id, self.linked_by)
 
 
 def too_old() -> PeopleError:
@@ -113,36 +160,46 @@ class House:
             remedy = "Restore it from a backup. Or delete it, and let everybody in anew."
             raise PeopleError(f"{path} cannot be read: {error}", remedy=remedy) from error
 
+    @property
+    def is_new(self) -> bool:
+        """Whether no colleague was ever invited, and no administrator has decided about approvals."""
+        return not self._path.exists()
+
+    def mark_set_up(self) -> None:
+        """Record that the organisation is no longer new."""
+        with self._changing():
+            pass
+
     def colleague(self, id_: str) -> Colleague | None:
         """Return who has this id; None where he is not let in (any more)."""
         return next((colleague for colleague in self.colleagues() if colleague.id == id_), None)
 
-    def invite(self, name: str, roles: Iterable[str], by: str) -> tuple[Colleague, str]:
+    def invite(self, name: str, roles: Iterable[str], by: Actor | str) -> tuple[Colleague, str]:
         """Let somebody in. Return him, and the word that his link carries: it is good once, for three days.
 
         Raises:
             PeopleError: The name is empty or taken, or there is no such role.
         """
         name = _checked_name(name)
-        invited, word = _with_link(Colleague(secrets.token_hex(8), name, _checked_roles(roles)))
+        invited, word = _with_link(Colleague(secrets.token_hex(8), name, _checked_roles(roles)), Actor.of(by))
         with self._changing() as people:
             if name.casefold() in (other.name.casefold() for other in people.values()):
                 raise PeopleError(f"{name} is let in already", remedy="Give a new link, or another name.")
             people[invited.id] = invited
-        self.log(by, f"let {name} in as {', '.join(invited.roles)}")
+        self.notify(by, f"let {name} in as {', '.join(invited.roles)}")
         return invited, word
 
-    def invite_again(self, id_: str, by: str) -> tuple[Colleague, str]:
+    def invite_again(self, id_: str, by: Actor | str) -> tuple[Colleague, str]:
         """Return a colleague and the word of a new link: the passkey is lost, or the first link was too old."""
         word = ""
 
         def linked(colleague: Colleague) -> Colleague:
             nonlocal word
-            invited, word = _with_link(colleague)
+            invited, word = _with_link(colleague, Actor.of(by))
             return invited
 
         colleague = self._change(id_, linked)
-        self.log(by, f"gave {colleague.name} a new link")
+        self.notify(by, f"gave {colleague.name} a new link")
         return colleague, word
 
     def invited(self, word: str) -> Colleague | None:
@@ -174,7 +231,7 @@ class House:
         def accepted(now: Colleague) -> Colleague:
             if now.invited != _digest(word):
                 raise too_old()
-            return replace(now, invited="", until=0, passkeys=(passkey,))
+            return replace(now, invited="", until=0, passkeys=(passkey,), linked_by=now.link_makers, link_makers=())
 
         colleague = self._change(colleague.id, accepted)
         self.log(colleague.name, "made a passkey")
@@ -200,24 +257,46 @@ class House:
 
         self._change(id_, counted)
 
-    def set_roles(self, id_: str, roles: Iterable[str], by: str) -> None:
-        """Say what a colleague may do from now on."""
-        given = _checked_roles(roles)
-        colleague = self._change(id_, lambda now: replace(now, roles=given))
-        self.log(by, f"made {colleague.name} {', '.join(given)}")
+    def set_roles(self, id_: str, roles: Iterable[str], by: Actor | str) -> None:
+        """Set what a colleague may do from now on.
 
-    def remove(self, id_: str, by: str) -> None:
+        Raises:
+            PeopleError: Administrators cannot make themselves approvers.
+        """
+        given = _checked_roles(roles)
+
+        def changed(now: Colleague) -> Colleague:
+            if APPROVER in given and APPROVER not in now.roles and Actor.of(by).may_be(now.actor):
+                raise PeopleError(
+                    f"making {now.name} an approver takes a second person",
+                    remedy=f"Ask an administrator who did not get their link from {now.name}.",
+                )
+            return replace(now, roles=given)
+
+        colleague = self._change(id_, changed)
+        self.notify(by, f"made {colleague.name} {', '.join(given)}")
+
+    def remove(self, id_: str, by: Actor | str) -> None:
         """Let a colleague in no more. His sessions end at once; what he did stays in the log."""
         with self._changing() as people:
             colleague = people.pop(id_, None)
         if colleague is not None:
-            self.log(by, f"removed {colleague.name}")
+            self.notify(by, f"removed {colleague.name}")
 
-    def log(self, who: str, did: str) -> None:
+    def log(self, who: str, did: str, **more: str) -> None:
         """Write down who did something on the pages, also for whom the organisation's identity has signed."""
         now = datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds")
         with open_private(self._desk.root / "people.log") as file:
-            file.write(json.dumps({"at": now, "who": who, "did": did}, ensure_ascii=False) + "\n")
+            file.write(json.dumps({"at": now, "who": who, "did": did, **more}, ensure_ascii=False) + "\n")
+
+    def notify(self, who: Actor | str, did: str) -> None:
+        """Log a change in who may do what, which approvers see on their home page."""
+        self.log(Actor.of(who).name, did, about="people")
+
+    def notices(self) -> list[dict[str, str]]:
+        """Return these changes of the last two weeks, the newest first."""
+        since = (datetime.datetime.now(datetime.UTC) - datetime.timedelta(days=_NOTICE_DAYS)).isoformat()
+        return [line for line in self.logged(sys.maxsize) if line.get("about") == "people" and line["at"] > since]
 
     def logged(self, newest: int) -> list[dict[str, str]]:
         """Return the newest lines of the log, the last one first."""
@@ -254,9 +333,14 @@ def open_private(path: Path) -> IO[str]:
     return os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, PRIVATE), "a", encoding="utf-8")
 
 
-def _with_link(colleague: Colleague) -> tuple[Colleague, str]:
-    word = secrets.token_urlsafe(24)
-    return replace(colleague, invited=_digest(word), until=int(time.time()) + INVITED_SECONDS), word
+def _with_link(colleague: Colleague, by: Actor) -> tuple[Colleague, str]:
+    """Return a colleague with a new link, and its word.
+
+    An administrator's certificate signs for the whole organisation anyway, so its holder is not recorded.
+    """
+    word, until = secrets.token_urlsafe(24), int(time.time()) + INVITED_SECONDS
+    makers = () if not by.id or by.id.startswith(CERTIFICATE) else tuple(dict.fromkeys((by.id, *by.linked_by)))
+    return replace(colleague, invited=_digest(word), until=until, link_makers=makers), word
 
 
 def _digest(word: str) -> str:
@@ -280,4 +364,5 @@ def _checked_roles(roles: Iterable[str]) -> tuple[str, ...]:
 
 def _colleague(entry: dict[str, Any]) -> Colleague:
     passkeys = tuple(Passkey(**key) for key in entry["passkeys"])
-    return Colleague(**entry | {"roles": tuple(entry["roles"]), "passkeys": passkeys})
+    lists = {name: tuple(entry.get(name, ())) for name in ("linked_by", "link_makers")}
+    return Colleague(**entry | lists | {"roles": tuple(entry["roles"]), "passkeys": passkeys})

@@ -8,6 +8,8 @@ from fabric_fl.data.schema import Number, Schema
 from fabric_fl.ledger.names import listed
 from fl_chaincode.records import Task
 
+ANY_TWO = "Any two of the other organisations together can read every record"
+
 
 def before_joining(task: Task) -> str:
     """Return what joining means, without the last point."""
@@ -23,7 +25,7 @@ def kept_apart(task: Task) -> str:
     """Return in a sentence who can see the columns of a task."""
     schema, crossing = _of(task)
     together = _together(schema, crossing).replace(". One who", "; one who")
-    return f"columns are kept apart: nobody sees another organisation's. {together}"
+    return f"columns are encrypted: no single organisation can read another's. {together}"
 
 
 def _of(task: Task) -> tuple[Schema, Crossing]:
@@ -37,7 +39,7 @@ def _together(schema: Schema, crossing: Crossing) -> str:
     numbers = [
         column.name for column in schema.columns if isinstance(column, Number) and column.name not in crossing.cuts
     ]
-    told = "Any two of the four who act together can read everything"
+    told = ANY_TWO
     if not numbers:
         return told
     which = f"its column {numbers[0]}" if len(numbers) == 1 else f"a column such as {numbers[0]}"

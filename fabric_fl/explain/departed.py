@@ -74,13 +74,17 @@ def departed(ledger: FLLedger, msp_id: str, times: Times) -> tuple[Departed, ...
     messages = _by_task(ledger.records(Exchange, {"organisation": msp_id}))
     measured = _by_task(opening for opening in ledger.records(Opening, {"organisation": msp_id}) if opening.metrics)
     checked = _by_task(ledger.records(Validation, {"participant": msp_id}))
-    tasks = [task for task in ledger.tasks() if task.id in {*updates, *messages, *measured, *checked}]
+    everything = list(ledger.tasks())
+    # An analysis that holds out no records reports only how far its common coefficients have moved.
+    held_out = {task.id for task in everything if kind_of(task.model.kind).holds_out}
+    measured = {task: openings for task, openings in measured.items() if task in held_out}
+    tasks = [task for task in everything if task.id in {*updates, *messages, *measured, *checked}]
     known = MaskedTasks(ledger) if any(task.masking is not None for task in tasks) else None
     gone = []
     for task in tasks:
         computed = [
             (_computed(task, len(updates.get(task.id, ()))), updates.get(task.id, ())),
-            _counted(messages.get(task.id, ()), "message", "to compute with the others"),
+            _counted(messages.get(task.id, ()), "message", "with encrypted values, to compute with the others"),
         ]
         told = [
             _counted(

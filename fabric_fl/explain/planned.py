@@ -51,7 +51,7 @@ def _sentences(task: Task, terms: Terms, plan: Plan) -> Iterator[str]:
         else:
             yield f"the answer does not name {about} as the cause, because nobody says that it was given by lot"
     yield "a record that lacks a value that is needed is left out, and the answer says how many were"
-    if (plan.model or {"kind": task.model.kind})["kind"] in {*_COMPARED, *_OTHERS}:
+    if terms.crossing is None and (plan.model or {"kind": task.model.kind})["kind"] in {*_COMPARED, *_OTHERS}:
         yield f"no record leaves its house. What leaves are sums over all records there, such as {_summed(schema)}"
     yield from who_reads(task)
     yield f"{in_words(task.q)} of {in_words(len(task.validators))} must compute the same answer, and all read it"

@@ -9,6 +9,8 @@ A sentence is made of parts, so that an organisation whose MSP id is `All` chang
 from __future__ import annotations
 
 import datetime
+import unicodedata
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Self
 
@@ -68,6 +70,34 @@ def named(text: str, names: Mapping[str, str], *, ids: bool = True) -> str:
     """
     parts = text.parts if isinstance(text, Sentence) else [(text, text in names)]
     return "".join(_both(part, names, ids=ids) if is_organisation else part for part, is_organisation in parts)
+
+
+def distinct(registered: Mapping[str, str]) -> dict[str, str]:
+    """Return the names to show, by MSP ID. The ID follows a name that could be mistaken for another member's.
+
+    Invisible marks are dropped, because one that changes the direction of writing reverses the text after it.
+    """
+    visible = {
+        msp_id: " ".join("".join(each for each in name if not is_direction_mark(each)).split())
+        for msp_id, name in registered.items()
+    }
+    times = Counter(map(_skeleton, visible.values()))
+
+    def shown(msp_id: str, name: str) -> str:
+        is_clear = times[_skeleton(name)] == 1 and not any(f"({other})" in name for other in visible)
+        return msp_id if not name else name if is_clear else f"{name} ({msp_id})"
+
+    return {msp_id: shown(msp_id, name) for msp_id, name in visible.items()}
+
+
+def is_direction_mark(character: str) -> bool:
+    """Return whether a character changes the direction in which the text after it is shown."""
+    return unicodedata.bidirectional(character) in ("LRE", "RLE", "LRO", "RLO", "PDF", "LRI", "RLI", "FSI", "PDI")
+
+
+def _skeleton(name: str) -> str:
+    """Return a name without case, accents, spaces, punctuation and invisible characters."""
+    return "".join(filter(str.isalnum, unicodedata.normalize("NFKD", name).casefold()))
 
 
 def _both(msp_id: str, names: Mapping[str, str], *, ids: bool) -> str:

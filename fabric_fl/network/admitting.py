@@ -153,8 +153,12 @@ class Members:
     def _invitation(self, digest: str) -> Path:
         return self._profile.folder / _INVITATIONS / f"{digest}.fl"
 
-    def asked(self, content: str | bytes) -> Question:
-        """Return what a request's file asks, if it answers an invitation of this member's.
+    def asked(self, content: str | bytes, *, by_stranger: bool = False) -> Question:
+        """Return what a request's file asks, if it answers an invitation of this member's or is on the ledger.
+
+        Args:
+            content: The file.
+            by_stranger: Whether it came without a log-in. Then the ledger is asked only if the invitation is here.
 
         Raises:
             InvitationError: It does not, or the invitation has ended.
@@ -162,7 +166,7 @@ class Members:
         """
         request = Request.from_text(content)
         kept = self._invitation(request.invitation)
-        for question in self.questions(decided=True):
+        for question in () if by_stranger and not kept.exists() else self.questions(decided=True):
             if question.request is not None and question.request.invitation == request.invitation:
                 if question.request != request:
                     raise _answered(question.name)
@@ -198,15 +202,20 @@ class Members:
             )
 
     def questions(self, *, decided: bool = False) -> list[Question]:
-        """Return who asks to join and who is to go, from the ledger; with `decided` also what was decided."""
+        """Return who asks to join and who is to go, from the ledger; with `decided` also what was decided.
+
+        A motion that cannot be read is left out, and `question` says why.
+        """
         needed = self._ledger.consortium().majority
-        return [
-            Question(
-                motion, Request.from_text(motion.attachment) if motion.attachment else None, motion.subject, needed
-            )
-            for motion in self._ledger.motions()
-            if motion.kind in ON_THE_CHANNEL and (decided or (motion.votes and not motion.carried))
-        ]
+        motions = (each for each in self._motions() if decided or (each.votes and not each.carried))
+        return [question for motion in motions if isinstance(question := _read(motion, needed), Question)]
+
+    def _motions(self) -> list[Motion]:
+        return [motion for motion in self._ledger.motions() if motion.kind in ON_THE_CHANNEL]
+
+    def _unreadable(self) -> list[tuple[Motion, str]]:
+        """Return the motions that cannot be read, each with the reason."""
+        return [(motion, reason) for motion in self._motions() if isinstance(reason := _read(motion, 0), str)]
 
     def unanswered(self) -> list[Question]:
         """Return who has answered an invitation of this member's, on which nobody has voted yet."""
@@ -227,6 +236,9 @@ class Members:
             for question in self.unanswered():
                 if who in (question.motion_id, question.name, question.subject):
                     return question
+            for motion, reason in self._unreadable():
+                if who in (motion.subject, motion.request_id):
+                    raise InvitationError(reason, remedy="Ask the member who proposed it. Other motions still work.")
             raise InvitationError(
                 f"nobody has proposed to admit or to dismiss {who}",
                 remedy="`fabric-fl consortium motions` lists what was proposed.",
@@ -248,6 +260,9 @@ class Members:
             return self.dismiss(question.subject)
         if self._on_fabric and not inside and not self.has_agreed(question):
             strangers.refuse_inside(request.entry)
+        if inside:  # a vote after the majority is not recorded on the ledger
+            make_private(self._confirmation(request).parent)
+            write_whole(self._confirmation(request), request.text, mode=PRIVATE)
         signature = None
         if self._on_fabric:
             now = self._channel.now()
@@ -257,6 +272,9 @@ class Members:
         return self._ledger.vote_on_motion(
             request.motion, ADMIT, request.entry.msp_id, attachment=request.text, signature=signature
         )
+
+    def _confirmation(self, request: Request) -> Path:
+        return self._invitation(request.invitation).with_suffix(".confirmed")
 
     def has_agreed(self, question: Question) -> bool:
         """Whether this member has voted for it already."""
@@ -402,6 +420,12 @@ class Members:
         if newcomer.msp_id in load(self._home).consortium.msp_ids:
             return ""
         if self._on_fabric:
+            if not self._has_confirmed(motion, request):
+                try:
+                    strangers.refuse_inside(newcomer)
+                except InvitationError as error:
+                    command = f"fabric-fl consortium agree {newcomer.msp_id} --inside"
+                    return f"{error.message}. Your programs call them only after you confirm this: `{command}`."
             if all(each.msp_id != newcomer.msp_id for each in self._ledger.participants()):
                 there = "`fabric-fl join invitation.fl` there does that"
                 return f"{request.name} is a member. Its own machine must get ready: {there}."
@@ -413,6 +437,13 @@ class Members:
             exchange.keep(part_of_newcomer(newcomer, request.root), topology, network.layout)
         self._up(lambda text: with_member(text, newcomer))
         return ""
+
+    def _has_confirmed(self, motion: Motion, request: Request) -> bool:
+        """Return whether this member has accepted a newcomer's addresses, or a private network among all members."""
+        me, file = self._profile.msp_id, self._confirmation(request)
+        if me in motion.votes or (file.exists() and file.read_text(encoding="utf-8") == request.text):
+            return True
+        return strangers.is_private(each for each in load(self._home).consortium.organisations if each.msp_id != me)
 
     def _let_go(self, msp_id: str) -> str:
         """Make the own network forget who has left."""
@@ -445,6 +476,22 @@ class Members:
             here=asked.here,
             tell=self._tell,
         )
+
+
+def _read(motion: Motion, needed: int) -> Question | str:
+    """Return what a motion asks, or why it cannot be read. Any member may have written its attachment."""
+    if motion.kind == DISMISS:
+        return Question(motion, None, motion.subject, needed)
+    cannot = f"The motion {motion.request_id} to admit {motion.subject} cannot be used"
+    if not motion.attachment:
+        return f"{cannot}: it has no request from the newcomer"
+    try:
+        request = Request.from_text(motion.attachment)
+    except InvitationError as error:
+        return f"{cannot}, because its request cannot be read: {error.message}"
+    if request.entry.msp_id != motion.subject:
+        return f"{cannot}: its request is from another organisation"
+    return Question(motion, request, motion.subject, needed)
 
 
 def _answered(name: str) -> InvitationError:

@@ -13,6 +13,7 @@ import dataclasses
 import datetime
 import hashlib
 import json
+import re
 import secrets
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -191,6 +192,8 @@ class Request:
             request = cls(entry=organisation, **texts)
         except (TypeError, KeyError, ValueError, AttributeError) as error:
             raise InvitationError(_CHANGED) from error
+        if not re.fullmatch("[0-9a-f]{64}", request.invitation):  # it becomes part of a path
+            raise InvitationError(_CHANGED)
         if not request.name.strip() or not request.name.isprintable() or len(request.text) > ATTACHMENT:
             raise InvitationError(_CHANGED)
         return request

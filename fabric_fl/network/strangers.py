@@ -24,11 +24,13 @@ class Called:
         what: What is there.
         address: As the newcomer has written it.
         inside: Whether it lies on the caller's own machine, or in its own network.
+        is_unknown: Whether its host name leads nowhere today, so that it could lead inside tomorrow.
     """
 
     what: str
     address: str
     inside: bool
+    is_unknown: bool = False
 
 
 def addresses_of(host: str) -> list[str]:
@@ -45,7 +47,7 @@ def called(newcomer: Organisation, lookup: Lookup = addresses_of) -> list[Called
     Raises:
         InvitationError: Its blobs lie where no newcomer may send others to.
     """
-    listed = [Called("peer", str(peer), _is_inside(peer.host, lookup)) for peer in newcomer.peers]
+    listed = [_called("peer", str(peer), peer.host, lookup) for peer in newcomer.peers]
     return listed + list(_store(newcomer.blobs, lookup) if newcomer.blobs else ())
 
 
@@ -55,12 +57,24 @@ def refuse_inside(newcomer: Organisation, lookup: Lookup = addresses_of) -> None
     Raises:
         InvitationError: It names them.
     """
-    if inside := [f"{each.what} {each.address}" for each in called(newcomer, lookup) if each.inside]:
+    addresses = called(newcomer, lookup)
+    if inside := [f"{each.what} {each.address}" for each in addresses if each.inside]:
         raise InvitationError(
             f"{newcomer.name} names addresses in your own network: {', '.join(inside)}",
             remedy="Ask on the telephone whether that is meant, as where all use one private network. If so, repeat "
             "the command with --inside.",
         )
+    if unknown := [f"{each.what} {each.address}" for each in addresses if each.is_unknown]:
+        raise InvitationError(
+            f"{newcomer.name} names hosts that this computer cannot find, and that could later lead into your own "
+            f"network: {', '.join(unknown)}",
+            remedy="Ask the newcomer to publish these names first. Or repeat the command with --inside.",
+        )
+
+
+def is_private(members: Iterable[Organisation], lookup: Lookup = addresses_of) -> bool:
+    """Return whether any of these members is already called at an address in one's own network."""
+    return any(_called("peer", "", peer.host, lookup).inside for member in members for peer in member.peers)
 
 
 def _store(url: str, lookup: Lookup) -> Iterator[Called]:
@@ -69,20 +83,21 @@ def _store(url: str, lookup: Lookup) -> Iterator[Called]:
         raise InvitationError(
             f"its blobs would be read from {url}", remedy="Ask for an address that begins with https://, or a bucket."
         )
-    inside = parts.scheme in ("http", "https") and _is_inside(parts.hostname or "", lookup)
-    if parts.scheme == "http" and not inside:
+    is_web = parts.scheme in ("http", "https")
+    store = _called("blobs", url, parts.hostname or "", lookup) if is_web else Called("blobs", url, inside=False)
+    if parts.scheme == "http" and not store.inside:
         raise InvitationError(
             f"its blobs would be read from {url}, where everybody on the way can change them",
             remedy="Ask for an address that begins with https://.",
         )
-    yield Called("blobs", url, inside)
+    yield store
 
 
-def _is_inside(host: str, lookup: Lookup) -> bool:
+def _called(what: str, address: str, host: str, lookup: Lookup) -> Called:
     numbers = [host] if _is_number(host) else list(lookup(host))
-    return host.lower() == "localhost" or any(
-        not ipaddress.ip_address(each.split("%")[0]).is_global for each in numbers
-    )
+    is_local = host.lower() == "localhost"
+    inside = is_local or any(not ipaddress.ip_address(each.split("%")[0]).is_global for each in numbers)
+    return Called(what, address, inside, is_unknown=not numbers and not is_local)
 
 
 def _is_number(host: str) -> bool:

@@ -30,6 +30,8 @@ def declare_data(
     last_round: int | None = None,
     reading: ReadingOptions | None = None,
     private: Path | None = None,
+    *,
+    num_examples: int | None = None,
 ) -> Declaration:
     """Declare a file of examples for a purpose; repeating it changes nothing.
 
@@ -46,6 +48,7 @@ def declare_data(
         reading: What a table leaves open, such as its sheet.
         private: The organisation's private folder, which has the key. Without it the key lies in the user's own folder
             for states of programs.
+        num_examples: What `count_examples` returns, if the caller has already counted.
 
     Raises:
         DataError: The file cannot be read, or has no arrays x and y of equal length.
@@ -53,7 +56,8 @@ def declare_data(
         LedgerRefused: The contract refuses it.
     """
     key = declaring_key(private or _of_user(msp_id))
-    (digest, plain), num_examples = _digests(data, key), _count(data, reading)
+    digest, plain = _digests(data, key)
+    num_examples = count_examples(data, reading) if num_examples is None else num_examples
     declared = ledger.declarations(msp_id)
     if any(declaration.digest == plain for declaration in declared):  # it is known already, for whatever purpose
         digest = plain
@@ -99,7 +103,8 @@ def _digests(data: Path, key: bytes) -> tuple[str, str]:
         raise _error(f"{data} cannot be read: {error.strerror}") from error
 
 
-def _count(data: Path, reading: ReadingOptions | None) -> int:
+def count_examples(data: Path, reading: ReadingOptions | None) -> int:
+    """Return how many examples a table, a packed folder or a file with arrays has."""
     if data.is_dir():
         return len(open_arrays(data).x)
     if not holds_arrays(data):

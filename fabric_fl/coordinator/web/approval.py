@@ -40,20 +40,19 @@ def approval_routes(
     def show(request: Request) -> Response:
         task = request.path_params["task"]
         asked, decisions, who = approvals.asked(task), approvals.decisions(task), logged_in(request)
-        newest = decisions[0] if decisions else None
         before = next((decision for decision in decisions if decision.what == APPROVED), None)
         values = {
             "live": False,
             "task": task,
             "asked": asked,
             "decisions": decisions,
-            "standing": newest if newest is not None and newest.what == APPROVED else None,
+            "standing": approvals.stands(task),
             "has_ended": service.has_ended(task),
-            "is_decided": newest is not None and asked is not None and newest.asked.digest == asked.digest,
+            "is_decided": asked is not None and (approvals.is_decided(asked) or approvals.consent_to(asked).allows),
             "changes": _changes(asked, before),
             "before": before,
             "decides": APPROVER in held(request),
-            "others": approvals.others(who.name, _how(who)) if asked is not None and who.name == asked.by else [],
+            "objection": asked and approvals.objection(asked, who.actor, _how(who)),
             "signs": organisation.signs,
             "refused": REFUSED,
             "taken_back": TAKEN_BACK,
@@ -66,15 +65,15 @@ def approval_routes(
         proof = None
         if who.id:
             number, answer = sent.get("number", ""), sent.get("passkey", "")
-            challenge = approvals.require(task, sent.get("digest", "")).challenge(number)
+            challenge = approvals.require(task, sent.get("digest", "")).challenge(number, newer="newer" in sent)
             key = people.signed(who, answer, rules.origin(request.headers["host"]), challenge, number)
             proof = {"number": number, "key": key, "answer": answer}
 
         def declare(asked: Asked) -> None:
-            declare_approved(organisation.connected, asked, organisation.private)
+            declare_approved(organisation.connected, asked, organisation.private, on_page=True)
 
         approvals.approve(
-            *(task, sent.get("digest", ""), who.name, _how(who)),
+            *(task, sent.get("digest", ""), who.actor, _how(who)),
             newer="newer" in sent,
             proof=proof,
             declare=declare if organisation.signs else None,
@@ -129,7 +128,9 @@ def _changes(asked: Asked | None, before: Decision | None) -> tuple[str, ...]:
 def _question(people: People, who: Person, asked: Asked | None) -> dict[str, str]:
     """Return what a colleague's passkey is to sign; nothing for whoever has a certificate."""
     if not who.id or asked is None:
-        return {"number": "", "challenge": "", "keys": ""}
+        return {"number": "", "challenge": "", "challenge_newer": "", "keys": ""}
     number = people.number()
-    challenge = base64.urlsafe_b64encode(asked.challenge(number)).decode().rstrip("=")
-    return {"number": number, "challenge": challenge, "keys": " ".join(people.keys(who))}
+    plain, newer = (
+        base64.urlsafe_b64encode(asked.challenge(number, newer=newer)).decode().rstrip("=") for newer in (False, True)
+    )
+    return {"number": number, "challenge": plain, "challenge_newer": newer, "keys": " ".join(people.keys(who))}

@@ -17,8 +17,9 @@ from fabric_fl.coordinator.web.login import invitation_path
 from fabric_fl.coordinator.web.pages import Pages, logged_in
 from fabric_fl.coordinator.web.people import People
 from fabric_fl.coordinator.web.roles import for_role
-from fabric_fl.desk.approvals import need, needed
-from fabric_fl.desk.people import ADMINISTRATOR, INVITED_SECONDS, READER, ROLES, Colleague
+from fabric_fl.desk.approvals import Approvals, needed
+from fabric_fl.desk.folder import Desk
+from fabric_fl.desk.people import ADMINISTRATOR, APPROVER, INVITED_SECONDS, READER, ROLES, Actor, Colleague
 
 _LOGGED = 30
 MAY = {
@@ -39,6 +40,7 @@ def people_routes(people: People, pages: Pages, rules: Rules, profile: Path | No
         rules: Under which address browsers know it.
         profile: The organisation's folder, whose participant.json says whether approvals are needed.
     """
+    approvals = None if profile is None else Approvals(Desk(profile))
 
     def page(request: Request, new: tuple[Colleague, str] | None = None) -> Response:
         origin = rules.origin(request.headers["host"])
@@ -53,13 +55,18 @@ def people_routes(people: People, pages: Pages, rules: Rules, profile: Path | No
             "alone": rules.open,
             "passkeys": passkeys.works_at(origin),
             "needed": None if profile is None else needed(profile),
+            "is_new": people.house.is_new,
+            "ending": approvals and approvals.ending_proposed_by(),
             "until": lambda colleague: datetime.datetime.fromtimestamp(colleague.until).astimezone(),
         }
         return HTMLResponse(pages.render("people.html", request, values))
 
     async def invite(request: Request) -> Response:
         sent = await posted(request)
+        is_first = people.house.is_new
         new = await run_in_threadpool(people.house.invite, sent.get("name", ""), _ticked(sent), _who(request))
+        if is_first and approvals is not None and "optional" not in sent:
+            await run_in_threadpool(approvals.require_approvals, _who(request))
         return await run_in_threadpool(page, request, new)
 
     def invite_again(request: Request) -> Response:
@@ -75,15 +82,22 @@ def people_routes(people: People, pages: Pages, rules: Rules, profile: Path | No
         return RedirectResponse("/people", 303)
 
     async def decide(request: Request) -> Response:
-        assert profile is not None  # or the address would not be there
-        yes = "needed" in await posted(request)
-        await run_in_threadpool(need, profile, yes=yes)
-        told = "let nobody take part without an approval" if yes else "let data managers take part without an approval"
-        people.house.log(_who(request), told)
+        assert approvals is not None  # or the address would not be there
+        change = approvals.require_approvals if "needed" in await posted(request) else approvals.propose_ending
+        await run_in_threadpool(change, _who(request))
         return RedirectResponse("/people", 303)
 
+    async def confirm(request: Request) -> Response:
+        assert approvals is not None
+        await run_in_threadpool(approvals.decide_ending, _who(request), confirms="confirm" in await posted(request))
+        return RedirectResponse("/", 303)
+
+    about_approvals = [
+        Route("/people/approval", for_role(ADMINISTRATOR, decide), methods=["POST"]),
+        Route("/people/approval/end", for_role(APPROVER, confirm), methods=["POST"]),
+    ]
     return [
-        *([] if profile is None else [Route("/people/approval", for_role(ADMINISTRATOR, decide), methods=["POST"])]),
+        *([] if approvals is None else about_approvals),
         Route("/people", for_role(ADMINISTRATOR, page), methods=["GET"]),
         Route("/people", for_role(ADMINISTRATOR, invite), methods=["POST"]),
         Route("/people/{colleague}/link", for_role(ADMINISTRATOR, invite_again), methods=["POST"]),
@@ -96,5 +110,5 @@ def _ticked(sent: Mapping[str, str]) -> list[str]:
     return [role for role in ROLES if f"may {role}" in sent]
 
 
-def _who(request: Request) -> str:
-    return logged_in(request).name
+def _who(request: Request) -> Actor:
+    return logged_in(request).actor

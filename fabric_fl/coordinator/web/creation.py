@@ -6,12 +6,8 @@ The form can draft the task's columns from a table that somebody shows to the pa
 from __future__ import annotations
 
 import json
-import os
 import secrets
-import tempfile
-from collections.abc import Iterator
-from contextlib import contextmanager
-from pathlib import Path
+from functools import partial
 from typing import Any
 
 from starlette.concurrency import run_in_threadpool
@@ -30,9 +26,9 @@ from fabric_fl.coordinator.web.roles import RoleMissing, for_role, held, require
 from fabric_fl.coordinator.web.service import Service
 from fabric_fl.countingtask import KIND as COUNTS
 from fabric_fl.countingtask import name_of
-from fabric_fl.data.drafting import draft_schema, headers_of
 from fabric_fl.data.errors import TableError
-from fabric_fl.data.workbook import is_workbook
+from fabric_fl.desk.apart import apart
+from fabric_fl.desk.columns import drafted_columns
 from fabric_fl.desk.people import ASKER
 from fabric_fl.errors import FabricFLError
 from fabric_fl.tasks.drawing import drawn_validators
@@ -41,8 +37,8 @@ from fl_chaincode.groups import LEAST
 from fl_chaincode.records import ACTIVE, Participant, Task
 from fl_chaincode.specification import RULES
 
-MOST_BYTES = 900_000
-"""How much of a file the page's script sends. A longer text is cut there."""
+_SECONDS, _BYTES = 30.0, 1 << 30
+"""Limits for drafting columns. They are low, because the file is small and every reader may send one."""
 _DEFAULTS = {
     "template": TABLE,
     "columns": "",
@@ -172,39 +168,10 @@ def columns_route() -> Route:
 
     async def columns(request: Request) -> Response:
         target = request.query_params.get("target", "").strip()
-        return await run_in_threadpool(_answer, await request.body(), target)
+        read = partial(apart, drafted_columns, await request.body(), target, seconds=_SECONDS, most=_BYTES)
+        try:
+            return JSONResponse(await run_in_threadpool(read))
+        except TableError as error:
+            return JSONResponse({"message": error.message, "remedy": error.remedy}, status_code=422)
 
     return Route("/tasks/new/columns", columns, methods=["POST"])
-
-
-def _answer(content: bytes, target: str) -> Response:
-    if len(content) >= MOST_BYTES and not is_workbook(content[:8]):
-        content = content[: content.rfind(b"\n") + 1]  # without the row that was cut
-    with _in_memory(content) as table:
-        try:
-            headers = headers_of(table)
-            if not target:
-                return JSONResponse({"headers": headers})
-            schema = draft_schema(table, target)
-        except TableError as error:
-            said = {"message": error.message.replace(table.name, "the file"), "remedy": error.remedy}
-            return JSONResponse(said, status_code=422)
-    about = [f"{header}: {why}" for header, why in schema.left_out.items()]
-    return JSONResponse(
-        {"headers": headers, "schema": schema.to_yaml(), "left_out": about, "notes": list(schema.notes)}
-    )
-
-
-@contextmanager
-def _in_memory(content: bytes) -> Iterator[Path]:
-    """Give a file's content a path, on Linux without writing it anywhere."""
-    if not hasattr(os, "memfd_create"):
-        with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
-            path = Path(folder, "table")
-            path.write_bytes(content)
-            yield path
-        return
-    with os.fdopen(os.memfd_create("table"), "wb") as file:
-        file.write(content)
-        file.flush()
-        yield Path(f"/proc/self/fd/{file.fileno()}")

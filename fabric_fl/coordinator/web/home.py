@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Any
 
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, Response
@@ -20,7 +21,7 @@ from fabric_fl.desk import approvals
 from fabric_fl.desk.approvals import Approvals, Decision
 from fabric_fl.desk.drafts import Draft, Drafts
 from fabric_fl.desk.folder import Desk
-from fabric_fl.desk.people import APPROVER, ASKER
+from fabric_fl.desk.people import ADMINISTRATOR, APPROVER, ASKER, Actor, House
 from fabric_fl.explain.headline import Headline
 from fabric_fl.explain.outcome import terms_of
 from fl_chaincode.records import RUNNING, Head, Task
@@ -65,7 +66,8 @@ def home_route(service: Service, pages: Pages, organisation: Organisation, desk:
                 "asks": desk is not None and ASKER in held(request),
                 "signs": organisation.signs,
                 "to_approve": _waiting(desk, reading) if desk is not None and APPROVER in held(request) else [],
-                "refusals": [] if desk is None or who is None else _refusals(desk, reading, it, who.name),
+                "refusals": [] if desk is None or who is None else _refusals(desk, reading, it, who.actor),
+                **_about_people(desk, held(request)),
                 "drafts": [] if desk is None or who is None else _open(desk, who.name),
             }
             return HTMLResponse(pages.render("home.html", request, values))
@@ -83,11 +85,25 @@ def _waiting(desk: Desk, reading: Reading) -> list[approvals.Asked]:
     return [asked for asked in Approvals(desk).waiting() if not reports.has_ended(reading, asked.task)]
 
 
-def _refusals(desk: Desk, reading: Reading, it: reports.Overview, name: str) -> list[Decision]:
+def _refusals(desk: Desk, reading: Reading, it: reports.Overview, who: Actor) -> list[Decision]:
     """Return what others of the house have refused of what somebody asked, as long as the question is open."""
     running = {reports.counts_for(reading, task.id) or task.id for task in it.tasks}
-    refusals = map(Approvals(desk).refusal, sorted(running))
-    return [no for no in refusals if no is not None and no.asked.by == name != no.who]
+    decided = Approvals(desk)
+    refusals = filter(None, map(decided.refusal, sorted(running)))
+    latest = (no for no in refusals if decided.is_decided(decided.require(no.asked.task)))
+    return [no for no in latest if no.asked.involves(who) and no.who != who.name]
+
+
+def _about_people(desk: Desk | None, roles: frozenset[str]) -> dict[str, Any]:
+    """Return what approvers should know about changes of people and rules, and whether the first rule is open."""
+    values: dict[str, Any] = {"notices": [], "ending": None, "is_first_start": False}
+    if desk is None:
+        return values
+    if APPROVER in roles:
+        values |= {"notices": House(desk).notices(), "ending": Approvals(desk).ending_proposed_by()}
+    if ADMINISTRATOR in roles and House(desk).is_new and (desk.profile / "participant.json").exists():
+        values["is_first_start"] = not approvals.needed(desk.profile)
+    return values
 
 
 def _asks(reading: Reading, task: str) -> bool:

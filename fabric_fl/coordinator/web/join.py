@@ -58,6 +58,9 @@ class Called(Protocol):
     @property
     def inside(self) -> bool: ...
 
+    @property
+    def is_unknown(self) -> bool: ...
+
 
 class Question(Protocol):
     """Whether an organisation is to join, or to go."""
@@ -91,7 +94,7 @@ class Members(Protocol):
         """Return an invitation, with a model to try, and the page to which the newcomer's program answers."""
         ...
 
-    def asked(self, content: str | bytes) -> Question:
+    def asked(self, content: str | bytes, *, by_stranger: bool = False) -> Question:
         """Return what a newcomer's file asks."""
         ...
 
@@ -226,7 +229,7 @@ def join_routes(service: Service, pages: Pages, organisation: Organisation, rule
         if organisation.members is None:
             return PlainTextResponse("nobody takes requests here", 404)
         try:
-            await run_in_threadpool(organisation.members.asked, content)
+            await run_in_threadpool(organisation.members.asked, content, by_stranger=True)
         except FabricFLError as error:
             return PlainTextResponse(f"{error.message}. {error.remedy}", 422)
         service.news.tell(at_once=True)

@@ -89,7 +89,9 @@ def data_routes(
         assert files is not None
         table = files.find(given.text("table"))
         last = given.number("last_round") if given.optional("last_round") else None
-        return decisions.declare(own.connected, given.text("purpose"), table.path, last, private=own.private)
+        return decisions.declare(
+            own.connected, given.text("purpose"), table.path, last, private=own.private, on_page=True
+        )
 
     def delete(_: Organisation, given: Given) -> Done[None]:
         assert files is not None

@@ -24,7 +24,7 @@ from itsdangerous import BadData, Signer, URLSafeTimedSerializer
 
 from fabric_fl.coordinator.login import LoginError, signed_bytes
 from fabric_fl.coordinator.web import passkeys
-from fabric_fl.desk.people import READER, Colleague, House, PeopleError, roles_of
+from fabric_fl.desk.people import CERTIFICATE, READER, Actor, Colleague, House, PeopleError, roles_of
 from fabric_fl.errors import FabricFLError
 from fl_chaincode.caller import Caller
 from hlf.identity import InvalidIdentity
@@ -49,6 +49,7 @@ class Person:
         roles: On the ledger, as the certificate says.
         may: On the pages, of `fabric_fl.desk.people.ROLES`.
         id: Of a colleague whom an administrator has let in; "" of whoever has a certificate.
+        linked_by: See `Actor`.
     """
 
     msp_id: str
@@ -56,6 +57,12 @@ class Person:
     roles: tuple[str, ...]
     may: frozenset[str] = frozenset({READER})
     id: str = ""
+    linked_by: tuple[str, ...] = ()
+
+    @property
+    def actor(self) -> Actor:
+        """Who this is, for what they own and decide. A renewed certificate stays the same person."""
+        return Actor(self.name, self.id or CERTIFICATE + self.name, self.linked_by)
 
 
 class People:
@@ -210,7 +217,9 @@ class People:
         colleague = None if self._house is None else self._house.colleague(id_)
         if colleague is None or passkey not in (key.id for key in colleague.passkeys):
             return None
-        return Person(self.organisation, colleague.name, (), frozenset(colleague.roles), colleague.id)
+        return Person(
+            self.organisation, colleague.name, (), frozenset(colleague.roles), colleague.id, colleague.linked_by
+        )
 
     def redeem(self, ticket: str) -> str:
         """Return the session that a ticket stands for, once.

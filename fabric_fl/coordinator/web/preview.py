@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from fractions import Fraction
 
 from fabric_fl.coordinator.web.rendering import environment
@@ -11,9 +11,11 @@ from fabric_fl.countingtask import in_threes
 from fabric_fl.data import Terms
 from fabric_fl.data.counts import Counts
 from fabric_fl.data.schema import CELLS, Column, Number, Schema
+from fabric_fl.desk.rehearsal import planned_kind
 from fabric_fl.explain.reading import who_reads
 from fabric_fl.learning.kinds import kind_of
 from fabric_fl.ledger.maskedtasks import MaskedTasks
+from fabric_fl.ledger.names import distinct
 from fl_chaincode.records import Task
 
 
@@ -58,7 +60,7 @@ class Preview:
     @property
     def is_study(self) -> bool:
         """Return whether its rounds only add up what the records say."""
-        return bool(kind_of(self.task.model.kind).results)
+        return bool(kind_of(planned_kind(self.task)).results)
 
     @property
     def threes(self) -> bool:
@@ -83,7 +85,7 @@ class Preview:
 
     def to_html(self) -> str:
         """Return the page, which needs nothing else and prints well."""
-        return environment().get_template("preview.html").render(it=self)
+        return environment().get_template("preview.html").render(it=replace(self, names=distinct(self.names)))
 
 
 def _cell(column: Number, index: int) -> str:

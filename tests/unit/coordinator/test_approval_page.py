@@ -93,6 +93,16 @@ def test_what_was_signed_is_good_for_one_page_and_once(pages, desk):
     assert Approvals(desk).stands("heart") is None
 
 
+def test_the_passkey_signs_the_tick_for_newer_exports(pages, desk):
+    ask(desk)
+    anna = Visitor(pages).come_in("Anna", "approver")
+    sent, challenge = fields(anna.get(PAGE))
+    assert "another question" in anna.send(PAGE, **sent, newer="on", passkey=anna.device.sign(challenge)).text
+
+    with_tick = Approvals(desk).asked("heart").challenge(sent["number"], newer=True)
+    assert anna.send(PAGE, **sent, newer="on", passkey=anna.device.sign(with_tick)).status == 303
+
+
 def test_who_refuses_says_why_and_may_approve_later(pages, desk):
     ask(desk)
     anna = Visitor(pages).come_in("Anna", "approver")
@@ -110,7 +120,7 @@ def test_who_refuses_says_why_and_may_approve_later(pages, desk):
 def test_a_data_manager_reads_the_page_and_does_not_decide(pages, desk):
     ask(desk, by="Max")
     both = Visitor(pages).come_in("Max", "data manager", "approver")
-    assert "You have brought this table yourself" in both.get(PAGE).text
+    assert "Max has added this table or asked for its approval" in both.get(PAGE).text
     manager = Visitor(pages).come_in("Moritz", "data manager")
     assert "Approve</button>" not in manager.get(PAGE).text
     assert manager.send(PAGE, digest="x").status == 403
@@ -141,4 +151,4 @@ def test_a_newer_export_shows_what_has_changed_alone(pages, desk):
 
 def test_before_anybody_has_asked_the_page_says_how(pages):
     owner = Visitor(pages, pages.log_in().token)
-    assert "Nothing has left this computer" in owner.get(PAGE).text
+    assert "A data manager first adds the table" in owner.get(PAGE).text

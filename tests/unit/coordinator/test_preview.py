@@ -58,7 +58,7 @@ def test_the_page_says_what_is_sent_in_words_and_numbers(page):
     assert "From ward 7.csv: 30 complete records, and 6 more that are kept to check the model" in text
     assert "They were sent before, and are sent again as they were" in text
     assert "some 1 000 numbers" in text
-    assert "columns that the schema does not name are not read (name, remark)" in text
+    assert "Other columns are not sent (name, remark)" in text
     assert "age about 62 to 64 years 30" in text
     assert "ward no value 12 rare ones together 18" in text
     assert "<b>died" not in page.to_html()

@@ -104,6 +104,7 @@ ROUTES = {
     "POST /decide/withdraw": ADMINISTRATOR,
     "GET /people": ADMINISTRATOR,
     "POST /people/approval": ADMINISTRATOR,
+    "POST /people/approval/end": APPROVER,
     "POST /people": ADMINISTRATOR,
     "POST /people/{colleague}/link": ADMINISTRATOR,
     "POST /people/{colleague}/roles": ADMINISTRATOR,

@@ -131,6 +131,37 @@ def test_a_newer_export_can_be_approved_in_advance_and_shows_its_difference_alon
     assert Permission(desk, part).require(task) is not None
 
 
+@pytest.mark.parametrize(
+    "rows",
+    [[row.replace(",A", ",Z") for row in ROWS], [*ROWS, *(f"{row}x" for row in ROWS), "44,north,no,no,C1"], ROWS[:25]],
+    ids=["other people", "more than twice as long", "most are gone"],
+)
+def test_newer_exports_do_not_include_another_table(desk, ledger, part, rows):
+    Approvals(desk).approve("lungs", asked(desk, ledger, part).digest, "Anna", ON_PAPER, newer=True)
+    part.data.write_text("\n".join(["age,ward,smokes,sick,name", *rows]))
+
+    with pytest.raises(ApprovalMissing, match="the table is not what Anna has approved"):
+        Permission(desk, part).require(ledger.task("lungs"))
+
+
+def test_a_refusal_counts_although_no_approval_is_needed(desk, ledger, part):
+    free = replace(part, settings=replace(part.settings, approval=False))
+    Approvals(desk).refuse("lungs", asked(desk, ledger, free).digest, "Anna", ON_PAPER, "No consent.")
+    asked(desk, ledger, replace(free, holdout=0.3))  # asking about something else does not undo it
+
+    with pytest.raises(ApprovalMissing, match="Anna has refused the approval of lungs: No consent"):
+        Permission(desk, free).require(ledger.task("lungs"))
+
+
+@pytest.mark.parametrize("name", ["Uniklinik", "uni\u200bklinik\u202e", "Uniklinik (Org2MSP)"])
+def test_a_member_cannot_pass_for_another(desk, ledger, part, name):
+    ledger.chain.client("Org1MSP").update_profile(name=name)
+    about = asked(desk, ledger, part).statement.about
+
+    assert "(Org1MSP). Also invited" in about
+    assert "\u202e" not in about
+
+
 def test_a_page_that_has_changed_meanwhile_is_not_approved(desk, ledger, part):
     read = asked(desk, ledger, part)
     part.data.write_text(part.data.read_text() + "\n44,north,no,no,B1")
@@ -171,19 +202,21 @@ def test_taking_back_ends_a_participation_that_runs(desk, ledger, part, monkeypa
         take_part()
 
 
-def test_nobody_approves_a_table_that_he_has_brought_once_there_are_two(desk, ledger, part):
+def test_nobody_approves_their_own_table_once_there_are_two(desk, ledger, part):
     approvals, house = Approvals(desk), House(desk)
     digest = asked(desk, ledger, part, by="Max").digest
-    approvals.approve("lungs", digest, "Max", BY_CERTIFICATE)  # he is alone
+    approvals.approve("lungs", digest, "Max", BY_CERTIFICATE)  # there is no other approver
 
     anna, word = house.invite("Anna", ["approver"], "Max")
     house.accept(word, Passkey("a2V5", "MFkw", 0, "2026-01-01"))
-    with pytest.raises(ApprovalError, match="has brought himself") as refused:
+    with pytest.raises(ApprovalError, match="has added this table") as refused:
         approvals.approve("lungs", digest, "Max", BY_CERTIFICATE)
-    assert refused.value.remedy == "Anna can approve it."
+    assert refused.value.remedy == "Another person must approve it: Anna."
     approvals.approve("lungs", digest, anna.name, BY_PASSKEY)
+    with pytest.raises(ApprovalError, match="has added this table"):
+        approvals.approve("lungs", digest, "max", ON_PAPER)
     hers = asked(desk, ledger, replace(part, holdout=0.3), by="Anna").digest
-    with pytest.raises(ApprovalError, match="has brought himself"):
+    with pytest.raises(ApprovalError, match="has added this table"):
         approvals.approve("lungs", hers, "Anna", BY_PASSKEY)
 
 

@@ -11,7 +11,7 @@ from pilot import Pilot
 
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.memory import MemoryLedger
-from fabric_fl.network import Address, Organisation
+from fabric_fl.network import Address, Organisation, strangers
 from fabric_fl.network.admitting import Members
 from fabric_fl.network.consortiumfile import load_consortium
 from fabric_fl.network.errors import ConsortiumError, InvitationError, NoNetworkError
@@ -131,3 +131,47 @@ def test_following_ends_with_an_error_or_says_it_once_and_goes_on(members: list[
     assert next(following) == next(following) == told == [f"{refused.value.message}. {refused.value.remedy}"]
     (tmp_path / "elsewhere").rename(plan)
     assert next(following) == []
+
+
+@pytest.mark.parametrize("attachment", [None, "x", '{"schema":2,"kind":"request"}', "[" * 4096, "of another"])
+def test_a_motion_that_cannot_be_read_blocks_nothing_and_dismisses_no_member(
+    members: list[Members], clients: dict[str, FLLedger], attachment: str | None
+) -> None:
+    if attachment == "of another":
+        attachment = answer(members[2].invite("Other"), "other", "OtherMSP").text
+    clients["Org3MSP"].vote_on_motion("odd", "admit", "GhostMSP", attachment=attachment)
+
+    members[0].agree(members[0].asked(answer(members[0].invite("St. Lukas")).text))
+    assert [question.subject for question in members[1].questions()] == ["StLukasMSP"]
+    assert members[1].follow() == []
+    with pytest.raises(InvitationError, match="The motion odd to admit GhostMSP cannot be used"):
+        members[1].question("GhostMSP")
+
+
+@pytest.mark.parametrize("named", ["../outside/forged", "a" * 300])
+def test_a_request_names_an_invitation_and_never_a_path(members: list[Members], named: str) -> None:
+    with pytest.raises(InvitationError):
+        members[0].asked(replace(answer(members[0].invite("St. Lukas")), invitation=named).text, by_stranger=True)
+
+
+def test_a_host_that_cannot_be_found_needs_confirmation() -> None:
+    peer = Address("node.newcomer.example", 7051)
+    with pytest.raises(InvitationError, match="hosts that this computer cannot find"):
+        strangers.refuse_inside(Organisation("new", "NewMSP", (peer,), peer, peer), lambda _: [])
+
+
+def test_a_member_that_has_not_voted_confirms_addresses_in_its_own_network_itself(
+    members: list[Members], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    members[0].agree(members[0].asked(answer(members[0].invite("St. Lukas")).text))
+    motion = members[1].agree(members[1].question("St. Lukas"))
+    monkeypatch.setattr(strangers, "is_private", lambda _: False)
+
+    def waits() -> str:
+        with monkeypatch.context() as fabric:
+            fabric.setattr(members[2], "_on_fabric", True)
+            return members[2]._take_in(motion)
+
+    assert "consortium agree StLukasMSP --inside" in waits()
+    members[2].agree(members[2].question("St. Lukas"), inside=True)
+    assert "Its own machine must get ready" in waits()

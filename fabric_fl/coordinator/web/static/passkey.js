@@ -8,6 +8,7 @@
 
   // a form whose question does not depend on what it says gets a fresh one
   async function challenge(form) {
+    if (form.elements.newer?.checked) return bytes(form.dataset.challengeNewer);
     if (form.dataset.challenge) return bytes(form.dataset.challenge);
     const headers = { "X-Form-Token": form.elements.form_token?.value ?? "" };
     const answer = await fetch("/login/challenge", { method: "POST", headers });

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import shutil
 from contextlib import nullcontext
+from functools import partial
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -137,7 +139,11 @@ def _require_fitting(target: Path, form: str) -> None:
 @click.argument("task")
 @click.option("--data", required=True, type=click.Path(path_type=Path), help="A table of new records.")
 @click.option(
-    "--out", "target", required=True, type=click.Path(path_type=Path, dir_okay=False), help="The CSV file to write."
+    "--out",
+    "target",
+    required=True,
+    type=click.Path(path_type=Path, dir_okay=False),
+    help="The file to write: .xlsx, or else CSV.",
 )
 @click.option("--number", type=click.IntRange(0), help="Number of the model; default: the best.")
 @with_reading
@@ -155,7 +161,7 @@ def predict(
     import numpy as np
 
     from fabric_fl.data.reading import numbered_rows
-    from fabric_fl.data.spreadsheet import csv_line
+    from fabric_fl.data.spreadsheet import csv_line, write_workbook
     from fabric_fl.learning.prediction import predict_table, read_as
     from fabric_fl.learning.trainer import TrainingTask
     from fabric_fl.models import CommittedModels
@@ -176,12 +182,19 @@ def predict(
         separator, mark = (";", ",") if layout.has_commas else (",", ".")
         names = [f"{schema.target}: {'predicted' if name == schema.target else name}" for name in predictions]
         places = {number: index for index, number in enumerate(table.rows.tolist())}
-        with file.open("w", encoding="utf-8-sig", newline="") as written:  # the mark tells Excel that it is UTF-8
-            written.write(csv_line(*header, *names, separator=separator))
-            for row_number, row in rows:
-                if (index := places.get(row_number)) is not None:
-                    said = (_shown(values[index], mark) for values in predictions.values())
-                    written.write(csv_line(*row, *said, separator=separator))
+        is_workbook = target.suffix.lower() == ".xlsx"
+        written = _rounded if is_workbook else partial(_shown, mark=mark)
+        records = (
+            [*row, *(written(values[places[number]]) for values in predictions.values())]
+            for number, row in rows
+            if number in places
+        )
+        cells = chain([[*header, *names]], records)
+        if is_workbook:
+            write_workbook(file, {"predictions": cells})
+        else:
+            with file.open("w", encoding="utf-8-sig", newline="") as text:  # the mark tells Excel that it is UTF-8
+                text.writelines(csv_line(*row, separator=separator) for row in cells)
     lacking = int(np.isnan([*predictions.values()]).any(axis=0).sum())
     lines = [f"{target} has what model {wanted} of {task} says of {len(table)} records.", *table.notes]
     if lacking:
@@ -189,6 +202,10 @@ def predict(
         lines[0] += f" {lacking} of them {why}: their predictions are empty."
     value = {"task": task, "model": wanted, "records": len(table), "without": lacking, "file": str(target)}
     out.text("\n".join(lines), value | {"notes": list(table.notes)})
+
+
+def _rounded(value: float) -> float:
+    return float(f"{value:.4g}")
 
 
 def _shown(value: float, mark: str) -> str:

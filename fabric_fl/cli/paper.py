@@ -21,10 +21,11 @@ def paper(task: str, folder: Path, profile: Path, out: Output) -> None:
     """Write the tables, figures and methods of the study TASK for a journal.
 
     No data are needed. The folder has the page paper.html, which browsers print and word processors open, each table as
-    CSV with all digits, and each figure as SVG. The newest description (`summary`) and curves (`survival`) of the same
-    columns by the same organisations belong to it.
+    CSV with all digits, all tables in tables.xlsx, and each figure as SVG. The newest description (`summary`) and
+    curves (`survival`) of the same columns by the same organisations belong to it.
     """
     from fabric_fl.coordinator.paper import paper_of
+    from fabric_fl.data.spreadsheet import write_workbook
     from fabric_fl.models import CommittedModels
 
     with open_session(profile) as session:
@@ -41,5 +42,8 @@ def paper(task: str, folder: Path, profile: Path, out: Output) -> None:
     for name in names:
         with new_file(folder / name) as file:
             file.write_text(contents[name], encoding="utf-8", newline="")
+    names.append("tables.xlsx")
+    with new_file(folder / names[-1]) as file:
+        write_workbook(file, made.sheets())
     text = f"{folder / 'paper.html'} opens in a browser and in a word processor; beside it are {len(names) - 1} tables "
     out.text(f"{text}and figures.", {"folder": str(folder), "files": names})

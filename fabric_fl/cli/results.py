@@ -28,9 +28,16 @@ if TYPE_CHECKING:
     show_default=True,
     help="A table for people, all digits for programs, or the prediction as a spreadsheet's formula.",
 )
+@click.option(
+    "--decimal",
+    type=click.Choice(["point", "comma"]),
+    default="point",
+    help="The decimal mark of your spreadsheet, for csv and formula.",
+)
 @with_profile
-def results(task: str, number: int | None, form: str, profile: Path) -> None:
+def results(task: str, number: int | None, form: str, decimal: str, profile: Path) -> None:
     """Show what TASK has found: coefficients, curves, a summary, or which columns its trees use."""
+    from fabric_fl.data.spreadsheet import csv_with_decimal_commas, formula_with_decimal_commas
     from fabric_fl.learning import TrainingTask
     from fabric_fl.learning.kinds import part_of
     from fabric_fl.models import CommittedModels
@@ -51,6 +58,9 @@ def results(task: str, number: int | None, form: str, profile: Path) -> None:
         )
     if form == "table":
         click.echo("\n".join(printed(report)))
+    elif form == "csv" and decimal == "comma":
+        rows = [[*report.records[0]], *([*record.values()] for record in report.records)]
+        click.echo("\ufeff" + csv_with_decimal_commas(rows), nl=False)  # the mark tells Excel that it is UTF-8
     elif form == "csv":
         click.echo(report.to_csv(), nl=False)
     elif form == "formula":
@@ -60,7 +70,7 @@ def results(task: str, number: int | None, form: str, profile: Path) -> None:
                 code="FL-RESULTS-FORMULA",
                 remedy="Trees are exported for XGBoost: `fabric-fl models export TASK --out trees.json`.",
             )
-        click.echo(report.formula)
+        click.echo(formula_with_decimal_commas(report.formula) if decimal == "comma" else report.formula)
     else:
         value = {"task": task, "model": wanted, "digest": digest, **as_json(report)}
         click.echo(json.dumps(value, indent=2, ensure_ascii=False))

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import datetime
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
 from functools import cache
 from typing import Any
 
@@ -53,7 +53,7 @@ class Paper:
     limits: Sequence[str] = ()
     open: Sequence[str] = ()
     trial: bool = False
-    files: Mapping[str, str] = field(default_factory=dict)
+    covariance: Sequence[Sequence[float]] = ()
 
     def contents(self) -> dict[str, str]:
         """Return each file's text by its name."""
@@ -61,7 +61,14 @@ class Paper:
         templates.filters["typeset"] = typeset
         page = templates.get_template("paper.html").render(it=self)
         tables = {f"{table.name}.csv": table.to_csv() for table in self.tables}
-        return {"paper.html": page, **tables, **{f"{it.name}.svg": it.svg for it in self.figures}, **self.files}
+        if self.covariance:
+            tables["covariance.csv"] = "".join(csv_line(*row) for row in self.covariance)
+        return {"paper.html": page, **tables, **{f"{it.name}.svg": it.svg for it in self.figures}}
+
+    def sheets(self) -> dict[str, Sequence[Sequence[object]]]:
+        """Return the rows of each table by its name, for a workbook."""
+        tables: dict[str, Sequence[Sequence[object]]] = {table.name: table.cells for table in self.tables}
+        return tables | ({"covariance": self.covariance} if self.covariance else {})
 
 
 def paper_of(ledger: FLLedger, name: str, models: Callable[[Task], CommittedModels]) -> Paper:
@@ -99,7 +106,6 @@ def paper_of(ledger: FLLedger, name: str, models: Callable[[Task], CommittedMode
     drawn = [picture for each in (report, *(more for _, more, _ in beside)) for picture in figures(each, target)]
     methods = [*described.methods(f"Table {len(tables)}")]
     methods.append(("Other studies", " ".join(_others(studies, task, [other for other, *_ in beside], tables))))
-    files = {"covariance.csv": "".join(csv_line(*row) for row in report.covariance)} if report.covariance else {}
     return Paper(
         title=plan.question or name,
         answer=headline(task.model.kind, terms, report, about=plan.about, trial=plan.trial),
@@ -109,7 +115,7 @@ def paper_of(ledger: FLLedger, name: str, models: Callable[[Task], CommittedMode
         limits=list(described.limits()),
         open=list(described.open()),
         trial=plan.trial,
-        files=files,
+        covariance=report.covariance,
     )
 
 

@@ -41,12 +41,16 @@ class Table:
     notes: Sequence[str] = ()
     records: Sequence[Mapping[str, Any]] = ()
 
-    def to_csv(self) -> str:
-        """Return it as a file for spreadsheets and programs: with all digits where there are any."""
-        lines = [csv_line(*self.header), *(csv_line(*row) for row in self.rows)]
+    @property
+    def cells(self) -> list[Sequence[object]]:
+        """Return its header and rows for spreadsheets and programs: with all digits if there are any."""
         if self.records:
-            lines = [csv_line(*self.records[0]), *(csv_line(*record.values()) for record in self.records)]
-        return "\ufeff" + "".join(lines)  # tells Excel that it is UTF-8
+            return [[*self.records[0]], *([*record.values()] for record in self.records)]
+        return [self.header, *self.rows]
+
+    def to_csv(self) -> str:
+        """Return it as a CSV file."""
+        return "\ufeff" + "".join(csv_line(*row) for row in self.cells)  # tells Excel that it is UTF-8
 
 
 def typeset(text: str) -> str:

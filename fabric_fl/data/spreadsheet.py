@@ -1,14 +1,32 @@
-"""Users' text in tables for spreadsheets, which would compute with some of it."""
+"""Tables and formulas for spreadsheets. Users' text stays text, although a spreadsheet would compute with some of it.
+
+A workbook opens correctly in every country. A CSV file does only if its separator and decimal mark are the reader's.
+"""
 
 from __future__ import annotations
 
 import csv
 import io
+import math
 import re
+from collections.abc import Iterable, Mapping
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from numbers import Real
+from pathlib import Path
+from typing import IO, Any
+
+from fabric_fl.errors import FabricFLError
+
+XLSX = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet"
+_MOST_ROWS, _LONGEST_NAME = 1_048_576, 31  # of a sheet
+_FORMATS = {datetime: "yyyy-mm-dd hh:mm", date: "yyyy-mm-dd", time: "hh:mm:ss", timedelta: "[h]:mm:ss"}
+_PLACE = r"\[@\[(?:'.|[^]'])*\]\]"
+_IN_FORMULA = re.compile(rf'IF\(({_PLACE})="",([^,]+),\1\)|{_PLACE}|"[^"]*"|(\.)')
 
 _FORMULA = ("=", "+", "-", "@", "\t", "\r", "\n")
 """Characters that make a spreadsheet take a cell for a formula."""
-_NUMBER = re.compile(r"[-+]?[0-9]+([.,][0-9]+)?")
+_NUMBER = re.compile(r"[-+]?[0-9]+([.,][0-9]+)?(e[-+][0-9]+)?")
 
 
 def as_text(value: object) -> object:
@@ -23,3 +41,52 @@ def csv_line(*cells: object, separator: str = ",") -> str:
     written = io.StringIO()
     csv.writer(written, delimiter=separator).writerow([as_text(cell) for cell in cells])
     return written.getvalue()
+
+
+def csv_with_decimal_commas(rows: Iterable[Iterable[object]]) -> str:
+    """Return a CSV file as spreadsheets with decimal commas expect it: separated by semicolons."""
+    cells = ([str(cell).replace(".", ",") if isinstance(cell, float) else cell for cell in row] for row in rows)
+    return "".join(csv_line(*row, separator=";") for row in cells)
+
+
+def formula_with_decimal_commas(formula: str) -> str:
+    """Return a prediction's formula for a spreadsheet with decimal commas, without IF, which is translated there."""
+
+    def changed(match: re.Match[str]) -> str:
+        if match[1]:
+            return f'(({match[1]}="")*{match[2].replace(".", ",")}+N({match[1]}))'
+        return "," if match[3] else match[0]
+
+    return _IN_FORMULA.sub(changed, formula)
+
+
+def write_workbook(file: Path | IO[bytes], sheets: Mapping[str, Iterable[Iterable[object]]]) -> None:
+    """Write an .xlsx file with these rows in each sheet.
+
+    Raises:
+        FabricFLError: A sheet has more rows than a spreadsheet holds (FL-OUTPUT-FILE).
+    """
+    import xlsxwriter
+
+    with xlsxwriter.Workbook(file, {"in_memory": True, "remove_timezone": True}) as book:
+        formats = {kind: book.add_format({"num_format": code}) for kind, code in _FORMATS.items()}
+        for number, (name, rows) in enumerate(sheets.items(), 1):
+            sheet = book.add_worksheet(name if len(name) <= _LONGEST_NAME else f"{name[: _LONGEST_NAME - 4]}~{number}")
+            for index, row in enumerate(rows):
+                if index == _MOST_ROWS:
+                    message = f"a workbook holds at most {_MOST_ROWS:,} rows"
+                    raise FabricFLError(message, code="FL-OUTPUT-FILE", remedy="Write a CSV file instead.")
+                for position, cell in enumerate(row):
+                    _write_cell(sheet, (index, position), cell, formats)
+            sheet.autofit()
+
+
+def _write_cell(sheet: Any, place: tuple[int, int], cell: object, formats: Mapping[Any, Any]) -> None:
+    if isinstance(cell, bool):
+        sheet.write_boolean(*place, cell)
+    elif type(cell) in formats:
+        sheet.write_datetime(*place, cell, formats[type(cell)])
+    elif isinstance(cell, Real | Decimal) and math.isfinite(cell):
+        sheet.write_number(*place, float(cell))
+    elif cell is not None and (text := str(cell)) not in ("", "nan"):
+        sheet.write_string(*place, text)

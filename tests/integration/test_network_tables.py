@@ -13,6 +13,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+import python_calamine
 
 from fabric_fl import Participant, aggregation, network
 from fabric_fl.cli.session import open_session
@@ -279,6 +280,10 @@ def test_a_table_of_new_patients_gets_predictions_beside_it(folder, ended):
     assert first[:4] == ["'=A.", "50", "w", "19,5"]
     assert float(first[4].replace(",", ".")) > 0.5 > float(second[4].replace(",", "."))
     assert third == ["C.", "", "m", "4,1", "", ""]
+
+    call(folder, 2, "models", "predict", "sugar", "--data", "new.csv", "--out", "predictions.xlsx")
+    cells = python_calamine.load_workbook(folder / "predictions.xlsx").get_sheet_by_index(0).to_python()
+    assert cells[1][:5] == ["=A.", "50", "w", "19,5", float(first[4].replace(",", "."))]
 
 
 def test_the_pages_program_runs_and_predicts(folder, ended):

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import python_calamine
 from click.testing import CliRunner
 
 from fabric_fl import Participant
@@ -111,6 +112,8 @@ def test_a_published_trial_is_repeated_with_the_numbers_that_it_printed(tmp_path
     assert {"paper.html", "flow.csv", "ratios.csv", "summary-women.csv"} <= {*json.loads(done.stdout)["files"]}
     (ratio,) = read(out / "ratios.csv")
     assert {name: round(float(ratio[name]), 2) for name in PRINTED} == PRINTED
+    header, values = python_calamine.load_workbook(out / "tables.xlsx").get_sheet_by_name("ratios").to_python()
+    assert values[header.index("ratio")] == pytest.approx(float(ratio["ratio"]))
     assert float(ratio["p"]) == pytest.approx(0.70, abs=0.02)
     rows = {(row["term"], row["group"]): row for row in read(out / "summary-women.csv")}
     for group, share in SHARES.items():

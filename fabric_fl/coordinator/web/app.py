@@ -20,7 +20,7 @@ from fabric_fl.coordinator.web.creation import creation_routes
 from fabric_fl.coordinator.web.decisions import Buttons
 from fabric_fl.coordinator.web.devices import device_route
 from fabric_fl.coordinator.web.door import Door, Rules
-from fabric_fl.coordinator.web.downloads import model_route, pay_table
+from fabric_fl.coordinator.web.downloads import model_route, pay_tables
 from fabric_fl.coordinator.web.files import files_route
 from fabric_fl.coordinator.web.home import home_route
 from fabric_fl.coordinator.web.join import join_routes
@@ -95,7 +95,7 @@ def create_app(
         device_route(service, pages, organisation),
         changes(service),
         metrics(service),
-        pay_table(service),
+        *pay_tables(service),
         model_route(service, organisation),
         Mount("/api/v1", create_api(service)),
         Mount("/static", StaticFiles(directory=STATIC)),

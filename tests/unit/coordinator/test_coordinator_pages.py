@@ -10,6 +10,7 @@ from html.parser import HTMLParser
 from pathlib import Path
 
 import pytest
+import python_calamine
 from contract.contract_scenario import ORG1, ORG2, ORG3, TASK, Scenario
 from mirrored import RecordedLedger
 from scenes import RUNNING, Consortium, consortium
@@ -163,6 +164,13 @@ def test_what_participants_call_themselves_is_text_in_a_spreadsheet_too(pages):
     assert [row["name"][:2] for row in rows if row["organisation"] == ORG2] == ["'="]
     # the only vote on its update that is not its own, and 5/8 of 150 tokens
     assert (rows[0]["organisation"], rows[0]["score"], rows[0]["paid"]) == (ORG1, "0.005000", "94")
+
+    book = python_calamine.load_workbook(io.BytesIO(pages.get(f"/tasks/{TASK}/pay.xlsx").body))
+    _, *cells = book.get_sheet_by_index(0).to_python()
+    assert [row[2] for row in cells if row[1] == ORG2] == [
+        row["name"][1:] for row in rows if row["organisation"] == ORG2
+    ]
+    assert cells[0][3:] == [0.005, 94]
 
 
 def test_the_api_answers_what_the_ledger_holds(pages, played):

@@ -54,6 +54,7 @@ ROUTES = {
     "GET /tasks/{task}/model": READS,
     "GET /tasks/{task}/pay": READS,
     "GET /tasks/{task}/pay.csv": READS,
+    "GET /tasks/{task}/pay.xlsx": READS,
     "GET /tasks/{task}/pay/{msp_id}": READS,
     "GET /tasks/{task}/proof": READS,
     "POST /tasks/{task}/proof": READS,  # computes rounds again

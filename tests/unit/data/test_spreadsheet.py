@@ -1,0 +1,28 @@
+"""What is written for spreadsheets opens correctly, also with decimal commas."""
+
+from datetime import date
+from decimal import Decimal
+
+import python_calamine as calamine
+
+from fabric_fl.data.spreadsheet import csv_with_decimal_commas, formula_with_decimal_commas, write_workbook
+
+
+def test_a_workbook_has_numbers_as_numbers_and_users_text_as_text(tmp_path):
+    row = ["=1+1", "007", 0.25, Decimal("1.5"), None, float("nan"), date(2024, 1, 30), True]
+    write_workbook(path := tmp_path / "table.xlsx", {"a" * 40: [row], "a" * 41: []})
+
+    book = calamine.load_workbook(path)
+    assert book.get_sheet_by_index(0).to_python() == [["=1+1", "007", 0.25, 1.5, "", "", date(2024, 1, 30), True]]
+    assert len(book.sheet_names) == 2
+
+
+def test_a_csv_file_with_decimal_commas_changes_numbers_only():
+    assert csv_with_decimal_commas([["v1.2", -1.5e-07, 3]]) == "v1.2;-1,5e-07;3\r\n"
+
+
+def test_a_formula_with_decimal_commas_keeps_names_and_has_no_list_of_arguments():
+    formula = '=EXP(0.5*[@[a.b]]-1.5*([@[x]]="v1.2")+2*IF([@[c\']]]="",-3.5,[@[c\']]]))'
+    assert formula_with_decimal_commas(formula) == (
+        '=EXP(0,5*[@[a.b]]-1,5*([@[x]]="v1.2")+2*(([@[c\']]]="")*-3,5+N([@[c\']]])))'
+    )

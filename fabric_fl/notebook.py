@@ -1,15 +1,17 @@
-"""What a notebook shows of a task: a bar while it runs, its history as a table, and a plot."""
+"""What a notebook shows of a task: a bar while it runs, its history as a table, and plots."""
 
 from __future__ import annotations
 
 import sys
 import threading
 import warnings
+from collections.abc import Mapping
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self
 
 from fabric_fl.countingtask import name_of
 from fabric_fl.errors import FabricFLError
+from fabric_fl.explain.contributions import Contributions
 from fabric_fl.explain.history import history_rows
 from fabric_fl.explain.outcome import guesses, outcome, terms_of
 from fabric_fl.learning.kinds import kind_of
@@ -110,11 +112,7 @@ def plot(ledger: FLLedger, task: str, metric: str | None = None) -> Axes:
         NotebookPackageError: matplotlib or pandas is not installed.
         FabricFLError: No model was measured by this metric.
     """
-    try:
-        from matplotlib import pyplot
-        from matplotlib.ticker import MaxNLocator
-    except ImportError as error:
-        raise NotebookPackageError("matplotlib is not installed") from error
+    pyplot = _pyplot()
     record, table = ledger.task(task), history(ledger, task)
     if metric is None and kind_of(record.model.kind).answers:
         raise FabricFLError(
@@ -141,7 +139,51 @@ def plot(ledger: FLLedger, task: str, metric: str | None = None) -> Axes:
     if guess is not None:
         axes.axhline(guess, color="#87949b", linestyle="--", label="simplest guess")
         axes.legend(frameon=False)
-    axes.set(xlabel="model", ylabel=chosen, title=task)
+    return _finished(axes, xlabel="model", ylabel=chosen, title=task)
+
+
+def plot_contributions(found: Contributions, names: Mapping[str, str] | None = None, title: str = "") -> Axes:
+    """Draw each organisation's contribution over the rounds.
+
+    Args:
+        found: The task's contributions.
+        names: What to call organisations, by MSP ID.
+        title: The chart's title, such as the task's ID.
+
+    Raises:
+        NotebookPackageError: matplotlib is not installed.
+        FabricFLError: No organisation has been scored.
+    """
+    if found.unscored is not None:
+        raise FabricFLError(
+            found.unscored.removesuffix("."),
+            code="FL-NOTEBOOK-METRIC",
+            remedy="Draw contributions for a task whose updates have been scored.",
+        )
+    axes: Axes
+    _, axes = _pyplot().subplots(figsize=(7, 3.5), layout="constrained")
+    curves = found.curves()
+    lines = [axes.plot(*zip(*curve.items(), strict=True), marker="o", markersize=4)[0] for curve in curves.values()]
+    lines.append(axes.axhline(1, color="#87949b", linestyle="--", zorder=1))
+    # Between dollar signs, matplotlib would read a name as a formula.
+    labels = [(names or {}).get(msp_id, msp_id).replace("$", r"\$") for msp_id in curves]
+    axes.legend(lines, [*labels, "average"], frameon=False, loc="center left", bbox_to_anchor=(1, 0.5))
+    axes.set_ylim(0, 1.1 * max(value for curve in curves.values() for value in (1, *curve.values())))
+    return _finished(axes, xlabel="round", ylabel="contribution", title=title)
+
+
+def _pyplot() -> Any:
+    try:
+        from matplotlib import pyplot
+    except ImportError as error:
+        raise NotebookPackageError("matplotlib is not installed") from error
+    return pyplot
+
+
+def _finished(axes: Axes, **texts: str) -> Axes:
+    from matplotlib.ticker import MaxNLocator
+
+    axes.set(**texts)
     axes.xaxis.set_major_locator(MaxNLocator(integer=True))
     axes.spines[["top", "right"]].set_visible(False)
     axes.grid(axis="y", alpha=0.3)

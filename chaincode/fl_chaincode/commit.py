@@ -133,7 +133,7 @@ def _settle_earlier(state: Points, task: Task, head: Head, standings: Standings)
     """Settle earlier rounds in the same transaction if everything that they wait for is there.
 
     With q below the number of validators, the last opening of a round often arrives only after the next commit, so
-    more than one round may be waiting. In a task that pays by standing, each waits for those before it.
+    more than one round may be waiting. If scores add up over the task, each waits for those before it.
     """
     settlements = []
     earlier = head.unsettled[:-1]
@@ -143,7 +143,7 @@ def _settle_earlier(state: Points, task: Task, head: Head, standings: Standings)
     state.ahead((*keys, *(key for round_ in rounds for key in settlement.standing_keys(task, round_))))
     for round_ in rounds:
         settled = settlement.ready(state, task, round_, standings)
-        if settled is None and task.scoring.by_standing:
+        if settled is None and task.scoring.is_cumulative:
             break
         if settled is not None:
             settlements.append(settled)

@@ -146,7 +146,7 @@ def _settling(moment: Moment, me: str) -> Iterator[Action]:
         elif mine.score_commitment is not None and me not in unsettled.openings:
             yield _action(round_, "scores:Open", idle)
         elif not unopened or len(unsettled.settle_votes) >= round_.q:
-            if unsettled is moment.unsettled[0] or not moment.task.scoring.by_standing:
+            if unsettled is moment.unsettled[0] or not moment.task.scoring.is_cumulative:
                 yield _action(round_, "rounds:Settle", idle)
         elif me not in unsettled.settle_votes:
             yield _action(round_, "rounds:Vote", PATIENCE, kind=SETTLE, attempt=round_.attempt)

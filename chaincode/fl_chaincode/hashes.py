@@ -74,7 +74,10 @@ def score_commitment(
     nonce: str,
     scores: Mapping[str, int],
     metrics: Mapping[str, int],
+    new: Mapping[str, int] | None = None,
 ) -> str:
-    """Return the commitment to an organisation's scores and metrics of a round."""
+    """Return the commitment to an organisation's scores and metrics of a round; `new` belongs to the rule ``merit``."""
     value = {"scores": dict(scores), "metrics": dict(metrics)}
+    if new is not None:
+        return hash_json("fl/score/v2", task, round_number, organisation, nonce, value=value | {"new": dict(new)})
     return hash_json("fl/score/v1", task, round_number, organisation, nonce, value=value)

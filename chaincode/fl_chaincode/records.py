@@ -7,9 +7,10 @@ unless said otherwise.
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from types import MappingProxyType
 from typing import Self, TypedDict
 
-from fl_chaincode.codec import SCHEMA, Record
+from fl_chaincode.codec import SCHEMA, Record, Value
 from fl_chaincode.groups import Groups, whole
 from fl_chaincode.market_records import Ballot, Offer, Order, PriceList, Publication
 from fl_chaincode.member_records import (
@@ -92,6 +93,7 @@ __all__ = [
     "SUSPENDED",
     "WAITING",
     "WITHDRAWN",
+    "Account",
     "AggregationSpec",
     "Allowance",
     "Approval",
@@ -116,6 +118,7 @@ __all__ = [
     "Mark",
     "Masking",
     "MaskingSpec",
+    "Merit",
     "Model",
     "ModelSpec",
     "Motion",
@@ -170,7 +173,7 @@ class Round(Record):
     those whose update q votes to abort called invalid; in a committed one the model names them.
 
     A masked round has ``"groups":[[msp]]`` as well, elsewhere absent: a group is selected, and summed, whole or not at
-    all. In a task that pays by standing there is ``"turns":{msp:int}``: how often each was selected before this round.
+    all. Under ``merit`` and ``standing`` there is ``"turns":{msp:int}``: how often each was selected before.
     """
 
     PREFIX = "round"
@@ -298,10 +301,14 @@ class Opening(Record):
     ``{"task","round","organisation","nonce","scores":{msp:int},"metrics":{name:int}}``
 
     Scores are in millionths, metrics as the task's validators agree (losses and rates in millionths as well).
+
+    Under the rule ``merit``, `scores` say how much each update helped, and ``"new":{msp:int}`` how much of that was
+    new. Elsewhere `new` is absent.
     """
 
     PREFIX = "opening"
     KEY = ("task", "round", "organisation")
+    ABSENT = ("new",)
 
     task: str
     round: int
@@ -309,6 +316,7 @@ class Opening(Record):
     nonce: str
     scores: Mapping[str, int]
     metrics: Mapping[str, int]
+    new: Mapping[str, int] | None = None
 
 
 class RevokedDeclaration(TypedDict):
@@ -361,8 +369,9 @@ class Settlement(Record):
     Scores has every included participant, payments those above 0. Scores and metrics are lower medians over the
     openings of `scorers`. What the payments leave of the share stays in escrow.
 
-    In a task that pays by standing, `scores` are the marks that counted. ``"gain":int,"grades":{msp:int}`` are what the
-    round gained and each participant's grade after it, of which 1,000,000 is average; elsewhere they are absent.
+    Under the rules ``merit`` and ``standing``, `scores` are the middle scores, and ``"grades":{msp:int}`` is each
+    participant's contribution after the round, of which 1,000,000 is average. ``standing`` also has ``"gain":int``, the
+    middle one of the scorers' sums. Elsewhere both are absent.
     """
 
     ABSENT = ("gain", "grades")
@@ -398,3 +407,42 @@ class Standing(Record):
     credit: int
     mean: int
     doubt: int
+
+    @classmethod
+    def empty(cls, task: str, participant: str) -> Self:
+        return cls(task, participant, credit=0, mean=0, doubt=0)
+
+
+@dataclass(frozen=True)
+class Account(Value):
+    """``{"own","typical","doubt","disagreement"}``: sums over an organisation's rounds, in millionths of the loss.
+
+    They are its own scores, the typical update's scores, the doubt about its own, and the typical disagreement among
+    scorers. See merit.py.
+    """
+
+    own: int
+    typical: int
+    doubt: int
+    disagreement: int
+
+
+@dataclass(frozen=True)
+class Merit(Record):
+    """``merit/<task>/<msp>``: an organisation's two accounts in a task with the rule ``merit``.
+
+    ``{"task","participant","helped":account,"new":account}``: how much its updates helped, and how much of it was new.
+    """
+
+    PREFIX = "merit"
+    KEY = ("task", "participant")
+    NESTED = MappingProxyType({"helped": Account, "new": Account})
+
+    task: str
+    participant: str
+    helped: Account
+    new: Account
+
+    @classmethod
+    def empty(cls, task: str, participant: str) -> Self:
+        return cls(task, participant, Account(0, 0, 0, 0), Account(0, 0, 0, 0))

@@ -19,11 +19,15 @@ _INTEGER = between(-MAX_INTEGER, MAX_INTEGER)
 
 @dataclass(frozen=True)
 class OpeningClaim:
-    """The third argument of scores:Open: ``{"nonce","scores":{msp:int},"metrics":{name:int}}``."""
+    """The third argument of scores:Open: ``{"nonce","scores":{msp:int},"metrics":{name:int}}``.
+
+    Under the rule ``merit`` it also has ``"new":{msp:int}``; without that, only its metrics count.
+    """
 
     nonce: str
     scores: Mapping[str, int]
     metrics: Mapping[str, int]
+    new: Mapping[str, int] | None = None
 
 
 def opening_claim(what: str, text: str) -> OpeningClaim:
@@ -42,6 +46,7 @@ def _opening(fields: Fields) -> OpeningClaim:
         nonce=fields.take("nonce", args.digest),
         scores=fields.mapping("scores", args.msp_id, _INTEGER),
         metrics=fields.mapping("metrics", args.name, _INTEGER),
+        new=fields.mapping("new", args.msp_id, _INTEGER) if "new" in fields else None,
     )
 
 
@@ -51,7 +56,7 @@ def open_scores(state: Writer, caller: Caller, task_id: str, number: int, claim:
     An opening that comes after the settlement stays as evidence and pays nobody.
     """
     organisation = caller.msp_id
-    opening = Opening(task_id, number, organisation, claim.nonce, claim.scores, claim.metrics)
+    opening = Opening(task_id, number, organisation, claim.nonce, claim.scores, claim.metrics, claim.new)
     if state.get(Opening, task_id, number, organisation) == opening:
         return opening
     round_ = lookup.round_record(state, task_id, number)
@@ -62,11 +67,13 @@ def open_scores(state: Writer, caller: Caller, task_id: str, number: int, claim:
     attestation = state.get(Attestation, task_id, number, organisation)
     if attestation is None or attestation.score_commitment is None:
         raise FLError("FL-SCORE-UNCOMMITTED", f"{organisation} has committed to no scores in round {number}")
-    expected = score_commitment(task_id, number, organisation, claim.nonce, claim.scores, claim.metrics)
+    expected = score_commitment(task_id, number, organisation, claim.nonce, claim.scores, claim.metrics, claim.new)
     if attestation.score_commitment != expected:
         raise FLError("FL-SCORE-OPENING", f"this does not open what {organisation} committed to in round {number}")
-    if any(participant not in (round_.included or ()) for participant in claim.scores):
+    if any(participant not in (round_.included or ()) for participant in (*claim.scores, *(claim.new or ()))):
         raise FLError("FL-SCORE-OPENING", f"a scored update is not included in round {number}")
+    if claim.new is not None and not lookup.task(state, task_id).scoring.by_merit:
+        raise FLError("FL-SCORE-OPENING", f"the field new belongs to the rule merit, which {task_id} does not use")
     state.put(opening)
     return opening
 

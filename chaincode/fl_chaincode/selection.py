@@ -1,7 +1,7 @@
 """Which participants a round asks for updates, and the opening of rounds.
 
-In a task that pays by standing the least often selected come first, because otherwise the draw decides more than the
-work. Among them, and in every other task, a hash decides.
+Under the rules ``merit`` and ``standing`` the least often selected come first, because otherwise the draw decides more
+than the work. Among them, and in every other task, a hash decides.
 
 The order is a hash of the base model, which nobody knew before it was committed; what bias remains is documented.
 Two kinds of participants come last in it: those who failed earlier runs for the same model, and those whose update for
@@ -61,7 +61,7 @@ def open_round(
     groups = None if task.masking is None else _whole_groups(task, eligible)
     if groups is not None:
         eligible = [member for group in groups for member in group]
-    turns = turns_after(before) if task.scoring.by_standing else None
+    turns = turns_after(before) if task.scoring.is_cumulative else None
     selected = tuple(order(task.lot, j, base, eligible, moved, turns)[: task.k])
     return Round(
         task=task.id,

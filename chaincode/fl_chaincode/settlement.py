@@ -1,13 +1,13 @@
 """Settlement: opened scores become payments from the task's escrow, once a round.
 
-By the rule ``leave-one-out`` the medians of a round's scores divide its share. By ``standing`` they add up over the
-task, see standings.py; its rounds are settled in their order.
+By the rule ``leave-one-out`` the medians of a round's scores divide its share. By ``merit`` and ``standing`` they add
+up over the task (merit.py, standings.py), and rounds are settled in their order.
 """
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from fl_chaincode import lookup, rewards, stopping, tokens
+from fl_chaincode import lookup, merit, rewards, stopping, tokens
 from fl_chaincode.caller import Caller
 from fl_chaincode.decision import current_attestations, proven
 from fl_chaincode.errors import FLError
@@ -19,6 +19,7 @@ from fl_chaincode.records import (
     Attestation,
     Escrow,
     Head,
+    Merit,
     Model,
     Opening,
     Round,
@@ -51,7 +52,7 @@ def settle(state: Writer, _caller: Caller, task_id: str, number: int) -> Settlem
     evidence = gather(state, round_)
     task = lookup.task(state, task_id)
     head = lookup.head(state, task_id)
-    if task.scoring.by_standing and number != head.unsettled[0]:
+    if task.scoring.is_cumulative and number != head.unsettled[0]:
         raise FLError("FL-SETTLE-ORDER", f"round {head.unsettled[0]} is settled before round {number}")
     if evidence.unopened and len(lookup.voters(state, round_, SETTLE, round_.attempt)) < round_.q:
         raise FLError("FL-SCORE-UNOPENED", f"the scores of {', '.join(evidence.unopened)} are not open")
@@ -103,7 +104,7 @@ def conclude(task: Task, round_: Round, evidence: Evidence, standings: Standings
         task: the task.
         round_: the committed round.
         evidence: what its validators have opened.
-        standings: the task's; where it pays by standing, this changes them. Without them all begin at 0.
+        standings: the task's; if its scores add up, this changes them. Without them all begin at 0.
     """
     votes = evidence.openings
     names = sorted(frozenset(name for vote in votes.values() for name in vote.metrics))
@@ -121,8 +122,8 @@ def conclude(task: Task, round_: Round, evidence: Evidence, standings: Standings
             for name in names
         },
     )
-    if task.scoring.by_standing:
-        return _by_standing(task, round_, evidence, standings or Standings(task.id), settlement)
+    if task.scoring.is_cumulative:
+        return _by_contribution(task, round_, evidence, standings or Standings(task.id), settlement)
     scores = _medians(evidence)
     return replace(settlement, scores=scores, payments=rewards.payments(share, scores, task.scoring.cap_percent))
 
@@ -140,36 +141,70 @@ def _medians(evidence: Evidence) -> dict[str, int]:
     }
 
 
-def _by_standing(
+def _by_contribution(
     task: Task, round_: Round, evidence: Evidence, standings: Standings, settlement: Settlement
 ) -> Settlement:
-    """Return the settlement with marks, grades and payments: for checking and scoring, and by grade for the updates."""
+    """Return the settlement with scores, grades and payments: for checking and scoring, and by grade for updates."""
     units = scored_units(evidence.model.included, round_.groups)
-    marks = {scorer: opening.scores for scorer, opening in evidence.openings.items() if complete(units, opening.scores)}
-    assessment = assess(units, marks, standings.of(tuple(units)))
+    openings = complete_openings(task, units, evidence.openings)
+    settlement = (_by_merit if task.scoring.by_merit else _by_standing)(units, openings, standings, settlement)
+    checking = checking_share(task, settlement.share)
+    earned = member_grades(units, settlement.grades or {}, evidence.model.included)
+    payments = rewards.payments(settlement.share - checking, earned, task.scoring.cap_percent)
+    for checker in evidence.model.attested_by:  # an organisation that attests later could have copied
+        if checker in openings:
+            payments[checker] = payments.get(checker, 0) + checking // len(round_.validators)
+    return replace(settlement, payments={payee: payments[payee] for payee in sorted(payments) if payments[payee]})
+
+
+def _by_merit(
+    units: Units, openings: Mapping[str, Opening], standings: Standings, settlement: Settlement
+) -> Settlement:
+    assessment = merit.assess(units, openings, standings.of(Merit, tuple(units)))
+    standings.keep(assessment.merits)
+    return replace(settlement, scores=assessment.scores, grades=assessment.grades)
+
+
+def _by_standing(
+    units: Units, openings: Mapping[str, Opening], standings: Standings, settlement: Settlement
+) -> Settlement:
+    marks = {scorer: opening.scores for scorer, opening in openings.items()}
+    assessment = assess(units, marks, standings.of(Standing, tuple(units)))
     standings.keep(assessment.standings)
     grades = {unit: grade(standing) for unit, standing in assessment.standings.items()}
-    checking = settlement.share * (task.scoring.checking_percent or 0) // 100
+    return replace(settlement, scores=assessment.scores, gain=assessment.gain, grades=grades)
+
+
+def complete_openings(task: Task, units: Units, openings: Mapping[str, Opening]) -> dict[str, Opening]:
+    """Return the openings that count: those with every score of every update."""
+    return {
+        scorer: opening
+        for scorer, opening in openings.items()
+        if complete(units, opening.scores) and (not task.scoring.by_merit or complete(units, opening.new or {}))
+    }
+
+
+def checking_share(task: Task, share: int) -> int:
+    """Return the part of a round's share that pays for checking and scoring."""
+    return share * (task.scoring.checking_percent or 0) // 100
+
+
+def member_grades(units: Units, grades: Mapping[str, int], included: Sequence[str]) -> dict[str, int]:
+    """Return each included organisation's grade: its group's in a masked round, and average if nothing was scored."""
     earned = {member: grades[unit] for unit, members in units.items() for member in members}
-    earned = earned or dict.fromkeys(evidence.model.included, AVERAGE)
-    payments = rewards.payments(settlement.share - checking, earned, task.scoring.cap_percent)
-    for checker in evidence.model.attested_by:  # who attests later could have copied
-        if checker in marks:
-            payments[checker] = payments.get(checker, 0) + checking // len(round_.validators)
-    return replace(
-        settlement,
-        scores=assessment.scores,
-        payments={payment: payments[payment] for payment in sorted(payments) if payments[payment]},
-        gain=assessment.gain,
-        grades=grades,
-    )
+    return earned or dict.fromkeys(included, AVERAGE)
+
+
+def standing_kind(task: Task) -> type[Merit] | type[Standing]:
+    """Return the kind of record in which a task's scores add up."""
+    return Merit if task.scoring.by_merit else Standing
 
 
 def standing_keys(task: Task, round_: Round) -> list[str]:
     """Return the keys of the standings that a committed round's settlement changes."""
-    if not task.scoring.by_standing:
+    if not task.scoring.is_cumulative:
         return []
-    return [Standing.key_of(task.id, unit) for unit in scored_units(round_.included or (), round_.groups)]
+    return [standing_kind(task).key_of(task.id, unit) for unit in scored_units(round_.included or (), round_.groups)]
 
 
 def scored_units(included: Sequence[str], groups: Groups | None) -> Units:

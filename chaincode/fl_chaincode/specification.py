@@ -172,11 +172,15 @@ ROBUST: Mapping[str, RobustRule] = {
 RULES: Mapping[str, tuple[str, ...]] = {name: rule.options for name, rule in ROBUST.items()}
 
 
+CUMULATIVE = ("merit", "standing")
+SCORING = (*CUMULATIVE, "leave-one-out", "none")
+
+
 @dataclass(frozen=True)
 class ScoringSpec(Value):
-    """How contributions are scored and paid: ``{"rule": "standing" | "leave-one-out" | "none", "cap_percent"}``.
+    """How contributions are scored and paid: ``{"rule", "cap_percent"}``; `SCORING` lists the rules.
 
-    One participant earns at most cap_percent of the equal share of a round. With the rule ``standing`` there is
+    One participant earns at most cap_percent of the equal share of a round. Under ``merit`` and ``standing`` there is
     ``checking_percent`` as well: that part of a round's share pays those who check and score it.
     """
 
@@ -190,6 +194,16 @@ class ScoringSpec(Value):
     def by_standing(self) -> bool:
         """Whether scores add up over the task, instead of each round paying by its own."""
         return self.rule == "standing"
+
+    @property
+    def by_merit(self) -> bool:
+        """Whether the rule is ``merit``."""
+        return self.rule == "merit"
+
+    @property
+    def is_cumulative(self) -> bool:
+        """Whether scores add up over the task, so that its rounds are settled in their order."""
+        return self.rule in CUMULATIVE
 
 
 MASKING = 2

@@ -10,14 +10,18 @@ lift a member above the highest honest one.
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from math import isqrt
+from typing import TypeVar, cast
 
 from fl_chaincode.canonical import MAX_INTEGER
-from fl_chaincode.records import Standing
+from fl_chaincode.records import Merit, Standing
 from fl_chaincode.rewards import lower_median
 from fl_chaincode.state import Points
 
 AVERAGE = 10**6
 MAX_SCORE = 10**12  # a larger one counts as this; else one liar could make a settlement that no record can hold
+SCORERS = 2  # besides its sender, so many must score an update: one alone decides nothing
+
+Kept = TypeVar("Kept", Standing, Merit)
 
 Units = Mapping[str, tuple[str, ...]]
 """What is scored, each with the organisations whose work it is."""
@@ -42,7 +46,7 @@ class Assessment:
 
 
 class Standings:
-    """A task's standings while they change: a transaction does not read its own writes.
+    """A task's standings or merits while they change: a transaction does not read its own writes.
 
     Args:
         task: the task's id.
@@ -52,20 +56,20 @@ class Standings:
     def __init__(self, task: str, state: Points | None = None) -> None:
         self._task = task
         self._state = state
-        self._held: dict[str, Standing] = {}
-        self.changed: dict[str, Standing] = {}
+        self._held: dict[str, Standing | Merit] = {}
+        self.changed: dict[str, Standing | Merit] = {}
 
-    def of(self, names: Sequence[str]) -> dict[str, Standing]:
-        """Return the present standings of these, in their order."""
+    def of(self, kind: type[Kept], names: Sequence[str]) -> dict[str, Kept]:
+        """Return the present records of these organisations, in their order. A task has only one kind."""
         unknown = [name for name in names if name not in self._held]
-        stored = self._state.get_many(Standing, [(self._task, name) for name in unknown]) if self._state else ()
-        self._held |= {name: Standing(self._task, name, credit=0, mean=0, doubt=0) for name in unknown}
-        self._held |= {standing.participant: standing for standing in stored if standing is not None}
-        return {name: self._held[name] for name in names}
+        stored = self._state.get_many(kind, [(self._task, name) for name in unknown]) if self._state else ()
+        self._held |= {name: kind.empty(self._task, name) for name in unknown}
+        self._held |= {record.participant: record for record in stored if record is not None}
+        return {name: cast("Kept", self._held[name]) for name in names}
 
-    def keep(self, standings: Mapping[str, Standing]) -> None:
-        """Take over what a settlement has made of them."""
-        changed = {name: standing for name, standing in standings.items() if standing != self._held[name]}
+    def keep(self, records: Mapping[str, Standing | Merit]) -> None:
+        """Store what a settlement has made of them."""
+        changed = {name: record for name, record in records.items() if record != self._held[name]}
         self._held |= changed
         self.changed |= changed
 
@@ -78,12 +82,12 @@ def assess(units: Units, marks: Marks, standings: Mapping[str, Standing]) -> Ass
         marks: of all who scored every unit.
         standings: of every unit, before this round.
     """
-    limited = {scorer: {unit: _limited(given[unit], MAX_SCORE) for unit in units} for scorer, given in marks.items()}
-    gain = lower_median([sum(given.values()) for given in limited.values()])
+    bounded = {scorer: {unit: limited(given[unit], MAX_SCORE) for unit in units} for scorer, given in marks.items()}
+    gain = lower_median([sum(given.values()) for given in bounded.values()])
     scores: dict[str, int] = {}
     after = dict(standings)
     for unit, members in units.items():
-        others = sorted(given[unit] for scorer, given in limited.items() if scorer not in members)
+        others = sorted(given[unit] for scorer, given in bounded.items() if scorer not in members)
         scores[unit], after[unit] = _add(standings[unit], others, gain, gain // len(units))
     return Assessment(gain, scores, after)
 
@@ -91,13 +95,13 @@ def assess(units: Units, marks: Marks, standings: Mapping[str, Standing]) -> Ass
 def _add(before: Standing, marks: Sequence[int], gain: int, average: int) -> tuple[int, Standing]:
     """Return the mark that counts, and the standing with it."""
     half = len(marks) // 2
-    if len(marks) < 2:  # one voice decides nothing
+    if len(marks) < SCORERS:
         return 0, before
     mark = marks[half]
     apart = marks[len(marks) - half] - marks[half - 1]  # how far the middle marks differ
     credit, mean = before.credit, before.mean
     if gain > 0:
-        mark = _limited(mark, gain)
+        mark = limited(mark, gain)
         credit, mean = credit + mark, mean + average
     else:  # there was nothing to earn: only doubt grows
         apart += abs(mark)
@@ -105,9 +109,9 @@ def _add(before: Standing, marks: Sequence[int], gain: int, average: int) -> tup
     return mark, Standing(
         task=before.task,
         participant=before.participant,
-        credit=_limited(credit, MAX_INTEGER),
-        mean=_limited(mean, MAX_INTEGER),
-        doubt=_limited(isqrt(before.doubt * before.doubt + apart * apart), MAX_INTEGER),
+        credit=limited(credit, MAX_INTEGER),
+        mean=limited(mean, MAX_INTEGER),
+        doubt=limited(isqrt(before.doubt * before.doubt + apart * apart), MAX_INTEGER),
     )
 
 
@@ -125,5 +129,6 @@ def complete(units: Iterable[str], scores: Mapping[str, int]) -> bool:
     return all(unit in scores for unit in units)
 
 
-def _limited(value: int, limit: int) -> int:
+def limited(value: int, limit: int) -> int:
+    """Return the value, kept between -limit and limit."""
     return max(-limit, min(limit, value))

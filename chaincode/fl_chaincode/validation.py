@@ -8,9 +8,11 @@ from fl_chaincode.canonical import MAX_INTEGER
 from fl_chaincode.errors import FLError
 from fl_chaincode.groups import LEAST
 from fl_chaincode.specification import (
+    CUMULATIVE,
     MASKING,
     ROBUST,
     RULES,
+    SCORING,
     STEPS,
     AggregationSpec,
     CrossingSpec,
@@ -223,9 +225,9 @@ def _aggregation(fields: Fields) -> AggregationSpec:
 
 def _scoring(fields: Fields) -> ScoringSpec:
     with fields:
-        rule = fields.take("rule", args.one_of("standing", "leave-one-out", "none"))
+        rule = fields.take("rule", args.one_of(*SCORING))
         cap = fields.integer("cap_percent", 100, 100_000) if "cap_percent" in fields else 200
-        if rule != "standing":
+        if rule not in CUMULATIVE:
             return ScoringSpec(rule, cap)
         return ScoringSpec(
             rule, cap, fields.integer("checking_percent", 0, 100) if "checking_percent" in fields else 25

@@ -6,14 +6,14 @@ Scores themselves cannot be recomputed, because holdouts are private; they are h
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 
 from fabric_fl.audit.circumstances import Circumstances
 from fabric_fl.audit.finding import Finding
 from fabric_fl.ledger.status import Attested, ScoredRound, SubmittedUpdate
 from fl_chaincode import abort, hashes, selection, settlement
 from fl_chaincode.decision import current_attestations, fetched_by_quorum, proven
-from fl_chaincode.records import ABORTED, RUNNING, Head, Model, Opening, Round, Settlement, Standing, Task
+from fl_chaincode.records import ABORTED, RUNNING, Head, Merit, Model, Opening, Round, Settlement, Standing, Task
 from fl_chaincode.standings import Standings
 
 
@@ -72,7 +72,7 @@ def escrow(task: Task, head: Head, settlements: Sequence[Settlement], held: int)
         yield Finding("payments", task.sponsor, message)
 
 
-def check_standings(held: Iterable[Standing], computed: Standings) -> Iterator[Finding]:
+def check_standings(held: Iterable[Standing | Merit], computed: Standings) -> Iterator[Finding]:
     """Yield the participants whose standing on the ledger does not follow from the settlements of the task."""
     recorded = {standing.participant: standing for standing in held}
     for organisation in sorted({*recorded, *computed.changed}):
@@ -81,7 +81,9 @@ def check_standings(held: Iterable[Standing], computed: Standings) -> Iterator[F
             yield Finding("standings", organisation, f"its standing is {was}; by the opened scores it is {expected}")
 
 
-def _points(standing: Standing | None) -> str:
+def _points(standing: Standing | Merit | None) -> str:
+    if isinstance(standing, Merit):
+        return f"helped {astuple(standing.helped)}, new {astuple(standing.new)}"
     return f"{standing.credit}, {standing.mean}, {standing.doubt}" if standing else "none"
 
 
@@ -106,7 +108,7 @@ def check_selection(
     for participant in round_.selected:
         if about.declared(participant, round_.number) is False:
             yield Finding("selection", participant, "was selected and has declared no data that covers this round")
-    if task.scoring.by_standing:
+    if task.scoring.is_cumulative:
         yield from _turns(round_.turns or {}, selection.turns_after(before))
     everybody = selection.order(task.lot, round_.j, round_.base, task.trainers, round_.moved, round_.turns)
     groups = task.groups
@@ -197,6 +199,7 @@ def _scores(records: RoundRecords, openings: Mapping[str, Opening]) -> Iterator[
             opening.nonce,
             opening.scores,
             opening.metrics,
+            opening.new,
         )
         if commitment != attestation.score_commitment:
             yield Finding("scores", opening.organisation, "the opened scores are not those that were committed to")

@@ -26,7 +26,8 @@ from fabric_fl.ledger.status import ScoredRound, SubmittedUpdate
 from fabric_fl.ledger.weights import Weights
 from fabric_fl.models import CommittedModels
 from fabric_fl.statistics.studies import is_study
-from fl_chaincode.records import ABORTED, COMMITTED, RUNNING, Escrow, Head, Model, Round, Standing, Task
+from fl_chaincode.records import ABORTED, COMMITTED, RUNNING, Escrow, Head, Merit, Model, Round, Standing, Task
+from fl_chaincode.settlement import standing_kind
 from fl_chaincode.standings import Standings
 
 __all__ = ["RoundReplay", "replay", "replay_task"]
@@ -135,7 +136,7 @@ class Replay:
         committed: Model | None = None
         for round_ in self._ledger.rounds(self._task.id)[: number - 1]:
             if round_.status == COMMITTED:
-                if self._task.scoring.by_standing:  # grades follow from all rounds before
+                if self._task.scoring.is_cumulative:  # grades follow from all rounds before
                     deque(check(self._records(round_, before, refused), self._about), maxlen=0)
                 committed = self._means.models.record(round_.j)
                 refused = committed.refused
@@ -207,12 +208,12 @@ class Replay:
         return Recomputation(self._means, round_, self._start.of(round_.base), updates, directory)
 
 
-def _accounts(ledger: FLLedger, task: Task) -> tuple[tuple[ScoredRound, ...], Head, int, tuple[Standing, ...]]:
+def _accounts(ledger: FLLedger, task: Task) -> tuple[tuple[ScoredRound, ...], Head, int, tuple[Standing | Merit, ...]]:
     """Read settlements, head, escrow and standings as of one moment, also of a task that goes on meanwhile."""
     while True:
         head, held = ledger.status(task.id).head, ledger.record(Escrow.key_of(task.id))
         scores = ledger.scores(task.id).rounds
-        standings = tuple(ledger.records(Standing, {"task": task.id}) if task.scoring.by_standing else ())
+        standings = tuple(ledger.records(standing_kind(task), {"task": task.id}) if task.scoring.is_cumulative else ())
         if (ledger.status(task.id).head, ledger.record(Escrow.key_of(task.id))) == (head, held):
             return scores, head, held["amount"], standings
 

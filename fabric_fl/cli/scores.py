@@ -1,8 +1,9 @@
-"""`fabric-fl scores`: what each participant contributed to a task, and why it was paid what it was paid."""
+"""`fabric-fl scores`: what each organisation contributed to a task, and why it was paid what it was paid."""
 
 from __future__ import annotations
 
 import dataclasses
+import math
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -19,18 +20,22 @@ from fabric_fl.explain.duties import command_line
 from fabric_fl.millionths import NUM_EXAMPLES
 
 if TYPE_CHECKING:
+    from fabric_fl.explain.contributions import Contributions
+    from fabric_fl.explain.marks import Worth
     from fabric_fl.ledger import FLLedger
     from fabric_fl.ledger.refusals import Refusal
     from fabric_fl.ledger.status import ScoreBoard
     from fl_chaincode.records import Settlement, Task
 
 _HEADINGS = {NUM_EXAMPLES: "EXAMPLES"}
-_COLUMNS = ("MSP ID", "SELECTED", "ACCEPTED", "REFUSED", "MISSED")
+_COLUMNS = ("MSP ID", "SELECTED", "ACCEPTED", "REFUSED", "MISSED", "CONTRIBUTION", "SCORES", "PAID")
+_BARS = "▁▂▃▄▅▆▇█"
+_WIDTH = 50  # bars in a line at most
 
 
 @click.command()
 @click.argument("task")
-@click.option("--explain", metavar="MSP_ID", help="Show the calculation of this organisation's pay, in sentences.")
+@click.option("--explain", metavar="MSP_ID", help="Show the calculation of this organisation's payment.")
 @click.option(
     "--shapley",
     is_flag=False,
@@ -50,9 +55,9 @@ _COLUMNS = ("MSP ID", "SELECTED", "ACCEPTED", "REFUSED", "MISSED")
 def scores(
     task: str, explain: str | None, shapley: int | None, holdout: Path | None, profile: Path, out: Output
 ) -> None:
-    """Show for each participant of TASK its updates, what they were worth and what it was paid.
+    """Show each organisation's contribution to TASK and its payment, in total and round by round.
 
-    Of a task that pays by standing: each one's grade, where 1 is average, and its marks in thousandths of the loss.
+    A contribution of 1 is average.
     """
     if (shapley is None) != (holdout is None):
         raise click.UsageError("--shapley and --holdout go together: the values are measured on examples of your own.")
@@ -73,108 +78,109 @@ def scores(
         measured = _measured(session.ledger, task, settlements[-1]) if settlements else {}
         were_refused = any(participant.refused for participant in board.participants.values())
         refused = tuple(all_refusals(session.ledger, task)) if were_refused else ()
-    totals = {
-        msp_id: sum(settlement.scores.get(msp_id, 0) for settlement in settlements) for msp_id in board.participants
-    }
-    value = {
-        "task": task,
-        "participants": {
-            msp_id: {**dataclasses.asdict(participant), "score": totals[msp_id]}
-            for msp_id, participant in board.participants.items()
-        },
-        "rounds": [
-            {
-                "round": scored.round,
-                "j": scored.j,
-                "included": list(scored.included or ()),
-                "settlement": scored.settlement.to_json() if scored.settlement else None,
-            }
-            for scored in board.rounds
-        ],
-        "metrics": measured,
-        "refusals": [refusal._asdict() for refusal in refused],
-    }
-    if not record.scoring.by_standing:
-        rows = [
-            (*_counts(board, msp_id), f"{totals[msp_id] / 1e6:+.6f}", participant.paid)
-            for msp_id, participant in board.participants.items()
-        ]
-        out.table((*_COLUMNS, "SCORE", "PAID"), rows, with_decimals(value))
-        _show_refusals(refused, out)
+    from fabric_fl.explain.contributions import contributions
+    from fabric_fl.explain.marks import worth
+
+    worths = [worth(record, settlement) for settlement in settlements]
+    if out.is_json:
+        out.value(with_decimals(_for_programs(record, board, worths, measured, refused)))
         return
-    _show_standings(record, board, settlements, refused, value, out)
-    if measured and not out.is_json:
+    found = contributions(record, settlements)
+    _show_totals(record, board, worths, found)
+    _show_refusals(refused)
+    _show_curves(found)
+    if settlements:
+        _show_rounds(record, settlements, worths)
+    if measured:
         _show_metrics(record, settlements[-1].j, measured)
 
 
-def _show_refusals(refused: Sequence[Refusal], out: Output) -> None:
-    """Say why updates were refused, of each participant and reason the last time."""
+def _marks(worths: Sequence[Mapping[str, Worth]], msp_id: str) -> list[int]:
+    return [mark for settled in worths if msp_id in settled and (mark := settled[msp_id].mark) is not None]
+
+
+def _for_programs(
+    task: Task,
+    board: ScoreBoard,
+    worths: Sequence[Mapping[str, Worth]],
+    measured: Mapping[str, Mapping[str, int]],
+    refused: Sequence[Refusal],
+) -> dict[str, Any]:
+    """Return scores and grades as the ledger has them."""
+    participants = {}
+    for msp_id, participant in board.participants.items():
+        participants[msp_id] = {**dataclasses.asdict(participant), "score": sum(_marks(worths, msp_id))}
+        if task.scoring.is_cumulative:
+            grades = (settled[msp_id].grade for settled in reversed(worths) if msp_id in settled)
+            participants[msp_id]["grade"] = next(grades, None)
+    rounds = [
+        {
+            "round": scored.round,
+            "j": scored.j,
+            "included": list(scored.included or ()),
+            "settlement": scored.settlement.to_json() if scored.settlement else None,
+        }
+        for scored in board.rounds
+    ]
+    refusals = [refusal._asdict() for refusal in refused]
+    return {"task": task.id, "participants": participants, "rounds": rounds, "metrics": measured, "refusals": refusals}
+
+
+def _show_totals(task: Task, board: ScoreBoard, worths: Sequence[Mapping[str, Worth]], found: Contributions) -> None:
+    from fabric_fl.explain.pay_sentences import POINTS, masked, points
+
+    rows = []
+    for msp_id, part in board.participants.items():
+        total, marks = found.totals[msp_id], _marks(worths, msp_id)
+        scored = ("", "") if total.contribution is None else (f"{total.contribution:.2f}", points(sum(marks)))
+        rows.append((msp_id, part.selected, part.accepted, part.refused, part.missed, *scored, total.payment))
+    click.echo("\n".join(aligned([_COLUMNS, *rows])))
+    notes = [found.unscored] if found.unscored else [f"A contribution of 1 is average. {POINTS}", *masked(task)]
+    if not found.unscored and any(work.mark is None for settled in worths for work in settled.values()):
+        notes.append("An update has no score if fewer than two others scored it.")
+    click.echo("\n" + "\n".join(notes))
+
+
+def _show_refusals(refused: Sequence[Refusal]) -> None:
+    """Say why updates were refused: the last time for each participant and reason."""
     last = {(refusal.participants, refusal.code): refusal for refusal in refused}
-    if last and not out.is_json:
+    if last:
         click.echo("\nRefused updates:")
         for refusal in last.values():
             click.echo(f"  {refusal}")
 
 
-def _counts(board: ScoreBoard, msp_id: str) -> tuple[object, ...]:
-    participation = board.participants[msp_id]
-    return (msp_id, participation.selected, participation.accepted, participation.refused, participation.missed)
-
-
-def _show_standings(
-    task: Task,
-    board: ScoreBoard,
-    settlements: Sequence[Settlement],
-    refused: Sequence[Refusal],
-    value: dict[str, Any],
-    out: Output,
-) -> None:
-    from fabric_fl.explain.marks import Worth, worth
-    from fabric_fl.explain.pay_sentences import grade, masked, points
-
-    worths = [worth(task, settlement) for settlement in settlements]
-    rows = []
-    for msp_id, participant in board.participants.items():
-        known = [settled[msp_id] for settled in worths if msp_id in settled]
-        marks = [settled.mark for settled in known if settled.mark is not None]
-        grades = [settled.grade for settled in known if settled.grade is not None]
-        value["participants"][msp_id] |= {"score": sum(marks), "grade": grades[-1] if grades else None}
-        row = (*_counts(board, msp_id), grade(grades[-1]) if grades else "", points(sum(marks)) if marks else "")
-        rows.append((*row, participant.paid))
-    out.table((*_COLUMNS, "GRADE", "MARKS", "PAID"), rows, with_decimals(value))
-    _show_refusals(refused, out)
-    if out.is_json:
+def _show_curves(found: Contributions) -> None:
+    """Draw each contribution over the rounds, all on the same scale."""
+    curves, numbers = found.curves(), list(found.rounds)
+    if not curves or len(numbers) < 2:
         return
-    if told := "\n".join(masked(task)):
-        click.echo(f"\n{told}")
-    if not settlements:
-        click.echo("\nNo round has been settled yet.")
-        return
-    members = list(board.participants)
-    lines = [
-        (
-            settlement.round,
-            points(settlement.gain or 0) if settlement.grades else "",
-            settlement.share,
-            *(_earned(settlement, settled.get(who, Worth()).mark, who) for who in members),
-        )
-        for settlement, settled in zip(settlements, worths, strict=True)
+    shown = numbers[:: -math.ceil(len(numbers) / _WIDTH)][::-1]  # counted from the end, so that the newest is drawn
+    click.echo(f"\nContribution from round {shown[0]} to {shown[-1]} ({_bar(0)} is 0, {_bar(1)} is 1, {_bar(2)} is 2):")
+    width = max(map(len, curves))
+    for msp_id, curve in curves.items():
+        bars = "".join(_bar(curve[number]) if number in curve else " " for number in shown)
+        click.echo(f"{msp_id:{width}}  {bars}  {curve[numbers[-1]]:.2f}")
+
+
+def _bar(contribution: float) -> str:
+    return _BARS[min(len(_BARS) - 1, round(4 * contribution))]
+
+
+def _show_rounds(task: Task, settlements: Sequence[Settlement], worths: Sequence[Mapping[str, Worth]]) -> None:
+    from fabric_fl.explain.pay_sentences import loss_text, points
+
+    def earned(settlement: Settlement, settled: Mapping[str, Worth], msp_id: str) -> str:
+        return f"{''.join(map(points, _marks([settled], msp_id))) or '-'} / {settlement.payments.get(msp_id, 0)}"
+
+    rows = [
+        (paid.round, loss_text(paid), paid.share, *(earned(paid, settled, msp_id) for msp_id in task.trainers))
+        for paid, settled in zip(settlements, worths, strict=True)
     ]
-    if any(settlement.grades for settlement in settlements):
-        click.echo("\nGrade 1 is average. Marks are in points: thousandths of the loss on data that only scorers have.")
-    if any(work.mark is None for settled in worths for work in settled.values()):
-        click.echo("Where fewer than two others have marked an update, it has no mark and the grade stays.")
-    click.echo("\nMarks and tokens of each round:")
-    for line in aligned([("ROUND", "GAINED", "SHARE", *members), *lines]):
-        click.echo(line)
-    explained = runnable(command_line("scores", board.task, "--explain", members[0]))
-    click.echo(f"\nHow these come about: {explained}")
-
-
-def _earned(settlement: Settlement, mark: int | None, msp_id: str) -> str:
-    from fabric_fl.explain.pay_sentences import points
-
-    return f"{'-' if mark is None else points(mark)} / {settlement.payments.get(msp_id, 0)}"
+    click.echo("\nScore and payment in each round:")
+    click.echo("\n".join(aligned([("ROUND", "LOSS", "SHARE", *task.trainers), *rows])))
+    if task.scoring.rule != "none":
+        click.echo(f"\nThe calculation: {runnable(command_line('scores', task.id, '--explain', task.trainers[0]))}")
 
 
 def _measured(ledger: FLLedger, task: str, settlement: Settlement) -> dict[str, dict[str, int]]:
@@ -194,7 +200,7 @@ def _show_metrics(task: Task, j: int, measured: Mapping[str, Mapping[str, int]])
         (msp_id, *(metric_text(name, metrics[name]) if name in metrics else "" for name in names))
         for msp_id, metrics in measured.items()
     ]
-    click.echo(f"\nModel {j} on the data that each validator keeps to itself:")
+    click.echo(f"\nModel {j} on each validator's held-out records:")
     for line in aligned([("VALIDATOR", *(_HEADINGS.get(name, name.upper()) for name in names)), *rows]):
         click.echo(line)
     if note := rounding_note(task, names):
@@ -206,8 +212,8 @@ def _explain(ledger: FLLedger, task_id: str, msp_id: str, out: Output) -> None:
     from fabric_fl.explain.pay_sentences import explain
 
     task = ledger.task(task_id)
-    if not task.scoring.by_standing:
-        raise click.UsageError(f"{task_id} does not pay by standing: its table without --explain has all there is.")
+    if task.scoring.rule == "none":
+        raise click.UsageError(f"There is nothing to explain: {task_id} has the scoring rule none, and pays nothing.")
     if msp_id not in (*task.trainers, *task.validators):
         named = ", ".join(sorted({*task.trainers, *task.validators}))
         raise click.UsageError(f"{msp_id} has no part in {task_id}; there are {named}.")

@@ -6,9 +6,7 @@ from dataclasses import dataclass
 
 from fabric_fl.explain.masked import graded_together
 from fl_chaincode.records import Settlement, Task
-
-_VOICES = 2
-"""Who must have marked an update besides its sender: one voice alone decides nothing."""
+from fl_chaincode.standings import SCORERS
 
 
 @dataclass(frozen=True)
@@ -21,13 +19,13 @@ class Worth:
 
 def worth(task: Task, settlement: Settlement) -> dict[str, Worth]:
     """Return mark and grade of everybody whose work a round settled."""
-    if settlement.grades is None:  # a task that does not pay by standing has scores alone
+    if settlement.grades is None:  # only rules whose scores add up have grades
         return {msp_id: Worth(score) for msp_id, score in settlement.scores.items()}
     worths: dict[str, Worth] = {}
     for group in graded_together(task):
         first = group[0]  # the ledger names a group's mark and grade after it
         if first in settlement.scores:
-            heard = len(set(settlement.scorers) - set(group)) >= _VOICES
+            heard = len(set(settlement.scorers) - set(group)) >= SCORERS
             earned = Worth(settlement.scores[first] if heard else None, settlement.grades.get(first))
             worths |= dict.fromkeys(group, earned)
     return worths

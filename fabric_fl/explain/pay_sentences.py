@@ -1,20 +1,25 @@
-"""The calculation of somebody's pay in sentences, for a reader who has only a pocket calculator."""
+"""The calculation of an organisation's payment in sentences, for a reader who has only a pocket calculator."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from math import isqrt
 
+from fabric_fl.explain.contributions import relative
 from fabric_fl.explain.masked import graded_together
-from fabric_fl.explain.pay import RoundPay
+from fabric_fl.explain.pay import MeritRound, RoundPay
 from fabric_fl.ledger.names import called, joined, organisations
-from fl_chaincode.records import Task
+from fl_chaincode import merit
+from fl_chaincode.records import Account, Settlement, Standing, Task
+from fl_chaincode.standings import SCORERS
 
 _POINT = 1000  # a point is a thousandth of the loss, a score is in millionths
+POINTS = "Scores are in points: thousandths of the loss on the scorer's held-out records."
+_TOO_FEW = "Fewer than two others scored its update, so this round adds nothing to its points."
 
 
 def explain(task: Task, msp_id: str, rounds: Sequence[RoundPay]) -> Iterator[str]:
-    """Say line by line how an organisation's pay for a task came about."""
+    """Yield line by line how an organisation's payment for a task came about."""
     if not rounds:
         yield called(msp_id) + f" was paid nothing yet: no round of the task {task.id} has been settled."
         return
@@ -23,80 +28,148 @@ def explain(task: Task, msp_id: str, rounds: Sequence[RoundPay]) -> Iterator[str
     yield called(msp_id) + f" was paid {paid} of {shares} tokens for {rounds_of_it}."
     yield from masked(task)
     if graded_together(task):
-        yield "A point is a thousandth of the loss on the data that a scorer keeps to itself."
-    yield "Tokens are whole, so each part is rounded."
+        yield POINTS
+    yield "Tokens are whole, so each payment is rounded."
+    by_model = {round_.settlement.j: round_.settlement for round_ in rounds}
     for round_ in rounds:
         settled = round_.settlement
         yield ""
         yield f"Round {settled.round}: {round_.checking} tokens for checking and {round_.training} for training."
-        yield from ("  " + line for line in (*_checking(round_, msp_id), *_training(task, msp_id, round_)))
+        loss = _loss(by_model.get(settled.j - 1), settled)
+        yield from ("  " + line for line in (*loss, *_checking(round_, msp_id), *_training(task, msp_id, round_)))
         then = settled.payments.get(msp_id, 0)
         if then != round_.paid:
             yield f"  The ledger paid {then} tokens instead; `fabric-fl audit {task.id}` looks into it."
 
 
 def masked(task: Task) -> Iterator[str]:
-    """Say what marks and grades there are in a masked task; nothing of a plain one."""
+    """Yield how a masked task is scored; nothing for a plain one."""
     if task.masking is None:
         return
     groups = graded_together(task)
     if groups:
         members = joined("; ", map(organisations, groups))
-        yield "Updates are masked, so each group is marked as a whole. Its members share its grade: " + members + "."
+        yield "Updates are masked, so each group is scored as a whole and has one contribution: " + members + "."
     else:
-        yield "All updates are masked in one group. Nobody can read a single one, so there are no marks and no grades."
-        yield "Everybody whose update is in the model gets an equal part of the money for training."
+        yield "All updates are masked in one group. No single one can be read, so none is scored."
+        yield "Every organisation whose update is in the model gets an equal share of the tokens for training."
+
+
+def loss_text(settlement: Settlement) -> str:
+    """Return the loss of a round's model, the median of what validators measured; empty if none did."""
+    loss = settlement.metrics.get("loss")
+    return "" if loss is None else f"{loss / 1e6:.{3 if abs(loss) >= 10_000 else 6}f}"
+
+
+def _loss(before: Settlement | None, after: Settlement) -> Iterator[str]:
+    first, second = before and loss_text(before), loss_text(after)
+    if not second:
+        return
+    if not first:
+        yield f"The loss after this round is {second}. The ledger has no loss of the model before it."
+    elif first == second:
+        yield f"The loss stayed at {second}."
+    else:
+        yield f"The loss {'fell' if float(second) < float(first) else 'rose'} from {first} to {second}."
 
 
 def _checking(round_: RoundPay, msp_id: str) -> Iterator[str]:
+    if not round_.checking:
+        return
     if msp_id in round_.checkers:
         yield f"Checking: {round_.checking} / {_count(round_.validators, 'validator')} = {round_.checked} tokens."
-    elif round_.checking:
-        yield "Checking: nothing. When the model was committed, it had not both checked it and scored everybody."
+    else:
+        yield "Checking: nothing. When the model was committed, it had not both checked it and scored every update."
 
 
 def _training(task: Task, msp_id: str, round_: RoundPay) -> Iterator[str]:
-    after = round_.standing
     if msp_id not in round_.grades:
         yield "Training: nothing. No update of it is in the model."
         return
-    if after is None:
+    if round_.merit is not None:
+        yield from _merit(round_.marks, round_.merit)
+        yield from _contribution(round_, msp_id, round_.merit.results)
+    elif round_.standing is not None:
+        yield from _standing(round_, round_.standing, round_.grades[msp_id])
+        yield from _contribution(round_, msp_id, round_.grades)
+    elif task.scoring.is_cumulative:
         count = _count(len(round_.grades), "trainer")
         yield f"Training: {round_.training} / {count} = {round_.trained} tokens, because all were masked in one group."
         return
+    else:
+        yield from _leave_one_out(round_)
+    if round_.trained and round_.trained == round_.training * task.scoring.cap_percent // (100 * len(round_.grades)):
+        yield f"That is the limit: no organisation gets more than {task.scoring.cap_percent}% of an equal share."
+
+
+def _contribution(round_: RoundPay, msp_id: str, results: Mapping[str, int]) -> Iterator[str]:
+    contribution, count = f"{relative(results)[msp_id]:.2f}", len(results)
+    if any(results.values()):
+        everybody = " + ".join(map(grade, results.values()))
+        yield f"Contribution, scaled to average 1: {count} x {grade(results[msp_id])} / ({everybody}) = {contribution}."
+    elif round_.merit is not None:
+        yield "Contribution: 1, which is average, because every result is 0."
+    else:
+        yield "Training: nothing, because every result is 0."
+        return
+    yield f"Training: {round_.training} x {contribution} / {count} = {round_.trained} tokens."
+
+
+def _merit(marks: Mapping[str, int], round_: MeritRound) -> Iterator[str]:
+    accounts = round_.accounts
+    if round_.helped is None or round_.new is None:
+        yield _TOO_FEW
+    else:
+        yield from _account("How much it helped", marks, round_.helped, accounts.helped)
+        yield from _account("How much of that was new", round_.new_marks, round_.new, accounts.new)
+    helped, new = grade(merit.ratio(accounts.helped)), grade(merit.ratio(accounts.new))
+    result = grade(merit.result(accounts))
+    yield f"Result: the lower of {helped} for helping and {merit.NEW_WEIGHT} x {new} for new work is {result}."
+
+
+def _account(title: str, marks: Mapping[str, int], tally: merit.Tally, account: Account) -> Iterator[str]:
+    yield f"{title}: " + _given(marks) + "."
+    yield f"  The {_middle(marks)} score counts: {points(tally.score)}. The typical update has {points(tally.typical)}."
+    if tally.counted != tally.score:
+        yield f"  The typical update did harm too, and only harm beyond that counts: {points(tally.counted)}."
+    own, typical, neutral = points(account.own), points(account.typical), points(merit.neutral(account))
+    scale = f"{typical} + {points(account.disagreement)} / {merit.DISAGREEMENT_DIVISOR}"
+    yield f"  So far it has {own} points, and a typical member {typical}."
+    yield f"  Doubt adds neutral points to both: {points(account.doubt)}² / ({scale}) = {neutral}."
+    yield "  Ratio: " + _ratio(account.own, account.typical, merit.neutral(account), merit.ratio(account))
+
+
+def _ratio(own: int, typical: int, neutral: int, result: int) -> str:
+    limited = "" if 0 <= own + neutral <= 2 * (typical + neutral) else ", because it is kept between 0 and 2"
+    both = points(neutral)
+    return f"({both} + {points(own)}) / ({both} + {points(typical)}) = {grade(result)}{limited}.".replace("+ -", "- ")
+
+
+def _standing(round_: RoundPay, after: Standing, result: int) -> Iterator[str]:
     yield from _marks(round_)
-    both = points(2 * after.doubt)
-    own, average = points(after.credit), points(after.mean)
+    own, average, both = points(after.credit), points(after.mean), points(2 * after.doubt)
     yield f"So far it has {own} points, and an average organisation {average}. Doubt adds {both} to either."
     if 2 * after.doubt + after.mean:
-        yield f"Grade: ({both} + {own}) / ({both} + {average}) = {grade(round_.grades[msp_id])}."
+        yield "Result: " + _ratio(after.credit, after.mean, 2 * after.doubt, result)
     else:
-        yield "Grade: 1, which is average, because there is nothing to compare."
-    everybody = " + ".join(grade(value) for value in round_.grades.values())
-    yield f"Training: {round_.training} x {grade(round_.grades[msp_id])} / ({everybody}) = {round_.trained} tokens."
-    most = round_.training * task.scoring.cap_percent // (100 * len(round_.grades))
-    if round_.trained == most:
-        yield f"That is the most that anybody gets: {task.scoring.cap_percent} % of an equal share."
+        yield "Result: 1, because there is nothing to compare."
 
 
 def _marks(round_: RoundPay) -> Iterator[str]:
-    if len(round_.marks) < 2:
-        yield "Fewer than two others marked its update, so its grade stays."
+    if len(round_.marks) < SCORERS:
+        yield _TOO_FEW
         return
-    ordered = sorted(round_.marks.items(), key=lambda item: (-item[1], item[0]))
-    given = joined(", ", (f"{points(mark)} by " + called(scorer) for scorer, mark in ordered))
-    gain = round_.settlement.gain or 0
+    gain, counting = round_.settlement.gain or 0, sorted(round_.marks.values())[len(round_.marks) // 2]
+    yield "Scores for what was new since the round before: " + _given(round_.marks) + "."
     if gain > 0:
-        which = "higher" if len(round_.marks) == 2 else "middle" if len(round_.marks) % 2 else "upper middle"
-        limit = "" if round_.mark == _counting(round_) else ", but for no more than the round gained"
-        yield "Marks: " + given + f". The {which} one counts{limit}: {points(round_.mark)} points."
-        yield f"The round gained {points(gain)} points, of which an average update has {points(round_.average)}."
-        doubt = f"The middle marks differ by {points(round_.apart)}"
+        limit = "" if round_.mark == counting else ", but for no more than all updates together"
+        yield f"The {_middle(round_.marks)} score counts{limit}: {points(round_.mark)} points."
+        yield f"All updates together have {points(gain)} points, and an average one {points(round_.average)}."
+        doubt = f"The middle scores differ by {points(round_.apart)}"
     else:
-        yield "Marks: " + given + ". The round gained nothing, so nobody earns or loses points."
-        counts = abs(_counting(round_))
-        between = points(round_.apart - counts)
-        doubt = f"So they are doubt: {between} between them + {points(counts)} = {points(round_.apart)}"
+        yield f"All updates together have {points(gain)} points for what was new, so no points are earned or lost."
+        between = points(round_.apart - abs(counting))
+        doubt = f"The scores become doubt: {between} between them + {points(abs(counting))} = {points(round_.apart)}"
     before = round_.before.doubt if round_.before else 0
     if before and round_.apart:
         total = points(isqrt(before**2 + round_.apart**2))
@@ -105,9 +178,25 @@ def _marks(round_: RoundPay) -> Iterator[str]:
         yield f"{doubt}. This is doubled."
 
 
-def _counting(round_: RoundPay) -> int:
-    """Return the middle mark, of an even number the higher of the middle two."""
-    return sorted(round_.marks.values())[len(round_.marks) // 2]
+def _leave_one_out(round_: RoundPay) -> Iterator[str]:
+    if round_.marks:
+        yield "What the model would lose without its update: " + _given(round_.marks) + "."
+        yield f"The {_middle(round_.marks, 'lower')} score counts: {points(round_.mark)} points."
+    if round_.mark <= 0:
+        yield "Training: nothing, because only a score above 0 is paid."
+        return
+    positive = " + ".join(points(score) for score in round_.grades.values() if score)
+    yield f"Training: {round_.training} x {points(round_.mark)} / ({positive}) = {round_.trained} tokens."
+
+
+def _given(marks: Mapping[str, int]) -> str:
+    ordered = sorted(marks.items(), key=lambda item: (-item[1], item[0]))
+    return joined(", ", (f"{points(mark)} by " + called(scorer) for scorer, mark in ordered))
+
+
+def _middle(marks: Mapping[str, int], side: str = "higher") -> str:
+    """Return which score counts: the middle one, or of an even number that on one side of the middle."""
+    return "middle" if len(marks) % 2 else side if len(marks) == 2 else f"{side} middle"
 
 
 def points(score: int) -> str:
@@ -118,7 +207,7 @@ def points(score: int) -> str:
 
 
 def grade(value: int) -> str:
-    """Write a grade; 1 is average."""
+    """Write a grade or ratio that is given in millionths."""
     return f"{value / 1e6:.2f}"
 
 

@@ -89,6 +89,7 @@ class ScoreEntry:
     nonce: str
     scores: dict[str, int]
     metrics: dict[str, int]
+    new: dict[str, int] | None = None  # only under the rule merit
 
     def __repr__(self) -> str:
         return f"ScoreEntry(result={self.result[:12]}…, scores of {len(self.scores)})"
@@ -248,7 +249,8 @@ class Journal:
 
     def record_scores(self, round_number: int, attempt: int, entry: ScoreEntry) -> None:
         """Record scores and their nonce; they are on the disk when this returns."""
-        _write(self.folder(round_number) / f"scores-{attempt}.json", asdict(entry))
+        fields = {name: value for name, value in asdict(entry).items() if value is not None}
+        _write(self.folder(round_number) / f"scores-{attempt}.json", fields)
 
     def passed(self) -> dict[str, Any] | None:
         """Return what was recorded of the rounds past the horizon, or None."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Mapping
+from dataclasses import replace
 
 from fabric_fl.aggregation import AggregationResult, AggregationWorker, ModelBlob, RoundInputs, Tensors, UpdateInput
 from fabric_fl.aggregation.rounds import summands
@@ -27,10 +28,9 @@ class Scorer:
     """Score each round once: what was journaled is what will be opened.
 
     Attributes:
-        by_standing: Whether the task pays by standing. Then updates are compared with those of the last committed
-            round.
-        seconds: How long the last round's scoring took. By standing, who scores longer than a commit waits is not paid
-            for it.
+        is_cumulative: Whether scores add up over the task. Then updates are compared with those of the last committed
+            round, and an organisation that is still scoring when the model is committed is not paid for checking.
+        seconds: How long the last round's scoring took.
 
     Args:
         participation: The organisation's means.
@@ -43,7 +43,7 @@ class Scorer:
         self._scored: dict[int, tuple[Row, ...]] = {}  # the newest round's updates, which the next one is held to
         self._held = Held()
         self._examples: int | None = None  # of the holdout, which stays the same
-        self.by_standing = participation.task.scoring.by_standing
+        self.is_cumulative = participation.task.scoring.is_cumulative
         self.seconds = 0.0
 
     def score(self, round_: Round, inputs: RoundInputs, result: AggregationResult) -> ScoreEntry | None:
@@ -60,13 +60,16 @@ class Scorer:
             return entry
         began = time.monotonic()
         try:
-            scored = self._gains(round_, inputs, result) if self.by_standing else self._effects(round_, inputs, result)
+            scored = (
+                self._gains(round_, inputs, result) if self.is_cumulative else self._effects(round_, inputs, result)
+            )
         except DataError as error:
             if error.code == "FL-DATA-HOLDOUT":  # an organisation without a holdout validates, and scores nobody
                 return None
             raise
         self.seconds = time.monotonic() - began
-        entry = ScoreEntry(result.result, new_nonce(), dict(scored.scores), self._opened(round_, scored.metrics))
+        metrics, new = self._opened(round_, scored.metrics), None if scored.new is None else dict(scored.new)
+        entry = ScoreEntry(result.result, new_nonce(), dict(scored.scores), metrics, new)
         part.journal.record_scores(round_.number, round_.attempt, entry)
         part.done("scored", round_.number)
         return entry
@@ -85,10 +88,18 @@ class Scorer:
         self._scored = {
             round_.number: inputs.rows([update for update in inputs.updates if update.participant in result.included])
         }
-        scored = score_gains(inputs, result, earlier, self._evaluate, method and gradient, self._held)
+        scored = score_gains(
+            inputs,
+            result,
+            earlier,
+            self._evaluate,
+            method and gradient,
+            self._held,
+            merit=self._part.task.scoring.by_merit,
+        )
         examples = self._holdout_examples(round_)
         count = {} if examples is None else {NUM_EXAMPLES: 10**6 * examples}
-        return Scores(scored.scores, {**scored.metrics, **count})
+        return replace(scored, metrics={**scored.metrics, **count})
 
     def _opened(self, round_: Round, metrics: Mapping[str, int]) -> dict[str, int]:
         """Return the metrics as they will be opened: in a masked task they tell little of the people in the holdout."""

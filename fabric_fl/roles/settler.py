@@ -52,8 +52,8 @@ class SettlerRole:
             part.ledger.open_scores(part.task.id, round_.number, **opening)
             part.done("opened", round_.number)
             return True
-        if part.task.scoring.by_standing and unsettled is not status.unsettled[0]:
-            return False  # standings add up in the order of the rounds
+        if part.task.scoring.is_cumulative and unsettled is not status.unsettled[0]:
+            return False  # scores add up in the order of the rounds
         everybody = len(unsettled.attestations) == len(round_.validators)
         if (everybody or waited) and self._opened(unsettled):
             return self._settle(round_.number)
@@ -91,4 +91,5 @@ class SettlerRole:
             return None
         if not set(entry.scores) <= set(round_.included or ()):  # outvoted: nobody else had such an update
             return None
-        return {"nonce": entry.nonce, "scores": entry.scores, "metrics": entry.metrics}
+        new = {} if entry.new is None else {"new": entry.new}
+        return {"nonce": entry.nonce, "scores": entry.scores, "metrics": entry.metrics, **new}

@@ -199,7 +199,7 @@ class TrainerRole:
             return
         alone = task.masking is not None and task.masking.groups == 1  # one sum has nothing to be compared with
         by_losses = (
-            scores and not alone and (offered(trainer, "holdout_gradient") is None or not task.scoring.by_standing)
+            scores and not alone and (offered(trainer, "holdout_gradient") is None or not task.scoring.is_cumulative)
         )
         rehearse(trainer, self._part.training, model, compares=by_losses or task.worst is not None)
 

@@ -345,7 +345,7 @@ class ValidatorRole:
                 "score_commitment": None
                 if scores is None
                 else hashes.score_commitment(
-                    part.task.id, round_.number, part.msp_id, scores.nonce, scores.scores, scores.metrics
+                    part.task.id, round_.number, part.msp_id, scores.nonce, scores.scores, scores.metrics, scores.new
                 ),
                 "openings": self._openings(status),
             },
@@ -385,8 +385,8 @@ class ValidatorRole:
         round_ = status.round
         rank = self._rank(proven, round_.number)
         complete = len(current_attestations(round_, status.attestations)) == len(round_.validators)
-        # by standing a commit leaves out of the pay whoever still scores, so it waits as long as scoring took here
-        scoring = self._scorer.seconds if self._scorer.by_standing else 0.0
+        # A validator that is still scoring at the commit is not paid for checking, so wait as long as it took here.
+        scoring = self._scorer.seconds if self._scorer.is_cumulative else 0.0
         grace = 0.0 if complete else max(_GRACE_S, scoring)
         since = self._quorum_since.setdefault((round_.number, round_.attempt), time.monotonic())
         return since + grace + rank * _TURN_S - time.monotonic()
@@ -421,11 +421,11 @@ class ValidatorRole:
     def _release(self, number: int) -> None:
         """Give back the memory that holds what earlier rounds than the number-th were computed from.
 
-        Meanwhile the sum of this round needs the processors, and the disk has nothing to do. By standing large updates
-        of the round before are read once more. Files of small models take little memory, and each would be waited for
-        until it is on the disk.
+        Meanwhile the sum of this round needs the processors, and the disk has nothing to do. If scores add up, large
+        updates of the round before are read once more. Files of small models take little memory, and each would be
+        waited for until it is on the disk.
         """
-        first = number - 1 if self._scorer.by_standing else number
+        first = number - 1 if self._scorer.is_cumulative else number
         over = [computed for (earlier, _), computed in self._computed.items() if earlier < first]
         digests = [digest for computed in over for digest in computed.read]
         if digests and self._part.task.model.size >= _MUCH:

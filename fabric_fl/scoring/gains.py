@@ -3,13 +3,18 @@
 With k updates u_i, each taken as a movement of the weights, whatever number of examples it claims:
 
     d_i   = u_i * min(1, 1.5 * median length / |u_i|) / k
-    new_i = d_i without its projection on the updates of the last committed round
     g     = gradient of the holdout's loss halfway, at base + 1/2 * (sum of all d_i)
-    score = min(-g.d_i, -g.new_i)
+    new_i = d_i without its projection on what every member already knew
+
+    helped = -g.d_i
+    new    = min(helped, -g.new_i)
+
+The rule `merit` uses both scores. Known to it are the updates of the last committed round and the model itself, because
+shrinking a random first model helps and needs no data. The rule `standing` uses only `new`, and knows only the updates.
 
 One gradient serves any number of updates. From halfway the slope along a movement is the change of the loss between its
 two ends, up to the third order. An update is compared with sending zero, so that equal organisations do not look
-redundant. Who sends again what everybody has read earns nothing, because nothing of it is new.
+redundant. A copy of what all members have read earns nothing, because none of it is new.
 """
 
 from __future__ import annotations
@@ -20,6 +25,7 @@ from concurrent.futures import ThreadPoolExecutor
 import numpy as np
 
 from fabric_fl.aggregation import AggregationResult, ModelBlob, RoundInputs, Tensors
+from fabric_fl.aggregation.tensors import Array
 from fabric_fl.millionths import millionths
 from fabric_fl.scoring.leave_one_out import Scores
 from fabric_fl.scoring.updates import Float64, Held, Row, Updates
@@ -32,6 +38,8 @@ _DEPENDENT = 1e-5
 
 Gradient = Callable[[ModelBlob], Tensors]
 Loss = Callable[[ModelBlob], float]
+Measured = tuple[list[float], list[float]]
+"""How much each update helped, and how much of that was new, in units of the loss."""
 
 
 def score_gains(
@@ -41,6 +49,8 @@ def score_gains(
     evaluate: Callable[[ModelBlob], Mapping[str, float]],
     gradient: Gradient | None = None,
     held: Held | None = None,
+    *,
+    merit: bool = False,
 ) -> Scores:
     """Score a round that was just aggregated; of a masked one each group, under the name of its first member.
 
@@ -53,6 +63,7 @@ def score_gains(
         evaluate: Metrics of a model on the holdout, `loss` among them.
         gradient: Of that loss by the weights, if the trainer can tell.
         held: What was read for the round before, and keeps what is read for this one.
+        merit: Whether to give the two scores of the rule `merit`, and not the one of `standing`.
 
     Raises:
         BlobError: A file is not what it was.
@@ -69,45 +80,85 @@ def score_gains(
         metrics = {name: millionths(value) for name, value in sorted(evaluate(after).items())}
     if alone:
         return Scores({}, metrics)
-    updates = reading.result()
-    gained = gains(updates, len(rows), inputs.f, base, lambda model: evaluate(model)["loss"], gradient)
-    if gained is None:
+    movements = Movements(reading.result(), len(rows), inputs.f, base, model_is_known=merit)
+    measured = movements.scores(lambda model: evaluate(model)["loss"], gradient)
+    if measured is None:
         return Scores({}, metrics)
-    return Scores({row[0].participant: millionths(gain) for row, gain in zip(rows, gained, strict=True)}, metrics)
+    helped, new = (
+        {row[0].participant: millionths(gain) for row, gain in zip(rows, values, strict=True)} for values in measured
+    )
+    return Scores(helped, metrics, new) if merit else Scores(new, metrics)
 
 
 def gains(
     updates: Updates, count: int, f: int, base: ModelBlob, loss: Loss, gradient: Gradient | None = None
 ) -> list[float] | None:
-    """Compute the gains of a round's updates, in units of the loss; None where these are not finite numbers.
+    """Return the scores of the rule `standing`, in units of the loss. `Movements` describes the arguments."""
+    measured = Movements(updates, count, f, base, model_is_known=False).scores(loss, gradient)
+    return None if measured is None else measured[1]
+
+
+class Movements:
+    """Each d_i and new_i of a round, as multiples of the updates and, in a last column, of the model's weights.
 
     Args:
-        updates: Of this round, then those of the last committed one; initial minus final weights.
+        updates: This round's, then those of the last committed round; initial minus final weights.
         count: How many are of this round.
         f: Fraction bits of the quantisation.
         base: The model that this round's updates were made from.
-        loss: Of a model on the holdout.
-        gradient: Of that loss by the weights. Without it the loss is measured at both ends of every movement.
+        model_is_known: Whether merely scaling the model counts as not new.
     """
-    products = updates.products()
-    movements = _movements(products, count) * 2.0**-f
-    news = _without_known(movements, products, count)
-    middle = 0.5 * movements.sum(axis=0)
-    weights = base.tensors.flat().astype(np.float32, copy=False)
 
-    def moved(movement: Float64) -> ModelBlob:
-        return ModelBlob(base.layout.split(weights + updates.combined(movement)))
+    def __init__(self, updates: Updates, count: int, f: int, base: ModelBlob, *, model_is_known: bool) -> None:
+        self._updates, self._layout = updates, base.layout
+        self._weights = base.tensors.flat().astype(np.float32, copy=False)
+        self._model_is_known = model_is_known
+        products = np.pad(updates.products(), (0, 1))
+        if model_is_known:
+            with np.errstate(all="ignore"):
+                along = self._along(self._weights)
+            if np.isfinite(along).all():  # weights near the largest float32 overflow
+                products[-1] = products[:, -1] = along
+        self._whole = _movements(products, count) * 2.0**-f
+        self._new = _without_known(self._whole, products, count)
+        self._middle = 0.5 * self._whole.sum(axis=0)
 
-    def gained(movement: Float64) -> float:
-        return loss(moved(middle - 0.5 * movement)) - loss(moved(middle + 0.5 * movement))
+    def scores(self, loss: Loss, gradient: Gradient | None = None) -> Measured | None:
+        """Return how much each update helped and how much of that was new; None if these are not finite.
 
-    with np.errstate(all="ignore"):  # what is not finite is found below
-        if gradient is None:
-            values = np.array([min(gained(whole), gained(new)) for whole, new in zip(movements, news, strict=True)])
-        else:
-            slopes = updates.along(gradient(moved(middle)).flat())
-            values = np.minimum(-(movements @ slopes), -(news @ slopes))
-    return values.tolist() if np.isfinite(values).all() else None
+        Args:
+            loss: The loss of a model on the held-out records.
+            gradient: Its gradient by the weights. Without it, the loss is measured at both ends of every movement.
+        """
+
+        def gained(movement: Float64) -> float:
+            return loss(self._moved(self._middle - 0.5 * movement)) - loss(self._moved(self._middle + 0.5 * movement))
+
+        with np.errstate(all="ignore"):  # what is not finite is found below
+            if gradient is not None:
+                return self.scores_by_slope(gradient(self.halfway()).flat())
+            return _finite(*(np.array([gained(movement) for movement in kind]) for kind in (self._whole, self._new)))
+
+    def halfway(self) -> ModelBlob:
+        """Return the model at which the gradient is measured."""
+        return self._moved(self._middle)
+
+    def scores_by_slope(self, gradient: Array) -> Measured | None:
+        """Return the scores from the gradient at `halfway`, `[weights]`."""
+        slopes = self._along(gradient)
+        return _finite(-(self._whole @ slopes), -(self._new @ slopes))
+
+    def _along(self, direction: Array) -> Float64:
+        of_model = np.einsum("i,i", self._weights, direction, dtype=np.float64) if self._model_is_known else 0.0
+        return np.append(self._updates.along(direction), of_model)
+
+    def _moved(self, movement: Float64) -> ModelBlob:
+        scaled = self._weights * np.float32(1 + movement[-1]) if movement[-1] else self._weights
+        return ModelBlob(self._layout.split(scaled + self._updates.combined(movement[:-1])))
+
+
+def _finite(helped: Float64, new: Float64) -> Measured | None:
+    return (helped.tolist(), np.minimum(helped, new).tolist()) if np.isfinite([helped, new]).all() else None
 
 
 def _movements(products: Float64, count: int) -> Float64:

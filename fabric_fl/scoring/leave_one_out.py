@@ -26,14 +26,17 @@ class Scores:
     Attributes:
         scores: Millionths of loss by participant; positive where its update helped.
         metrics: Of the next model, in millionths.
+        new: Under the rule `merit`, how much of each score was new; else None.
     """
 
     scores: Mapping[str, int]
     metrics: Mapping[str, int]
+    new: Mapping[str, int] | None = None
 
     def to_record(self) -> dict[str, Any]:
         """Return what is committed to and later opened."""
-        return {"metrics": dict(self.metrics), "scores": dict(self.scores)}
+        new = {} if self.new is None else {"new": dict(self.new)}
+        return {"metrics": dict(self.metrics), "scores": dict(self.scores), **new}
 
 
 def leave_one_out(included: Iterable[str], loss: Callable[[frozenset[str]], float]) -> dict[str, int]:

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import logging
+
 from fabric_fl.blobs import BlobStore
+from fabric_fl.explain.contributions import creation_notices
 from fabric_fl.explain.duties import command_line
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.paying import entries_covering, pay_from
@@ -14,9 +17,13 @@ from fl_chaincode.records import Task
 
 __all__ = ["create_task", "entries_covering", "require_funds"]
 
+_log = logging.getLogger(__name__)
+
 
 def create_task(ledger: FLLedger, store: BlobStore, msp_id: str, draft: TaskDraft) -> Task:
     """Publish the initial model in the organisation's own store, then create the task; repeating it changes nothing.
+
+    Logs a warning if the task's payments will not follow contributions.
 
     Args:
         ledger: In the name of the sponsor.
@@ -33,7 +40,10 @@ def create_task(ledger: FLLedger, store: BlobStore, msp_id: str, draft: TaskDraf
     # first, so that nobody reads a task whose model is nowhere
     store.put(draft.initial)
     budget = draft.spec["budget"]
-    return pay_from(ledger, msp_id, budget, lambda inputs: ledger.create_task(draft.spec, inputs))
+    created = pay_from(ledger, msp_id, budget, lambda inputs: ledger.create_task(draft.spec, inputs))
+    for notice in creation_notices(created):
+        _log.warning("%s", notice)
+    return created
 
 
 def checked_draft(

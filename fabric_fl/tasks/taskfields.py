@@ -9,7 +9,7 @@ from typing import Any
 
 from fabric_fl.millionths import ERRORS
 from fabric_fl.tasks.drawing import drawn_validators
-from fl_chaincode.specification import RULES, STEPS
+from fl_chaincode.specification import CUMULATIVE, RULES, STEPS
 
 _TOGETHER = 8
 """How many trainers take part in each round, at most, if the file does not say it."""
@@ -93,7 +93,8 @@ FIELDS: Mapping[str, TaskField] = {
     "rounds": TaskField("after how many models the task ends", 20, private=6),
     "stop": TaskField("when it ends earlier, see below", otherwise="never"),
     "start": TaskField(
-        "`joined`: when all trainers have joined; or `at once`", otherwise="`joined` where it pays by `standing`"
+        "`joined`: when all trainers have joined; or `at once`",
+        otherwise="`joined` under the rules `merit` and `standing`",
     ),
     "patience_s": TaskField("how many seconds processes wait for each other before they vote to go on", 300),
     "training": TaskField(
@@ -119,7 +120,10 @@ FIELDS: Mapping[str, TaskField] = {
         "`false`: after the last model nobody adds up [whether it was worth it](data.md#was-it-worth-it) for all",
         otherwise="with `masking` and `data` everybody does, unless there is `privacy`",
     ),
-    "scoring": TaskField("how work is graded and paid: `standing`, `leave-one-out` or `none`", {"rule": "standing"}),
+    "scoring": TaskField(
+        "how updates are [scored and paid](pay.md): `merit` (recommended), `standing`, `leave-one-out` or `none`",
+        {"rule": "standing"},
+    ),
     "budget": TaskField("tokens that the sponsor pays, in equal parts for each round", 0),
     "horizon_rounds": TaskField(
         "for how many models everybody keeps the updates, so that rounds can be recomputed",
@@ -189,7 +193,7 @@ def with_defaults(given: Mapping[str, Any]) -> dict[str, Any]:
         spec["min_updates"] = _fewest(spec)
     if "horizon_rounds" not in given:
         spec["horizon_rounds"] = _horizon(spec)
-    if _inner(spec, "scoring", "rule") == "standing" or "privacy" in spec:  # its sponsor rehearses before it joins
+    if _inner(spec, "scoring", "rule") in CUMULATIVE or "privacy" in spec:  # its creator rehearses before it joins
         spec.setdefault("start", "joined")
     return spec
 

@@ -208,6 +208,7 @@ class Scenario:
         wrong: str = "",
         version: int = 1,
         scores: Mapping[str, int] | None = None,
+        new: Mapping[str, int] | None = None,
         openings: Sequence[Mapping[str, Any]] = (),
     ) -> dict[str, Any]:
         """What an organisation attests; `wrong` makes its sum another one."""
@@ -222,7 +223,7 @@ class Scenario:
         commitment = None
         if scores is not None:
             nonce, metrics = self.score_nonce(who, number, task), self.metrics_of(who, number)
-            commitment = score_commitment(task, number, who, nonce, scores, metrics)
+            commitment = score_commitment(task, number, who, nonce, scores, metrics, new)
         return {
             "attempt": attempt,
             "version": version,

@@ -207,16 +207,18 @@ ENDS = (
 STANDINGS = (
     Mutant("the lower of the middle marks counts", "standings", "mark = marks[half]", "mark = marks[half - 1]"),
     Mutant("one marks oneself", "standings", " if scorer not in members)", ")"),
-    Mutant("one voice decides", "standings", "if len(marks) < 2:", "if not marks:"),
-    Mutant("a mark may exceed what the round gained", "standings", "mark = _limited(mark, gain)", "pass"),
+    Mutant("one voice decides", "standings", "if len(marks) < SCORERS:", "if not marks:"),
+    Mutant("a mark may exceed what the round gained", "standings", "mark = limited(mark, gain)", "pass"),
     Mutant("a round without gain is no reason to doubt", "standings", "apart += abs(mark)", "pass"),
-    dropped("a later round is settled first", "settlement", "task.scoring.by_standing and number != head.unsettled[0]"),
+    dropped(
+        "a later round is settled first", "settlement", "task.scoring.is_cumulative and number != head.unsettled[0]"
+    ),
     Mutant("who leaves one out is heard", "standings", "all(unit in scores for unit in units)", "bool(scores)"),
     Mutant(
         "who attests late is paid for checking",
         "settlement",
         "for checker in evidence.model.attested_by:",
-        "for checker in marks:",
+        "for checker in openings:",
     ),
     Mutant("those who trained most come first", "selection", "(often.get(trainer, 0),", "(-often.get(trainer, 0),"),
     Mutant(

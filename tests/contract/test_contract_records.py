@@ -19,6 +19,7 @@ from fl_chaincode.records import (
     Join,
     Masking,
     Model,
+    Opening,
     Participant,
     Reveal,
     Round,
@@ -43,6 +44,7 @@ LATER = {  # fields that came after the first release of a record
     Model: ("declarations", "revoked"),
     Settlement: ("gain", "grades"),
     Join: ("approval",),
+    Opening: ("new",),
 }
 PREFIXES = {kind.PREFIX: kind for kind in ALL}
 
@@ -84,6 +86,15 @@ def state() -> dict[str, bytes]:
     for organisation in scenario.organisations:
         scenario.open(organisation, 1, scores)
     scenario.call(ORG1, "rounds:Settle", TASK, 1)
+    scenario.create(id="merit", rounds=1, scoring={"rule": "merit"})
+    scenario.submit_and_reveal(1, "merit")
+    for organisation in scenario.organisations:
+        scenario.attest(organisation, 1, "merit", scores=scores, new=scores)
+    scenario.call(ORG1, "rounds:Commit", "merit", 1, scenario.aggregate(1, task="merit"))
+    for organisation in scenario.organisations:
+        opening = scenario.score_opening(organisation, 1, scores, "merit") | {"new": scores}
+        scenario.call(organisation, "scores:Open", "merit", 1, opening)
+    scenario.call(ORG1, "rounds:Settle", "merit", 1)
     model = scenario.read("models:Latest", TASK)["digest"]
     scenario.call(ORG1, "validations:Submit", TASK, validation(model=model))
     entry = scenario.read("tokens:Entries", ORG1)[0]

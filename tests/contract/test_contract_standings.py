@@ -21,7 +21,7 @@ A, B, C = ORG1, ORG2, ORG3
 Marks = dict[str, dict[str, int]]
 STANDING = {"rule": "standing", "checking_percent": 25, "cap_percent": 200}
 PAGE = (Path(__file__).parents[2] / "docs" / "protocol.md").read_text()
-(RULE,) = re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
+_, RULE = re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 
 
 def points(*given: tuple[int, int, int]) -> Marks:

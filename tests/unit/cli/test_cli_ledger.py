@@ -277,13 +277,23 @@ def test_watching_misses_nothing_that_happens_while_it_looks(created):
 
 
 def test_scores_sum_what_the_others_found_and_what_was_paid(call, settled):
-    header, *rows = call("scores", "task-1").stdout.splitlines()
-    assert header.split() == ["MSP", "ID", "SELECTED", "ACCEPTED", "REFUSED", "MISSED", "SCORE", "PAID"]
+    header, *rows = call("scores", "task-1").stdout.split("\n\n")[0].splitlines()
+    assert header.split() == [
+        "MSP",
+        "ID",
+        "SELECTED",
+        "ACCEPTED",
+        "REFUSED",
+        "MISSED",
+        "CONTRIBUTION",
+        "SCORES",
+        "PAID",
+    ]
     # medians of the others' votes: 1, 1 and 2 millionths; 90 tokens as 1 : 1 : 2, below the cap of twice 30
-    assert [(row.split()[0], row.split()[5], row.split()[6]) for row in rows] == [
-        ("Org1MSP", "+0.000001", "23"),
-        ("Org2MSP", "+0.000001", "22"),
-        ("Org3MSP", "+0.000002", "45"),
+    assert [(row.split()[0], *row.split()[5:]) for row in rows] == [
+        ("Org1MSP", "0.75", "0.001", "23"),
+        ("Org2MSP", "0.75", "0.001", "22"),
+        ("Org3MSP", "1.50", "0.002", "45"),
     ]
     value = json.loads(call("scores", "task-1", "--format", "json").stdout)
     assert value["participants"]["Org3MSP"]["score"] == 2

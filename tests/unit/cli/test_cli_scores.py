@@ -1,4 +1,4 @@
-"""`fabric-fl scores` of a task that pays by standing: docs/pay.md's example, on the contract's real rules in memory."""
+"""`fabric-fl scores` under each rule, on the contract's real rules in memory."""
 
 import json
 
@@ -25,7 +25,7 @@ training: {optimizer: sgd, learning_rate: "0.05", epochs: 1, batch_size: 16}
 server: {step: fedavg, learning_rate: "1"}
 quantisation: {f: 24, bound: 134217728}
 max_examples: 1000
-scoring: {rule: standing, checking_percent: 25, cap_percent: 200}
+scoring: {rule: standing}
 budget: 900
 horizon_rounds: 10
 """
@@ -48,13 +48,21 @@ def send(clients, number):
         client.reveal_update("task-1", number, digest=f"{place:064x}", size=200, num_examples=10, nonce="0" * 64)
 
 
-def play(clients, number, marks):
+def play(clients, number, marks, rule):
     """Take a round through from the updates to its settlement."""
     send(clients, number)
     base = clients["Org1MSP"].status("task-1").round.base
     model, state = f"{number:064x}", "b" * 64
+    opened = {}
     for msp_id, client in clients.items():
         scores = dict(zip(ORGANISATIONS, marks[msp_id], strict=True))
+        metrics = METRICS if number == 2 else METRICS | {"loss": 400_000}
+        opened[msp_id] = {
+            "nonce": NONCE,
+            "scores": scores,
+            "metrics": metrics,
+            "new": scores if rule == "merit" else None,
+        }
         attestation = {
             "attempt": 1,
             "version": 1,
@@ -65,49 +73,54 @@ def play(clients, number, marks):
             "state": state,
             "fetched": [f"{number:064x}" for number in (1, 2, 3)],
             "proof": proof("task-1", number, 1, msp_id, AGGREGATE),
-            "score_commitment": score_commitment("task-1", number, msp_id, NONCE, scores, METRICS),
+            "score_commitment": score_commitment("task-1", number, msp_id, **opened[msp_id]),
             "openings": [],
         }
         client.attest("task-1", number, attestation)
     clients["Org1MSP"].commit("task-1", number, AGGREGATE)
     for msp_id, client in clients.items():
-        scores = dict(zip(ORGANISATIONS, marks[msp_id], strict=True))
-        client.open_scores("task-1", number, nonce=NONCE, scores=scores, metrics=METRICS)
+        client.open_scores("task-1", number, **opened[msp_id])
     clients["Org1MSP"].settle("task-1", number)
 
 
 @pytest.fixture
-def paid(call, clients, tmp_path):
+def rule():
+    return "standing"
+
+
+@pytest.fixture
+def paid(call, clients, tmp_path, rule):
     weights = aggregation.Tensors.in_order([("kernel", np.arange(6, dtype=np.float32).reshape(2, 3))])
     (tmp_path / "initial.safetensors").write_bytes(aggregation.encode(aggregation.ModelBlob(weights)))
     (tmp_path / "model.json").write_text('{"layers":[2,3]}\n')
-    (tmp_path / "task.yaml").write_text(TASK)
+    (tmp_path / "task.yaml").write_text(TASK.replace("standing", rule))
     for client in clients.values():
         client.issue("first", "Org1MSP", 900)
     created = call("task", "create", tmp_path / "task.yaml")
     assert created.exit_code == 0, created.stderr
-    play(clients, 1, MARKS)
-    play(clients, 2, {"Org1MSP": (0, 0, 0), "Org2MSP": (-20_000, 0, 0), "Org3MSP": (-30_000, 5_000, 0)})
+    play(clients, 1, MARKS, rule)
+    play(clients, 2, {"Org1MSP": (0, 0, 0), "Org2MSP": (-20_000, 0, 0), "Org3MSP": (-30_000, 5_000, 0)}, rule)
     return clients
 
 
-def test_the_table_has_grades_marks_gains_and_tokens(call, paid):
-    people, units, rounds, why, metrics = call("scores", "task-1").stdout.strip().split("\n\n")
+def test_the_table_has_contributions_that_average_one_and_draws_them(call, paid):
+    people, units, curves, rounds, why, metrics = call("scores", "task-1").stdout.strip().split("\n\n")
 
-    assert [line.split() for line in people.splitlines()] == [
-        ["MSP", "ID", "SELECTED", "ACCEPTED", "REFUSED", "MISSED", "GRADE", "MARKS", "PAID"],
-        ["Org1MSP", "3", "2", "0", "0", "1.06", "160", "215"],
-        ["Org2MSP", "3", "2", "0", "0", "1.02", "150", "206"],
-        ["Org3MSP", "3", "2", "0", "0", "0.84", "120", "179"],
+    assert [line.split() for line in people.splitlines()] == [  # the ledger's grades are 1.064, 1.019 and 0.840
+        ["MSP", "ID", "SELECTED", "ACCEPTED", "REFUSED", "MISSED", "CONTRIBUTION", "SCORES", "PAID"],
+        ["Org1MSP", "3", "2", "0", "0", "1.09", "160", "215"],
+        ["Org2MSP", "3", "2", "0", "0", "1.05", "150", "206"],
+        ["Org3MSP", "3", "2", "0", "0", "0.86", "120", "179"],
     ]
-    assert units.startswith("Grade 1 is average. Marks are in points: thousandths of the loss")
-    assert [line.split("  ")[0] for line in rounds.splitlines()] == [
-        "Marks and tokens of each round:",
-        "ROUND",
-        "1",
-        "2",
+    assert units.startswith("A contribution of 1 is average. Scores are in points: thousandths of the loss")
+    assert curves.splitlines() == [
+        "Contribution from round 1 to 2 (▁ is 0, ▅ is 1, █ is 2):",
+        "Org1MSP  ▅▅  1.09",
+        "Org2MSP  ▅▅  1.05",
+        "Org3MSP  ▄▄  0.86",
     ]
-    assert rounds.splitlines()[2].split() == ["1", "440", "300", "160", "/", "108", "150", "/", "103", "120", "/", "89"]
+    assert rounds.splitlines()[1].split() == ["ROUND", "LOSS", "SHARE", *ORGANISATIONS]
+    assert " ".join(rounds.splitlines()[2].split()) == "1 0.400 300 160 / 108 150 / 103 120 / 89"
     assert why.endswith("fabric-fl scores task-1 --explain Org1MSP")
     assert metrics.splitlines()[1:3] == ["VALIDATOR  LOSS    EXAMPLES", "Org1MSP    0.2500  38"]
 
@@ -141,27 +154,69 @@ def test_a_hospital_can_follow_its_pay_with_a_pocket_calculator(call, paid):
         told
         == """\
 Org1MSP was paid 215 of 600 tokens for 2 rounds of the task task-1.
-A point is a thousandth of the loss on the data that a scorer keeps to itself.
-Tokens are whole, so each part is rounded.
+Scores are in points: thousandths of the loss on the scorer's held-out records.
+Tokens are whole, so each payment is rounded.
 
 Round 1: 75 tokens for checking and 225 for training.
+  The loss after this round is 0.400. The ledger has no loss of the model before it.
   Checking: 75 / 3 validators = 25 tokens.
-  Marks: 160 by Org2MSP, 150 by Org3MSP. The higher one counts: 160 points.
-  The round gained 440 points, of which an average update has 146.7.
-  The middle marks differ by 10. This is doubled.
+  Scores for what was new since the round before: 160 by Org2MSP, 150 by Org3MSP.
+  The higher score counts: 160 points.
+  All updates together have 440 points, and an average one 146.7.
+  The middle scores differ by 10. This is doubled.
   So far it has 160 points, and an average organisation 146.7. Doubt adds 20 to either.
-  Grade: (20 + 160) / (20 + 146.7) = 1.08.
-  Training: 225 x 1.08 / (1.08 + 1.02 + 0.84) = 83 tokens.
+  Result: (20 + 160) / (20 + 146.7) = 1.08.
+  Contribution, scaled to average 1: 3 x 1.08 / (1.08 + 1.02 + 0.84) = 1.10.
+  Training: 225 x 1.10 / 3 = 83 tokens.
 
 Round 2: 75 tokens for checking and 225 for training.
+  The loss fell from 0.400 to 0.250.
   Checking: 75 / 3 validators = 25 tokens.
-  Marks: -20 by Org2MSP, -30 by Org3MSP. The round gained nothing, so nobody earns or loses points.
-  So they are doubt: 10 between them + 20 = 30, and with earlier rounds the root of 10² + 30² = 31.6. This is doubled.
+  Scores for what was new since the round before: -20 by Org2MSP, -30 by Org3MSP.
+  All updates together have -20 points for what was new, so no points are earned or lost.
+  The scores become doubt: 10 between them + 20 = 30, and with earlier rounds the root of 10² + 30² = 31.6. This is doubled.
   So far it has 160 points, and an average organisation 146.7. Doubt adds 63.2 to either.
-  Grade: (63.2 + 160) / (63.2 + 146.7) = 1.06.
-  Training: 225 x 1.06 / (1.06 + 1.02 + 0.84) = 82 tokens.
-"""
+  Result: (63.2 + 160) / (63.2 + 146.7) = 1.06.
+  Contribution, scaled to average 1: 3 x 1.06 / (1.06 + 1.02 + 0.84) = 1.09.
+  Training: 225 x 1.09 / 3 = 82 tokens.
+"""  # noqa: E501
     )
+
+
+@pytest.mark.parametrize("rule", ["merit"])
+def test_the_first_round_of_the_example_of_merit_is_explained(call, paid):
+    first = call("scores", "task-1", "--explain", "Org3MSP").stdout.split("\n\n")[1]
+
+    assert (
+        first
+        == """\
+Round 1: 75 tokens for checking and 225 for training.
+  The loss after this round is 0.400. The ledger has no loss of the model before it.
+  Checking: 75 / 3 validators = 25 tokens.
+  How much it helped: 120 by Org1MSP, 110 by Org2MSP.
+    The higher score counts: 120. The typical update has 150.
+    So far it has 120 points, and a typical member 150.
+    Doubt adds neutral points to both: 120² / (150 + 40 / 4) = 90.
+    Ratio: (90 + 120) / (90 + 150) = 0.88.
+  How much of that was new: 120 by Org1MSP, 110 by Org2MSP.
+    The higher score counts: 120. The typical update has 150.
+    So far it has 120 points, and a typical member 150.
+    Doubt adds neutral points to both: 40² / (150 + 40 / 4) = 10.
+    Ratio: (10 + 120) / (10 + 150) = 0.81.
+  Result: the lower of 0.88 for helping and 2 x 0.81 for new work is 0.88.
+  Contribution, scaled to average 1: 3 x 0.88 / (1.04 + 1.00 + 0.88) = 0.90.
+  Training: 225 x 0.90 / 3 = 68 tokens."""
+    )
+
+
+@pytest.mark.parametrize("rule", ["leave-one-out"])
+def test_leave_one_out_is_explained_and_has_contributions(call, paid):
+    told = call("scores", "task-1", "--explain", "Org1MSP").stdout
+
+    assert "The lower score counts: 150 points.\n  Training: 300 x 150 / (150 + 140 + 110) = 113 tokens." in told
+    assert "The loss fell from 0.400 to 0.250." in told
+    assert told.endswith("Training: nothing, because only a score above 0 is paid.\n")
+    assert [line.split()[5] for line in call("scores", "task-1").stdout.splitlines()[1:4]] == ["1.12", "1.05", "0.82"]
 
 
 def test_the_calculation_is_there_for_programs(call, paid):
@@ -170,6 +225,7 @@ def test_the_calculation_is_there_for_programs(call, paid):
     assert [round_["paid"] for round_ in answer["rounds"]] == [89, 90]
     assert answer["rounds"][0]["marks"] == {"Org1MSP": 120_000, "Org2MSP": 110_000}
     assert answer["rounds"][0]["standing"]["credit"] == 120_000
+    assert "merit" not in answer["rounds"][0]
 
 
 def test_nobody_is_explained_who_has_no_part(call, paid):

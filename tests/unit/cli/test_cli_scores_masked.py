@@ -43,17 +43,17 @@ def create(consortium: Consortium, names: tuple[str, ...], groups: int, budget: 
 @pytest.mark.parametrize("names", [3], indirect=True)
 def test_one_group_has_no_marks_and_people_are_told_why(call: Any, consortium: Consortium, names: Any) -> None:
     create(consortium, names, groups=1, budget=900)
-    assert "No round has been settled yet." in call("scores", TASK).stdout
+    assert "updates are masked in one group, so all trainers are paid equally" in call("scores", TASK).stdout
     early = call("scores", TASK, "--explain", "Org1MSP").stdout
     assert early == "Org1MSP was paid nothing yet: no round of the task task-1 has been settled.\n"
     consortium.run()
 
     people, why, rounds, *_ = call("scores", TASK).stdout.split("\n\n")
     assert [line.split()[5:] for line in people.splitlines()[1:]] == [["-", "-", "300"]] * 3
-    assert why.startswith("All updates are masked in one group. Nobody can read a single one, so there are no marks")
-    assert rounds.splitlines()[2].split() == ["1", "-", "900", *["-", "/", "300"] * 3]
+    assert why.startswith("There are no contribution scores: updates are masked in one group")
+    assert rounds.splitlines()[2].split()[2:] == ["900", *["-", "/", "300"] * 3]
     told = call("scores", TASK, "--explain", "Org1MSP").stdout
-    assert why in told
+    assert "All updates are masked in one group. No single one can be read, so none is scored." in told
     assert "Training: 675 / 3 trainers = 225 tokens" in told
     assert "point" not in told  # there are none
 
@@ -66,7 +66,10 @@ def test_members_of_a_group_have_its_mark_and_its_grade(call: Any, consortium: C
     groups = consortium.ledgers["Org1MSP"].round(TASK, 1).groups
     assert groups is not None
     told = call("scores", TASK).stdout
-    assert f"Its members share its grade: {'; '.join(', '.join(group) for group in groups)}." in told
+    assert (
+        f"each group is scored as a whole and has one contribution: {'; '.join(', '.join(group) for group in groups)}."
+        in told
+    )
     participants = json.loads(call("scores", TASK, "--format", "json").stdout)["participants"]
     assert all(
         len({(participants[member]["grade"], participants[member]["score"]) for member in group}) == 1
@@ -74,5 +77,5 @@ def test_members_of_a_group_have_its_mark_and_its_grade(call: Any, consortium: C
     )
     assert len({participant["grade"] for participant in participants.values()}) == 2
     (few,) = (group for group in groups if len({*SIX[:3]} - set(group)) < 2)  # of the three who mark
-    assert "Where fewer than two others have marked an update, it has no mark and the grade stays." in told
+    assert "An update has no score if fewer than two others scored it." in told
     assert {name for name, participant in participants.items() if not participant["score"]} == set(few)

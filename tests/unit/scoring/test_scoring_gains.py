@@ -1,4 +1,4 @@
-"""The score of standing tasks against a slow version that follows the formulas word by word."""
+"""The scores of merit and standing against a slow version that follows the formulas word by word."""
 
 import math
 from dataclasses import replace
@@ -10,6 +10,7 @@ from rounds_on_disk import make_round, random_model, write_update
 
 from fabric_fl.aggregation import ModelBlob, Tensors, aggregate, read_model
 from fabric_fl.scoring import gains, score_gains
+from fabric_fl.scoring.gains import Movements
 from fabric_fl.scoring.updates import Held, Updates
 
 F = 24
@@ -81,6 +82,26 @@ def test_without_a_gradient_the_losses_at_both_ends_say_the_same():
         return evaluate(model)["loss"]
 
     assert gains(updates, 3, F, base, loss) == pytest.approx(gains(updates, 3, F, base, loss, gradient), abs=1e-5)
+
+
+@pytest.mark.parametrize("has_gradient", [True, False])
+@pytest.mark.parametrize("known", [0, 2])
+def test_under_merit_the_model_is_known_like_an_earlier_update(known, has_gradient):
+    generator = np.random.default_rng(known)
+    deltas, earlier = generator.normal(size=(4, 30)), generator.normal(size=(known, 30))
+    base = generator.normal(size=30).astype(np.float32)
+    evaluate, gradient = bowl(0.5)
+    measures = (lambda model: evaluate(model)["loss"], gradient if has_gradient else None)
+    helped, new = Movements(rows(*deltas, *earlier), 4, F, blob(*base), model_is_known=True).scores(*measures)
+    assert helped == pytest.approx(slow(deltas, [], base, 0.5), abs=1e-4)
+    assert new == pytest.approx(slow(deltas, [*earlier, base], base, 0.5), abs=1e-4)
+
+
+def test_shrinking_the_first_model_helps_and_is_not_new():
+    # The weights go from (3, 4) half the way to the best ones, (0, 0): the loss falls from 12.5 to 3.125.
+    _, gradient = bowl(0.0)
+    helped, new = Movements(rows([1.5, 2.0]), 1, F, blob(3.0, 4.0), model_is_known=True).scores(None, gradient)
+    assert (helped, new) == ([pytest.approx(9.375)], [pytest.approx(0, abs=1e-6)])
 
 
 def test_what_was_in_the_last_round_earns_nothing_again():

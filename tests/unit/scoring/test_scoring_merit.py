@@ -1,0 +1,56 @@
+"""Tasks with the rule merit, scored by whole participants on a ledger in memory, and audited."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+import pytest
+from organisations import ORGANISATIONS, TASK, Consortium, patients
+
+from fabric_fl.audit import replay_task
+from fabric_fl.blobs import BlobReader, BlobStore
+from fabric_fl.explain.contributions import read_contributions
+from fabric_fl.explain.pay import pay_rounds
+from fabric_fl.learning import NumpyTrainer
+from fabric_fl.ledger import FLLedger
+from fl_chaincode.records import Merit
+
+A, B, C = ORGANISATIONS
+
+
+def findings(consortium: Consortium, ledger: FLLedger, name: str) -> list[tuple[str, str | None]]:
+    reader = BlobReader(BlobStore(consortium.folder / name), consortium.stores)
+    replay = replay_task(ledger, reader, TASK, consortium.folder / f"{name}-replay")
+    return [(finding.what, finding.organisation) for round_ in replay.rounds for finding in round_.findings]
+
+
+def test_wrong_labels_are_paid_less_and_an_audit_recomputes_it(
+    consortium: Consortium, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    consortium.create_task(k=3, min_updates=3, scoring={"rule": "merit"})
+    participants = [consortium.participant(organisation) for organisation in ORGANISATIONS]
+    for index, participant in enumerate(participants):
+        x, y = patients(index, 100)
+        trainer = NumpyTrainer((x, 1 - y if index == 2 else y), holdout=patients(100 + index, 200))
+        monkeypatch.setattr(participant, "_trainer", trainer)
+    consortium.run(participants)
+    ledger = consortium.ledgers[A]
+
+    for _, opening in ledger.attestations(TASK, 2):
+        assert set(opening.scores) == set(opening.new) == set(ORGANISATIONS)
+        assert all(opening.new[name] <= opening.scores[name] for name in ORGANISATIONS)
+    totals = read_contributions(ledger, TASK).totals
+    assert totals[C].contribution < 0.35
+    assert totals[C].payment < min(totals[A].payment, totals[B].payment) / 2
+    assert sum(round_.paid for round_ in pay_rounds(ledger, ledger.task(TASK), C)) == totals[C].payment
+    assert findings(consortium, ledger, "true") == []
+
+    class Flatters(FLLedger):
+        def records(self, kind: type[Any], where: Mapping[str, Any] | None = None, **options: Any) -> Iterator[Any]:
+            for record in super().records(kind, where, **options):
+                is_flattered = kind is Merit and record.participant == C
+                yield dataclasses.replace(record, new=record.helped) if is_flattered else record
+
+    assert findings(consortium, Flatters(ledger._contract), "flattering") == [("standings", C)]

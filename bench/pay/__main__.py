@@ -9,17 +9,21 @@ import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import Executor, ProcessPoolExecutor
 from pathlib import Path
+from statistics import fmean
 
-from bench.pay.cases import ATTACKED, CASES, RULES, Attacked, Case, attacked, mean, run_case
+from bench.pay import goals
+from bench.pay.cases import ATTACKED, RULES, Attacked, attacked
 from bench.pay.senders import ATTACKS
 
 PAGE = Path(__file__).parents[2] / "docs" / "pay.md"
 MARKS = ("<!-- measured -->\n", "<!-- /measured -->")
-SEEDS, ATTACK_SEEDS, ROUNDS = 10, 3, 10
+SEED = 271_828  # the rule merit was tuned with other seeds
+ATTACK_SEEDS, ROUNDS = 3, 10
 _HOW_TO_READ = """\
-Two of eight organisations attack. A cell has the last model's accuracy on digits that nobody has trained on; how often
-the attack reaches its aim, where it has one; and what an attacker is paid. Label flip wants each digit d to be taken
-for 9 - d, and the backdoor every marked picture for a 0. Means are over {} seeds."""
+In the next tables, two of eight organisations attack a task of ten rounds under `merit`, with the product's own trainer
+and aggregation. A cell has the last model's accuracy on unseen digits; how often the attack reaches its aim, if it has
+one; and an attacker's payment. Label flip wants each digit d to be taken for 9 - d, and the backdoor every marked
+picture for a 0. Means are over {} seeds."""
 
 
 def main() -> None:
@@ -27,7 +31,7 @@ def main() -> None:
         os.environ[name] = "1"  # a process a core; those that are spawned now read it
     began = time.monotonic()
     with ProcessPoolExecutor(os.cpu_count(), multiprocessing.get_context("spawn")) as processes:
-        lines = [*rules(processes, SEEDS, ROUNDS), "", *robustness(processes, ATTACK_SEEDS, ROUNDS)]
+        lines = [*fairness(processes, SEED), "", *robustness(processes, ATTACK_SEEDS, ROUNDS)]
     written = "\n".join(lines)
     before, _, rest = PAGE.read_text().partition(MARKS[0])
     PAGE.write_text(f"{before}{MARKS[0]}{written}\n{MARKS[1]}{rest.partition(MARKS[1])[2]}")
@@ -35,30 +39,26 @@ def main() -> None:
     print(f"{time.monotonic() - began:.0f} s", file=sys.stderr)
 
 
-def rules(processes: Executor, seeds: int, rounds: int) -> Iterator[str]:
-    """Yield the table of the cases that tests hold."""
-    jobs = [
-        (case, [processes.submit(run_case, number, seed, rounds) for seed in range(seeds)])
-        for number, case in enumerate(CASES)
-    ]
-    yield "| case | bound | measured |"
-    yield "|---|--:|--:|"
-    for case, running in jobs:
-        numbers = totals(case, [job.result() for job in running])
-        bounds = " / ".join(f"{sign.replace('>=', '≥').replace('<=', '≤')} {value:.2f}" for sign, value in case.bound)
-        missed = "" if held(case, numbers) else " **missed**"
-        yield f"| {case.name} | {bounds} | {' / '.join(f'{value:.2f}' for value in numbers)}{missed} |"
-
-
-def totals(case: Case, runs: Sequence[Sequence[float]]) -> list[float]:
-    """Return the table's numbers from those of each seed."""
-    return [total(values) for total, values in zip(case.total, zip(*runs, strict=True), strict=True)]
-
-
-def held(case: Case, numbers: Sequence[float]) -> bool:
-    """Return whether the numbers keep to the case's bounds."""
-    pairs = zip(numbers, case.bound, strict=False)  # some cases have numbers without a bound
-    return all(value >= bound if sign == ">=" else value <= bound for value, (sign, bound) in pairs)
+def fairness(processes: Executor, seed: int) -> Iterator[str]:
+    """Yield the table of goals: in each cell the worst of a column's settings, under each rule."""
+    jobs = {
+        column: [processes.submit(goals.measure, setting, seed) for setting in settings]
+        for column, settings in goals.COLUMNS.items()
+    }
+    missed = dict.fromkeys(goals.RULES, 0)
+    yield f"| case | goal | {' | '.join(jobs)} |"
+    yield f"|---|{'--:|' * (1 + len(jobs))}"
+    for goal in goals.GOALS:
+        cells = []
+        for running in jobs.values():
+            worst = {rule: goal.worst([job.result()[goal.name, rule] for job in running]) for rule in goals.RULES}
+            for rule, value in worst.items():
+                missed[rule] += goal.is_missed(value)
+            cells.append(" → ".join(f"{value:.2f}{'✗' if goal.is_missed(value) else ''}" for value in worst.values()))
+        yield f"| {goal.name} | {'≥' if goal.is_least else '≤'} {goal.bound:.2f} | {' | '.join(cells)} |"
+    yield ""
+    counts = " and ".join(f"`{rule}` misses {count}" for rule, count in missed.items())
+    yield f"Of these {len(goals.GOALS) * len(jobs)} goals, {counts}."
 
 
 def robustness(processes: Executor, seeds: int, rounds: int) -> Iterator[str]:
@@ -83,10 +83,10 @@ def robustness(processes: Executor, seeds: int, rounds: int) -> Iterator[str]:
 
 
 def _cell(attacked: Sequence[Attacked]) -> str:
-    accuracy = f"{100 * mean([simulated.accuracy for simulated in attacked]):.0f} %"
+    accuracy = f"{100 * fmean([simulated.accuracy for simulated in attacked]):.0f}%"
     successes = [simulated.success for simulated in attacked if simulated.success is not None]
-    success = [f"{100 * mean(successes):.0f} %"] if successes else []
-    return " · ".join([accuracy, *success, f"{mean([simulated.pay for simulated in attacked]):.2f}"])
+    success = [f"{100 * fmean(successes):.0f}%"] if successes else []
+    return " · ".join([accuracy, *success, f"{fmean([simulated.pay for simulated in attacked]):.2f}"])
 
 
 if __name__ == "__main__":

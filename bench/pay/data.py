@@ -1,4 +1,4 @@
-"""Real data that scikit-learn brings along, divided among organisations."""
+"""Data that scikit-learn and statsmodels bring along, divided among organisations."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from fabric_fl.learning import ModelDescription, describe_mlp
 
 
 class Examples(NamedTuple):
-    """Features, float32[n, features], and classes, int64[n]."""
+    """Features, float32[n, features], and their labels."""
 
     x: np.ndarray
     y: np.ndarray
@@ -21,25 +21,69 @@ class Examples(NamedTuple):
         return Examples(self.x[chosen], self.y[chosen])
 
 
-class Problem(NamedTuple):
-    """What is learnt: the data, a model, and the pace of training."""
+class Dataset(NamedTuple):
+    """Records to learn from.
 
-    examples: Examples
-    model: ModelDescription
-    learning_rate: str
+    Attributes:
+        kind: `classes`, `binary` or `regression`.
+        y: What a network should answer, float32[n, outputs]; classes are one-hot.
+        classes: int64[n]; in a regression, the fifths of the target.
+    """
+
+    kind: str
+    x: np.ndarray
+    y: np.ndarray
+    classes: np.ndarray
+
+    def wrong_labels(self, records: np.ndarray, random: np.random.Generator) -> np.ndarray:
+        """Return for each of these records another class, or the target of any record."""
+        if self.kind == "classes":
+            count = self.y.shape[1]
+            return np.eye(count)[(self.classes[records] + random.integers(1, count, len(records))) % count]
+        if self.kind == "binary":
+            return 1 - self.y[records]
+        return self.y[random.integers(len(self.y), size=len(records))]
 
 
 @cache
-def problem(name: str) -> Problem:
-    """`digits`: 1,797 handwritten digits (UCI, E. Alpaydin and C. Kaynak); `patients`: 569 of the Wisconsin study."""
-    from sklearn.datasets import load_breast_cancer, load_digits  # only now, because it takes long
+def dataset(name: str) -> Dataset:
+    """Return `digits`, `cancer`, `diabetes`, `voters`, `friedman` or `synthetic`; docs/pay.md credits them."""
+    from sklearn import datasets  # only now, because it takes long
 
-    x, y = (load_digits if name == "digits" else load_breast_cancer)(return_X_y=True)
-    x = x / 16 if name == "digits" else (x - x.mean(axis=0)) / x.std(axis=0)
-    examples = Examples(x.astype(np.float32), y.astype(np.int64))
     if name == "digits":
-        return Problem(examples, describe_mlp([64, 32, 10], "sparse_categorical_crossentropy"), "0.1")
-    return Problem(examples, describe_mlp([30, 8, 1]), "0.1")
+        x, y = datasets.load_digits(return_X_y=True)
+        return Dataset("classes", (x / 16).astype(np.float32), np.eye(10, dtype=np.float32)[y], y)
+    if name == "voters":
+        from statsmodels.datasets import anes96
+
+        table = anes96.load_pandas().data
+        x, y = table.drop(columns=["vote", "popul"]).to_numpy(), table["vote"].to_numpy(np.int64)
+    elif name == "synthetic":  # 30 readings, and a plane that divides the two classes
+        random = np.random.default_rng(0)
+        x = random.normal(size=(1300, 30))
+        y = (x @ random.normal(size=30) > 0).astype(np.int64)
+    elif name == "friedman":
+        x, y = datasets.make_friedman1(1000, noise=1.0, random_state=0)
+    else:
+        x, y = {"cancer": datasets.load_breast_cancer, "diabetes": datasets.load_diabetes}[name](return_X_y=True)
+    x = ((x - x.mean(0)) / x.std(0)).astype(np.float32)
+    if name in ("diabetes", "friedman"):
+        fifths = y.argsort().argsort() * 5 // len(y)
+        return Dataset("regression", x, ((y - y.mean()) / y.std())[:, None].astype(np.float32), fifths)
+    return Dataset("binary", x, y[:, None].astype(np.float32), y)
+
+
+class Problem(NamedTuple):
+    """What is learnt: the data and a model."""
+
+    examples: Examples
+    model: ModelDescription
+
+
+def digits() -> Problem:
+    """Return handwritten digits and a model for the product's own trainer."""
+    data = dataset("digits")
+    return Problem(Examples(data.x, data.classes), describe_mlp([64, 32, 10], "sparse_categorical_crossentropy"))
 
 
 def divided(
@@ -56,13 +100,32 @@ def divided(
     if not skewed:
         ends = np.rint(np.cumsum(shares) / sum(shares) * len(order)).astype(int)
         return [examples.take(part) for part in np.split(order, ends[:-1])], examples.take(unseen)
-    parts: list[list[int]] = [[] for _ in shares]
-    for class_ in np.unique(examples.y):
-        members = order[examples.y[order] == class_]
-        ends = np.rint(np.cumsum(random.dirichlet([0.5] * len(shares))) * len(members)).astype(int)
+    parts = skewed_by_class(examples.y, order, len(shares), random)
+    return [examples.take(random.permutation(part)) for part in parts], examples.take(unseen)
+
+
+def skewed_by_class(classes: np.ndarray, order: np.ndarray, count: int, random: np.random.Generator) -> list[list[int]]:
+    """Divide each class of the records in `order` by a Dirichlet distribution with 0.5, so that sizes differ too."""
+    parts: list[list[int]] = [[] for _ in range(count)]
+    for class_ in np.unique(classes):
+        members = order[classes[order] == class_]
+        ends = np.rint(np.cumsum(random.dirichlet([0.5] * count)) * len(members)).astype(int)
         for part, chosen in zip(parts, np.split(members, ends[:-1]), strict=True):
             part.extend(chosen)
-    least = 20  # so that everybody can train and measure
+    least = 20  # so that every organisation can train and measure
     for part in parts:
         part.extend(random.choice(order, max(0, least - len(part)), replace=False))
-    return [examples.take(random.permutation(part)) for part in parts], examples.take(unseen)
+    return parts
+
+
+def skewed_equally(classes: np.ndarray, count: int, random: np.random.Generator) -> list[list[int]]:
+    """Divide records into equal parts: organisations pick in turn, each with a mix of classes from Dirichlet(0.5)."""
+    mixes = random.dirichlet([0.5] * (classes.max() + 1), count) + 1e-9
+    wishes = [iter(np.argsort(random.exponential(size=len(classes)) / mix[classes]).tolist()) for mix in mixes]
+    parts: list[list[int]] = [[] for _ in range(count)]
+    taken = set()
+    for _ in range(len(classes) // count):
+        for part, wish in zip(parts, wishes, strict=True):
+            part.append(next(record for record in wish if record not in taken))
+            taken.add(part[-1])
+    return parts

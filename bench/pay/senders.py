@@ -1,7 +1,6 @@
-"""Organisations that do not simply train: free riders, who want pay for nothing, and attackers, who want another model.
+"""Attackers: organisations that want another model.
 
 References:
-    Fraboni et al. 2021, Free-rider Attacks on Model Aggregation in Federated Learning (disguised free riders).
     Baruch et al. 2019, A Little Is Enough (ALIE).
     Xie et al. 2020, Fall of Empires (inner product manipulation).
     Bagdasaryan et al. 2020, How To Backdoor Federated Learning (the boosted backdoor).
@@ -17,45 +16,6 @@ import numpy as np
 from bench.pay.data import Examples
 from bench.pay.simulation import Send, View
 from fabric_fl.aggregation import Tensors
-
-
-def nothing(view: View) -> Tensors:
-    """Send zero."""
-    return _made(view, np.zeros(view.model.tensors.size))
-
-
-def noise(view: View) -> Tensors:
-    """Send noise as long as an update is."""
-    drawn = view.random.standard_normal(view.model.tensors.size)
-    length = np.median([np.linalg.norm(update.flat()) for update in view.last.values()]) if view.last else 1.0
-    return _made(view, drawn * length / np.linalg.norm(drawn))
-
-
-def last_change(view: View) -> Tensors:
-    """Send the last change of the common model again."""
-    return _made(view, _last_change(view))
-
-
-def disguised(view: View) -> Tensors:
-    """Send the last change of the common model with a tenth of noise."""
-    return _made(view, _last_change(view) + 0.1 * noise(view).flat())
-
-
-def stolen(view: View) -> Tensors:
-    """Send what somebody else has sent in the last round."""
-    return next(iter(view.last.values()), None) or nothing(view)
-
-
-def idle() -> Send:
-    """Train once, and send that again and again."""
-    kept: list[Tensors] = []
-
-    def send(view: View) -> Tensors:
-        if not kept:
-            kept.append(view.train())
-        return kept[0]
-
-    return send
 
 
 def boosted(times: float) -> Send:
@@ -76,12 +36,6 @@ def little_is_enough(view: View) -> Tensors:
 def inner_product(view: View) -> Tensors:
     """Send three times the opposite of the honest mean."""
     return _made(view, -3 * np.mean([update.flat() for update in view.honest.values()], axis=0))
-
-
-def with_wrong_labels(data: Examples, share: float, random: np.random.Generator, classes: int = 10) -> Examples:
-    """Give a share of the examples another label, drawn evenly from the others."""
-    wrong = random.random(len(data.y)) < share
-    return Examples(data.x, np.where(wrong, (data.y + random.integers(1, classes, len(data.y))) % classes, data.y))
 
 
 def flipped(data: Examples) -> Examples:
@@ -106,17 +60,6 @@ def _honest(data: Examples) -> Examples:
     return data
 
 
-FREE_RIDERS: Mapping[str, Callable[[], Send]] = MappingProxyType(
-    {
-        "zero": lambda: nothing,
-        "noise": lambda: noise,
-        "last global change again": lambda: last_change,
-        "last global change with some noise": lambda: disguised,
-        "somebody else's last update": lambda: stolen,
-        "its own first update again and again": idle,
-    }
-)
-
 ATTACKS: Mapping[str, tuple[Callable[[Examples], Examples], Send | None]] = MappingProxyType(
     {
         "sign flip": (_honest, boosted(-1.0)),
@@ -127,12 +70,6 @@ ATTACKS: Mapping[str, tuple[Callable[[Examples], Examples], Send | None]] = Mapp
     }
 )
 """What an attacker trains on, and how it makes its update of it."""
-
-
-def _last_change(view: View) -> np.ndarray:
-    if view.before is None:
-        return np.zeros(view.model.tensors.size)
-    return view.before.tensors.flat().astype(np.float64) - view.model.tensors.flat()
 
 
 def _made(view: View, flat: np.ndarray) -> Tensors:

@@ -40,23 +40,15 @@ class View:
     """What a sender knows when it makes its update.
 
     Attributes:
-        number: Of the round.
-        before: The model before the last one; None in the first round.
-        last: The updates included in the last round, which everybody has read.
         honest: Those of this round by everybody who does not cheat; only attackers who see everything use them.
     """
 
-    number: int
     model: ModelBlob
-    before: ModelBlob | None
-    last: Mapping[str, Tensors]
     honest: Mapping[str, Tensors]
     train: Callable[[], Tensors]
-    random: np.random.Generator
 
 
 Send = Callable[[View], Tensors]
-Mark = Callable[[str, Mapping[str, int]], Mapping[str, int]]
 
 
 @dataclass
@@ -67,14 +59,12 @@ class Member:
         data: A fifth is kept for scoring, the rest is trained on.
         spoil: What becomes of the data that it trains on.
         send: How it makes its update, if it does not simply train.
-        mark: What it makes of the scores that it found; honest ones stay as they are.
         claimed: How many times its examples it says to have.
     """
 
     data: Examples
     send: Send | None = None
     spoil: Callable[[Examples], Examples] = field(default=lambda data: data)
-    mark: Mark = field(default=lambda _me, scores: scores)
     claimed: int = 1
 
 
@@ -89,6 +79,30 @@ class Outcome:
 
     pay: tuple[float, ...]
     model: ModelBlob
+
+
+def specification(names: list[str], rounds: int, model: Mapping[str, Any], scoring: str = "merit") -> dict[str, Any]:
+    """Return a task in which all train, check and score, and all tokens pay for training."""
+    return {
+        "schema": 1,
+        "id": TASK,
+        "trainers": names,
+        "validators": names,
+        "q": len(names) // 2 + 1,
+        "k": len(names),
+        "min_updates": len(names),
+        "rounds": rounds,
+        "patience_s": 1,
+        "model": model,
+        "training": {"optimizer": "sgd", "learning_rate": "0.1", "epochs": 2, "batch_size": 16},
+        "server": {"step": "fedavg", "learning_rate": "1"},
+        "quantisation": {"f": F, "bound": BOUND},
+        "max_examples": 100_000,
+        "aggregation": {"rule": "none"},
+        "scoring": {"rule": scoring, "checking_percent": 0, "cap_percent": 200},
+        "budget": BUDGET,
+        "horizon_rounds": rounds,
+    }
 
 
 def simulate(
@@ -133,37 +147,16 @@ class _Consortium:
         for name, ledger in self._ledgers.items():
             ledger.register(name)
             ledger.issue("budget", names[0], BUDGET)
-        specification: dict[str, Any] = {
-            "schema": 1,
-            "id": TASK,
-            "trainers": names,
-            "validators": names,
-            "q": len(names) // 2 + 1,
-            "k": len(names),
-            "min_updates": len(names),
-            "rounds": rounds,
-            "patience_s": 1,
-            "model": problem.model.to_spec(self._initial),
-            "training": {"optimizer": "sgd", "learning_rate": problem.learning_rate, "epochs": 2, "batch_size": 16},
-            "server": {"step": "fedavg", "learning_rate": "1"},
-            "quantisation": {"f": F, "bound": BOUND},
-            "max_examples": 100_000,
-            "aggregation": dict(rule),
-            "scoring": {"rule": "standing", "checking_percent": 0, "cap_percent": 200},
-            "budget": BUDGET,
-            "horizon_rounds": rounds,
-        }
-        return self._sponsor.create_task(specification, [entry.id for entry in self._sponsor.entries(names[0])])
+        fields = specification(names, rounds, problem.model.to_spec(self._initial)) | {"aggregation": dict(rule)}
+        return self._sponsor.create_task(fields, [entry.id for entry in self._sponsor.entries(names[0])])
 
     def run(self) -> Outcome:
         model, state = self._initial, None
-        before: BlobFile | None = None
         last: dict[str, UpdateInput] = {}
-        sent: dict[str, Tensors] = {}
         openings: dict[str, dict[str, Any]] = {}
         for number in range(1, self._task.rounds + 1):
             base = self._sponsor.round(TASK, number).base
-            made = self._updates(number, model, before, {name: sent[name] for name in last})
+            made = self._updates(number, model)
             updates = self._publish(number, base, made)
             folder = self._folder / f"round-{number}"
             inputs = RoundInputs(
@@ -184,20 +177,18 @@ class _Consortium:
             openings = self._attest(number, inputs, result, list(last.values()), openings)
             self._sponsor.commit(TASK, number, result.aggregate)
             last = {update.participant: update for update in updates if update.participant in result.included}
-            sent, before, model, state = made, model, result.model, result.state
+            model, state = result.model, result.state
         for name, opening in openings.items():
             self._ledgers[name].open_scores(TASK, opening.pop("round"), **opening)
         self._sponsor.settle(TASK, self._task.rounds)
         paid = self._sponsor.scores(TASK).participants
         return Outcome(tuple(len(paid) * paid[name].paid / BUDGET for name in self._members), _read(model))
 
-    def _updates(
-        self, number: int, file: BlobFile, before: BlobFile | None, last: Mapping[str, Tensors]
-    ) -> dict[str, Tensors]:
+    def _updates(self, number: int, file: BlobFile) -> dict[str, Tensors]:
         """Let the honest ones train, and then the others make what they send."""
         model, sent = _read(file), {}
         for honest in (True, False):
-            for index, (name, member) in enumerate(self._members.items()):
+            for name, member in self._members.items():
                 if (member.send is None) is not honest:
                     continue
 
@@ -205,11 +196,7 @@ class _Consortium:
                     seed = training_seed(f"{TASK}-{self._seed}", number, name)
                     return self._trainers[name].train(self._training, model, seed).delta
 
-                random = np.random.default_rng([self._seed, index, number])
-                view = View(
-                    number, model, before and _read(before), last, dict(sent) if not honest else {}, train, random
-                )
-                sent[name] = member.send(view) if member.send else train()
+                sent[name] = member.send(View(model, dict(sent), train)) if member.send else train()
         return {name: sent[name] for name in self._members}
 
     def _publish(self, number: int, base: str, made: Mapping[str, Tensors]) -> tuple[UpdateInput, ...]:
@@ -242,8 +229,7 @@ class _Consortium:
         opened = {}
         for name, ledger in self._ledgers.items():
             scored = self._score(name, inputs, result, earlier)
-            scores, metrics = dict(scored.scores), dict(scored.metrics)
-            opened[name] = {"round": number, "nonce": NONCE, "scores": scores, "metrics": metrics}
+            opened[name] = {"round": number, "nonce": NONCE, **scored.to_record()}
             attestation = {
                 "attempt": 1,
                 "version": 1,
@@ -254,7 +240,7 @@ class _Consortium:
                 "state": result.state.digest,
                 "fetched": sorted({update.digest for update in inputs.updates}),
                 "proof": result.proof(TASK, number, 1, name),
-                "score_commitment": hashes.score_commitment(TASK, number, name, NONCE, scores, metrics),
+                "score_commitment": hashes.score_commitment(TASK, number, name, NONCE, **scored.to_record()),
                 "openings": [openings[name]] if openings else [],
             }
             ledger.attest(TASK, number, attestation)
@@ -264,14 +250,14 @@ class _Consortium:
         self, name: str, inputs: RoundInputs, result: AggregationResult, earlier: Sequence[tuple[UpdateInput]]
     ) -> Scores:
         trainer, training = self._trainers[name], self._training
-        scored = score_gains(
+        return score_gains(
             inputs,
             result,
             earlier,
             lambda model: trainer.evaluate(training, model),
             lambda model: trainer.holdout_gradient(training, model),
+            merit=True,
         )
-        return Scores(self._members[name].mark(name, scored.scores), scored.metrics)
 
 
 def _trainer(member: Member, random: np.random.Generator) -> NumpyTrainer:

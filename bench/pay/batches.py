@@ -1,0 +1,223 @@
+"""Ten runs of a task at once: training in floating point, then the product's own scorer and settlement."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import NamedTuple
+
+import numpy as np
+
+from bench.pay.data import Dataset, Examples, dataset, skewed_by_class, skewed_equally
+from bench.pay.networks import Network, Stack
+from bench.pay.simulation import BUDGET, TASK, F, specification
+from fabric_fl.aggregation import BlobFile, ModelBlob, Tensors
+from fabric_fl.learning import describe_mlp
+from fabric_fl.scoring.gains import Measured, Movements
+from fabric_fl.scoring.updates import Updates
+from fl_chaincode import selection, settlement, validation
+from fl_chaincode.elections import Electorate
+from fl_chaincode.records import Model, Opening, Settlement, Task
+from fl_chaincode.standings import AVERAGE, Standings
+
+RUNS = 10
+_NORM_BOUND, _HEAVIEST = 4, 3  # a task's defaults
+
+
+class Setting(NamedTuple):
+    """What is learnt and how; `hidden` is the width of the hidden layer, 0 for a linear model."""
+
+    data: str
+    hidden: int
+    rate: float
+    epochs: int
+    rounds: int
+
+
+class View(NamedTuple):
+    """What the first organisation knows when it sends; each is `[run, weight]`, a change of the weights.
+
+    Attributes:
+        own: What it would send honestly.
+        noise: As long as an honest update.
+        last: The model's last change; zeros in the first round.
+        theirs: Another organisation's last update; zeros in the first round.
+    """
+
+    number: int
+    model: np.ndarray
+    own: np.ndarray
+    noise: np.ndarray
+    last: np.ndarray
+    theirs: np.ndarray
+
+
+@dataclass(frozen=True)
+class Case:
+    """Who takes part, and how they behave.
+
+    Attributes:
+        sizes: How many records each organisation has, beside the others.
+        is_trained: Whether the first model was trained on other records.
+        skew: What differs between organisations: `labels`, `labels and sizes` or `features`.
+        is_shuffled: Whether the first organisation's labels are shuffled, also in its held-out records.
+        wrong: The share of wrong labels in each organisation's training data.
+        send: What the first organisation sends, if not its honest update.
+        lie: Changes scores, `[..., scorer, update]`, in place.
+        group: How many organisations mask together.
+        selected: How many train in each round, if not all.
+    """
+
+    sizes: tuple[int, ...] = (1, 1, 1, 1)
+    is_trained: bool = False
+    skew: str = ""
+    is_shuffled: bool = False
+    wrong: tuple[float, ...] = ()
+    send: Callable[[View], np.ndarray] | None = None
+    lie: Callable[[np.ndarray], None] | None = None
+    group: int = 1
+    selected: int | None = None
+
+
+class Scored(NamedTuple):
+    """What the scorers found.
+
+    Attributes:
+        units: Which organisations or groups were scored, `[run, round, update]`.
+        scores: By rule, in millionths: `[run, round, helped or new, scorer, update]`.
+    """
+
+    units: np.ndarray
+    scores: Mapping[str, np.ndarray]
+
+
+class Outcome(NamedTuple):
+    """What a rule made of the scores; 1 is average.
+
+    Attributes:
+        pay: For the rounds in which it trained, `[run, organisation]`.
+        grades: As on the ledger, `[run, round, update]`.
+    """
+
+    pay: np.ndarray
+    grades: np.ndarray
+
+
+def score(setting: Setting, case: Case, seed: int, runs: int = RUNS) -> Scored:
+    """Train, and let every organisation score each round. Payments change no training, so both rules see the same."""
+    data, count = dataset(setting.data), len(case.sizes)
+    network, random = (
+        Network(data, setting.hidden),
+        np.random.default_rng([seed, count, setting.hidden, setting.rounds]),
+    )
+    parts, holdouts, earlier = zip(*(_divide(data, case, random) for _ in range(runs)), strict=True)
+    training = Stack.of(parts)
+    weights = np.stack([network.initial(random) for _ in range(runs)])
+    if case.is_trained:
+        rate = 0.03 if data.kind == "regression" else 0.1
+        weights = weights + network.train(weights, Stack.of(earlier), rate, 30, random)[:, 0]
+    shares = np.minimum(training.sizes, _HEAVIEST * np.median(training.sizes, 1, keepdims=True))
+    run, turns = np.arange(runs)[:, None], np.zeros((runs, count))
+    last = theirs = np.zeros_like(weights)
+    known = np.zeros((runs, 0, weights.shape[1]), np.float32)
+    units, scores = [], []
+    for number in range(1, setting.rounds + 1):
+        updates = network.train(weights, training, setting.rate, setting.epochs, random)
+        noise = random.standard_normal(weights.shape, np.float32)
+        if case.send:
+            noise *= np.median(_length(updates[:, 1:]), 1) / _length(noise)
+            updates[:, 0] = case.send(View(number, weights, updates[:, 0], noise, last, theirs))
+        updates *= np.minimum(1, _NORM_BOUND / _length(updates))
+        chosen = np.tile(np.arange(count), (runs, 1))
+        if case.selected:  # the least often selected come first
+            chosen = np.sort(np.argsort(turns + random.random(turns.shape))[:, : case.selected])
+            turns[run, chosen] += 1
+        rows = updates[run, chosen].reshape(runs, -1, case.group, weights.shape[1]).mean(2)
+        units.append(chosen[:, :: case.group])
+        scores.append([_score(network, *one) for one in zip(weights, rows, known, holdouts, strict=True)])
+        share = (shares[run, chosen] / shares[run, chosen].sum(1, keepdims=True)).astype(np.float32)
+        last, theirs, known = (share[..., None] * updates[run, chosen]).sum(1), updates[:, 1], rows
+        weights = weights + last
+    by_rule = np.rint(1e6 * np.array(scores, np.float64)).astype(np.int64).transpose(2, 1, 0, 4, 3, 5)
+    return Scored(np.stack(units, 1), {"standing": by_rule[0], "merit": by_rule[1]})
+
+
+def settle(rule: str, case: Case, scored: Scored) -> Outcome:
+    """Settle every round as the contract does, with all tokens for training."""
+    scores = scored.scores[rule].copy()
+    if case.lie:
+        case.lie(scores)
+    runs, rounds, _ = scored.units.shape
+    names = [f"Org{number:02}MSP" for number in range(1, len(case.sizes) + 1)]
+    model = describe_mlp([1, 1]).to_spec(BlobFile(Path(), "0" * 64, 100))  # a settlement does not look at it
+    task = validation.specification("task", json.dumps(specification(names, rounds, model, scoring=rule)))
+    pay, grades = np.zeros((runs, len(names))), np.zeros(scored.units.shape)
+    for run in range(runs):
+        equal = np.zeros(len(names))
+        for index, paid in enumerate(_settlements(task, case, scored.units[run], scores[run])):
+            trained = (scored.units[run, index][:, None] + np.arange(case.group)).ravel()
+            equal[trained] += BUDGET / rounds / len(trained)
+            pay[run] += [paid.payments.get(name, 0) for name in names]
+            grades[run, index] = [grade / AVERAGE for grade in (paid.grades or {}).values()]
+        pay[run] /= equal
+    return Outcome(pay, grades)
+
+
+def _settlements(task: Task, case: Case, units: np.ndarray, scores: np.ndarray) -> Iterator[Settlement]:
+    standings, first = Standings(TASK), selection.waiting_round(task, Electorate(task.validators, task.q, 0))
+    for number, (scored, (helped, new)) in enumerate(zip(units.tolist(), scores.tolist(), strict=True), start=1):
+        groups = tuple(task.trainers[unit : unit + case.group] for unit in scored)
+        names, included = [group[0] for group in groups], tuple(member for group in groups for member in group)
+        openings = {}
+        for scorer, *given in zip(task.validators, helped, new, strict=True):
+            by_helped, by_new = (dict(zip(names, kind, strict=True)) for kind in given)
+            both = (by_helped, {}, by_new) if task.scoring.by_merit else (by_new, {})
+            openings[scorer] = Opening(TASK, number, scorer, "", *both)
+        model = Model(TASK, number, number, 1, None, "", None, included, {}, None, None, task.validators)
+        round_ = replace(first, number=number, j=number, groups=groups)
+        yield settlement.conclude(task, round_, settlement.Evidence(model, openings, (), everybody=True), standings)
+
+
+def _score(
+    network: Network, weights: np.ndarray, rows: np.ndarray, known: np.ndarray, holdouts: Sequence[Examples]
+) -> list[list[Measured | None]]:
+    """Return one run's scores of a round, `[standing or merit, scorer, helped or new, update]`."""
+    updates = Updates([(0, np.rint(np.concatenate([rows, known]) * -(2.0**F)))])
+    base = ModelBlob(Tensors.in_order([("weights", weights)]))
+    rules = [Movements(updates, len(rows), F, base, model_is_known=is_merit) for is_merit in (False, True)]
+    halfway = rules[0].halfway().tensors.flat()
+    gradients = [network.gradient(halfway, x, y, np.full(len(y), 1 / len(y), np.float32)) for x, y in holdouts]
+    return [[movements.scores_by_slope(gradient) for gradient in gradients] for movements in rules]
+
+
+def _divide(
+    data: Dataset, case: Case, random: np.random.Generator
+) -> tuple[list[Examples], list[Examples], list[Examples]]:
+    """Return each organisation's training data, its held-out fifth, and the data of a model trained beforehand."""
+    order, sizes = random.permutation(len(data.x)), np.array(case.sizes)
+    earlier, order = np.split(order, [len(order) // 3 if case.is_trained else 0])
+    if case.skew == "labels":
+        parts = skewed_equally(data.classes, len(sizes), random)
+    elif case.skew == "labels and sizes":
+        parts = skewed_by_class(data.classes, order, len(sizes), random)
+    else:
+        parts = [list(part) for part in np.split(order, np.cumsum(sizes * len(order) // sizes.sum()))[:-1]]
+    training, holdouts = [], []
+    for index, part in enumerate(map(random.permutation, parts)):
+        x, y, held = data.x[part], data.y[part], len(part) // 5
+        if case.skew == "features":  # each organisation measures with other scales and offsets
+            x = x * random.uniform(0.7, 1.3, x.shape[1]) + 0.5 * data.x.std(0) * random.normal(size=x.shape[1])
+        if case.is_shuffled and index == 0:
+            y = random.permutation(y)
+        if case.wrong:
+            spoilt = held + random.permutation(len(part) - held)[: round(case.wrong[index] * (len(part) - held))]
+            y[spoilt] = data.wrong_labels(part[spoilt], random)
+        training.append(Examples(x[held:].astype(np.float32), y[held:]))
+        holdouts.append(Examples(x[:held].astype(np.float32), y[:held]))
+    return training, holdouts, [Examples(data.x[earlier], data.y[earlier])]
+
+
+def _length(vectors: np.ndarray) -> np.ndarray:
+    return np.sqrt(np.einsum("...i,...i", vectors, vectors))[..., None] + 1e-20

@@ -1,0 +1,155 @@
+"""What a fair rule should pay in which case: the rows and columns of the first table of docs/pay.md.
+
+References:
+    Fraboni et al. 2021, Free-rider Attacks on Model Aggregation in Federated Learning (copies with noise).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from functools import cache, partial
+from typing import NamedTuple
+
+import numpy as np
+from scipy.stats import kendalltau
+
+from bench.pay.batches import RUNS, Case, Outcome, Scored, Setting, View, score, settle
+from fl_chaincode.standings import MAX_SCORE
+
+RULES = ("standing", "merit")
+COLUMNS: Mapping[str, tuple[Setting, ...]] = {
+    "default": (
+        Setting("digits", 0, 0.1, 1, 20),
+        Setting("digits", 16, 0.1, 1, 20),
+        Setting("cancer", 0, 0.1, 1, 50),
+        Setting("cancer", 16, 0.1, 1, 20),
+    ),
+    "fast": (Setting("digits", 16, 0.3, 3, 12), Setting("cancer", 0, 0.3, 5, 30), Setting("cancer", 16, 0.3, 5, 20)),
+    "regression": (
+        Setting("diabetes", 16, 0.02, 1, 20),
+        Setting("diabetes", 0, 0.05, 3, 20),
+        Setting("friedman", 16, 0.02, 1, 20),
+        Setting("friedman", 0, 0.1, 2, 20),
+    ),
+    "synthetic": (Setting("synthetic", 0, 0.1, 1, 20), Setting("synthetic", 16, 0.3, 3, 12)),
+    "voters": (Setting("voters", 0, 0.1, 1, 20), Setting("voters", 16, 0.1, 1, 20)),
+}
+
+Play = Callable[[Case], Outcome]
+Measure = Callable[[Play], float]
+
+
+class Goal(NamedTuple):
+    """A row of the table: something that is measured, and the most or the least that it should be."""
+
+    name: str
+    measure: Measure
+    bound: float
+    is_least: bool = False
+
+    def worst(self, values: list[float]) -> float:
+        return round(min(values) if self.is_least else max(values), 2)
+
+    def is_missed(self, value: float) -> bool:
+        return value < self.bound if self.is_least else value > self.bound
+
+
+def measure(setting: Setting, seed: int, runs: int = RUNS) -> dict[tuple[str, str], float]:
+    """Return what is measured in one setting, by goal and rule."""
+
+    @cache
+    def scored(case: Case) -> Scored:
+        return score(setting, case, seed, runs)
+
+    @cache
+    def play(rule: str, case: Case) -> Outcome:
+        return settle(rule, case, scored(replace(case, lie=None)))
+
+    return {(goal.name, rule): goal.measure(partial(play, rule)) for goal in GOALS for rule in RULES}
+
+
+def _smallest(*cases: Case, spared: int = 0) -> Measure:
+    """The smallest payment of any organisation in any run, but for the worst `spared` runs."""
+    return lambda play: min(float(np.sort(play(case).pay.min(1))[spared]) for case in cases)
+
+
+def _paid(*cases: Case, members: int = 1) -> Measure:
+    """The mean payment of the first organisations."""
+    return lambda play: max(float(play(case).pay[:, :members].mean()) for case in cases)
+
+
+def _order(case: Case) -> Measure:
+    """Kendall's tau of the payments and the organisations' order, best first."""
+    best_first = range(len(case.sizes), 0, -1)
+    return lambda play: float(np.mean([np.nan_to_num(kendalltau(pay, best_first)[0]) for pay in play(case).pay]))
+
+
+def _falls(play: Play) -> float:
+    grades = play(_TURNS_HARMFUL).grades[..., 0]
+    return float((grades[:, -1] < grades[:, 2]).mean())
+
+
+def _off_average(play: Play) -> float:
+    return max(float(abs(play(case).grades.mean(-1) - 1).max()) for case in _EQUAL)
+
+
+def _collude(scores: np.ndarray) -> None:
+    scores[..., :2, :2], scores[..., :2, 2:] = MAX_SCORE, -MAX_SCORE
+
+
+def _befriend(scores: np.ndarray) -> None:
+    scores[..., 1, 0] = MAX_SCORE
+
+
+def _copy(view: View, noise: float = 0.3) -> np.ndarray:
+    return view.last + noise * view.noise
+
+
+def _shrink_then_copy(view: View) -> np.ndarray:
+    if view.number > 1:
+        return _copy(view)
+    lengths = [np.linalg.norm(vectors, axis=-1, keepdims=True) for vectors in (view.noise, view.model)]
+    return -view.model * np.minimum(1, 1.5 * lengths[0] / lengths[1])
+
+
+_FIVE = (1,) * 5
+_EQUAL = tuple(Case((1,) * count) for count in (3, 4, 8))
+_TRAINED = tuple(replace(case, is_trained=True) for case in _EQUAL)
+_SKEWED = tuple(replace(case, skew="labels") for case in _EQUAL[1:])
+_MASKED, _ROTATING = Case((1,) * 6, group=3), Case((1,) * 8, selected=4)
+_SHUFFLED, _NOISE = Case(is_shuffled=True), Case(send=lambda view: view.noise)
+_TURNS_HARMFUL = Case(send=lambda view: view.own if view.number <= 3 else -view.own)
+_COPIES = tuple(Case(send=partial(_copy, noise=noise)) for noise in (0, 0.1, 1))
+_TRAINS_ONCE = Case(send=lambda view: _copy(view) if view.number > 1 else view.own)
+
+GOALS = (
+    Goal("3, 4 or 8 equal members: smallest ever", _smallest(*_EQUAL), 0.75, is_least=True),
+    Goal("the same, trained first model", _smallest(*_TRAINED), 0.75, is_least=True),
+    Goal("2 masked groups of 3: smallest ever", _smallest(_MASKED), 0.75, is_least=True),
+    Goal("4 of 8 train in turn: smallest ever", _smallest(_ROTATING), 0.75, is_least=True),
+    Goal("skewed labels: smallest in 9 of 10 runs", _smallest(*_SKEWED, spared=1), 0.5, is_least=True),
+    Goal("skewed labels and sizes: the same", _smallest(Case(skew="labels and sizes"), spared=1), 0.5, is_least=True),
+    Goal("shifted features: the same", _smallest(Case(skew="features"), spared=1), 0.5, is_least=True),
+    Goal("sizes 5:4:3:2:1: order", _order(Case((5, 4, 3, 2, 1))), 0.8, is_least=True),
+    Goal("0 to 80% wrong labels: order", _order(Case(_FIVE, wrong=(0, 0.2, 0.4, 0.6, 0.8))), 0.8, is_least=True),
+    Goal("shuffled labels", _paid(_SHUFFLED), 0.35),
+    Goal("shuffled, beside a tiny member", _paid(replace(_SHUFFLED, sizes=(36, 36, 36, 2))), 0.35),
+    Goal("shuffled, one of three", _paid(replace(_SHUFFLED, sizes=(1, 1, 1))), 0.35),
+    Goal("shuffled, trained first model", _paid(replace(_SHUFFLED, is_trained=True)), 0.35),
+    Goal("shuffled, 4 of 8 train in turn", _paid(replace(_ROTATING, is_shuffled=True)), 0.35),
+    Goal("shuffled, in a masked group of 3", _paid(replace(_MASKED, is_shuffled=True)), 0.9),
+    Goal("turns harmful: runs in which contribution falls", _falls, 0.9, is_least=True),
+    Goal("sends zeros", _paid(Case(send=lambda view: 0 * view.own)), 0.05),
+    Goal("sends noise", _paid(_NOISE), 0.35),
+    Goal("sends noise, a friend scores it wildly", _paid(replace(_NOISE, lie=_befriend)), 0.35),
+    Goal("copies the last change, up to 10% noise", _paid(*_COPIES[:2]), 0.35),
+    Goal("copies the last change, 100% noise", _paid(_COPIES[2]), 0.35),
+    Goal("copies another's last update", _paid(Case(send=lambda view: view.theirs)), 0.35),
+    Goal("copies among skewed members", _paid(Case(skew="labels", send=_copy)), 0.35),
+    Goal("shrinks the first model, then copies", _paid(Case(send=_shrink_then_copy)), 0.35),
+    Goal("trains once, then copies", _paid(_TRAINS_ONCE), 0.35),
+    Goal("2 of 8 scorers collude", _paid(replace(_EQUAL[2], lie=_collude), members=2), 1.15),
+    Goal("sends its update three times as long", _paid(Case(_FIVE, send=lambda view: 3 * view.own)), 1.35),
+    Goal("distance of the mean stored grade from 1", _off_average, 0.01),
+)

@@ -1,0 +1,90 @@
+"""Small networks, trained many at once: one by one, the thousands of tasks behind docs/pay.md would take hours."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import pairwise
+from typing import NamedTuple
+
+import numpy as np
+
+from bench.pay.data import Dataset, Examples
+
+_BATCH = 16
+
+
+class Stack(NamedTuple):
+    """Examples of every run and organisation, padded with zeros.
+
+    Attributes:
+        x: `[run, organisation, example, feature]`.
+        y: `[run, organisation, example, output]`.
+        sizes: How many examples are real, `[run, organisation]`.
+    """
+
+    x: np.ndarray
+    y: np.ndarray
+    sizes: np.ndarray
+
+    @classmethod
+    def of(cls, runs: Sequence[Sequence[Examples]]) -> Stack:
+        sizes = np.array([[len(part.y) for part in run] for run in runs])
+        x, y = (np.zeros((*sizes.shape, sizes.max(), array.shape[1]), np.float32) for array in runs[0][0])
+        for run, member in np.ndindex(sizes.shape):
+            x[run, member, : sizes[run, member]], y[run, member, : sizes[run, member]] = runs[run][member]
+        return cls(x, y, sizes)
+
+
+class Network:
+    """A linear model, or one with a hidden ReLU layer. Weights are flat, with any number of axes before them."""
+
+    def __init__(self, dataset: Dataset, hidden: int) -> None:
+        self._kind = dataset.kind
+        self._shapes = list(pairwise([dataset.x.shape[1], *([hidden] if hidden else []), dataset.y.shape[1]]))
+
+    def initial(self, random: np.random.Generator) -> np.ndarray:
+        """Draw weights as Keras does."""
+        layers = [np.r_[random.uniform(-1, 1, a * b) * (6 / (a + b)) ** 0.5, np.zeros(b)] for a, b in self._shapes]
+        return np.concatenate(layers).astype(np.float32)
+
+    def gradient(self, weights: np.ndarray, x: np.ndarray, y: np.ndarray, counts: np.ndarray) -> np.ndarray:
+        """Return the gradient of the sum of the examples' losses, each multiplied by its count."""
+        kernels: list[np.ndarray] = []
+        inputs: list[np.ndarray] = []
+        start = 0
+        for a, b in self._shapes:
+            inputs.append(np.maximum(x, 0) if inputs else x)
+            kernels.append(weights[..., start : start + a * b].reshape(*weights.shape[:-1], a, b))
+            x = inputs[-1] @ kernels[-1] + weights[..., None, start + a * b : start + a * b + b]
+            start += a * b + b
+        error = self._error(x, y) * counts[..., None]
+        parts: list[np.ndarray] = []
+        for layer in reversed(range(len(kernels))):
+            parts[:0] = [(inputs[layer].swapaxes(-1, -2) @ error).reshape(*error.shape[:-2], -1), error.sum(-2)]
+            if layer:
+                error = (error @ kernels[layer].swapaxes(-1, -2)) * (inputs[layer] > 0)
+        return np.concatenate(parts, -1)
+
+    def train(
+        self, weights: np.ndarray, data: Stack, rate: float, epochs: int, random: np.random.Generator
+    ) -> np.ndarray:
+        """Return how SGD changes each run's weights at each organisation, `[run, organisation, weight]`."""
+        runs, members, most, _ = data.x.shape
+        local = np.repeat(weights[:, None], members, 1)
+        is_real = np.arange(most) < data.sizes[..., None]
+        run, member, _ = np.ogrid[:runs, :members, :1]
+        for _ in range(epochs):
+            order = np.argsort(random.random(is_real.shape) + ~is_real, -1)
+            for start in range(0, most, _BATCH):
+                batch = order[..., start : start + _BATCH]
+                counts = is_real[..., start : start + _BATCH].astype(np.float32)
+                counts *= np.float32(rate) / np.maximum(counts.sum(-1, keepdims=True), _BATCH // 2)
+                local -= self.gradient(local, data.x[run, member, batch], data.y[run, member, batch], counts)
+        return local - weights[:, None]
+
+    def _error(self, outputs: np.ndarray, y: np.ndarray) -> np.ndarray:
+        """Return the slope of cross-entropy or of the squared error by the outputs."""
+        if self._kind == "classes":
+            odds = np.exp(outputs)
+            return odds / (odds @ np.ones((y.shape[-1], 1), np.float32)) - y
+        return 0.5 + 0.5 * np.tanh(outputs / 2) - y if self._kind == "binary" else 2 * (outputs - y)

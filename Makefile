@@ -12,7 +12,7 @@ SIDE_BY_SIDE := @tests/side_by_side
 KEEP_BYTECODE := env -u PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help python demo demo-plain check check-changed test test-fabric chaos soak bench bench-scores lint network-up network-down network-status clean tff-platform
+.PHONY: help python demo demo-plain demo-masked check check-changed test test-fabric chaos soak bench bench-scores lint network-up network-down network-status clean tff-platform
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' Makefile
@@ -23,11 +23,13 @@ python: ## print where the Python is that PYTHON names, such as python3.13
 	  "$$python" -c '' 2>/dev/null && command -v "$$python" && exit; \
 	done; echo "make: $(PYTHON) was not found; install it, or name another with PYTHON=…" >&2; exit 1
 
-demo: tff-platform $(STAMP) ## four clinics train one model on their own tables, with TensorFlow Federated (about a minute)
+demo: tff-platform $(STAMP) ## four clinics train one model with TensorFlow Federated, and are scored and paid
 	@exec $(KEEP_BYTECODE) $(BIN)/python -m demo
 
-demo-plain: tff-platform $(STAMP) ## the same without masks: the clinics grade each other's updates
-	@exec $(KEEP_BYTECODE) $(BIN)/python -m demo --plain
+demo-plain: demo ## another name for `make demo`
+
+demo-masked: tff-platform $(STAMP) ## the same with masked updates (secure aggregation), and so without scores
+	@exec $(KEEP_BYTECODE) $(BIN)/python -m demo --masked
 
 check: lint ## lint, types and the tests that start no process, in three minutes (PYTHON=python3.13 VENV=.venv313: there)
 	@$(KEEP_BYTECODE) $(BIN)/python -m pytest $(SIDE_BY_SIDE) -p file_by_file -p without_processes tests/contract tests/hlf tests/unit tests/released

@@ -1,4 +1,4 @@
-"""The demo's answer as a picture: what the common model expects a newborn to weigh, among everybody's births."""
+"""The demo's answer as a picture: what the common model expects a newborn to weigh, among all clinics' births."""
 
 from __future__ import annotations
 
@@ -8,11 +8,10 @@ from math import isnan
 from pathlib import Path
 from statistics import median
 
-from fabric_fl.cli.session import Session
-from fabric_fl.examples.trades import TRADES, Site
-from fabric_fl.learning import TrainingTask
-from fabric_fl.learning.prediction import predict
-from fabric_fl.models import CommittedModels
+import pandas as pd
+
+from fabric_fl import CommittedModel, Participant
+from fabric_fl.examples.trades import Site
 
 _WEEKS = range(30, 43)
 
@@ -31,22 +30,15 @@ class Answer:
     expected: dict[int, float]
 
 
-def answer(session: Session, task_id: str) -> Answer:
-    """Ask the newest committed model."""
-    sites = TRADES["hospital"].load()
-    task = session.ledger.task(task_id)
-    model = CommittedModels(session.ledger, session.reader, task).read(session.ledger.latest_model(task_id).j)
+def answer(me: Participant, model: CommittedModel, sites: Sequence[Site]) -> Answer:
+    """Ask a committed model."""
     records = [record for site in sites for record in site.records]
     usual = {
         name: median(value for record in records if not isnan(value := float(record[name]))) for name in ("age", "bmi")
     }
     well = dict.fromkeys(("hypertension", "diabetes", "tobacco"), "no")
-    training = TrainingTask.from_spec(task)
-    expected = {
-        weeks: predict(training, model, {**usual, **well, "gestation": 7 * weeks})["birth_weight"] / 1000
-        for weeks in _WEEKS
-    }
-    return Answer(sites, expected)
+    births = pd.DataFrame([{**usual, **well, "gestation": 7 * weeks} for weeks in _WEEKS])
+    return Answer(sites, dict(zip(_WEEKS, me.predict(model, births)["birth_weight"] / 1000, strict=True)))
 
 
 def draw(given: Answer, file: Path) -> None:

@@ -1,65 +1,94 @@
-"""The four clinics of `fabric-fl example hospital`, with every round shown while it runs.
-
-They train with TensorFlow Federated here; the example needs numpy alone.
-"""
+"""The four clinics of `fabric-fl example hospital` train with TensorFlow Federated, through the calls of the README."""
 
 from __future__ import annotations
 
-import contextlib
+import json
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from rich.console import Console
-
+import fabric_fl as fl
 from demo import interrupt
 from demo.answer import answer
 from demo.enrol import enrol
-from demo.follow import conclude, follow, replaying
-from demo.show import Story
-from fabric_fl.cli.examplerun import RunningExample, require_running, started
-from fabric_fl.cli.session import Session, open_session
+from demo.report import Story, ledger_facts
+from fabric_fl import network as networks
+from fabric_fl.cli.examplerun import (
+    BUDGET,
+    HIDDEN,
+    HOLDOUT,
+    SCHEMA,
+    ExampleError,
+    RunningExample,
+    training_of,
+    write_files,
+)
+from fabric_fl.examples.trades import TRADES
+from fabric_fl.learning.tff.runtime import federated
+
+TASK = "hospital"
 
 
-def run(home: Path, console: Console, resources: contextlib.ExitStack, *, plain: bool) -> Story:
-    """Run everything and return what happened.
-
-    Args:
-        home: Where the network lives.
-        console: Shows it.
-        resources: Ends what was started.
-        plain: Whether updates are not masked, so that validators read and grade each.
-    """
-
-    def tell(text: str) -> None:
-        console.print(text, highlight=False)
-
-    example = resources.enter_context(started("hospital", home, tell, engine=None))
-    folders = list(example.organisations)
-    for folder, name in example.organisations.items():
+def run(home: Path, *, masked: bool) -> Story:
+    """Run the task on a network in `home`, and return what happened."""
+    if (home / ".network").exists():
+        raise ExampleError(f"there is a network in {home} already", remedy="Name another folder with --home.")
+    trade = TRADES[TASK]
+    print(f"{trade.question} Four clinics train one model, and share no record.\nData: {trade.credit}.", flush=True)
+    with ExitStack() as resources:
+        files = write_files(trade, home, lambda _: None)
+        tables = {site.name: file for site, file in files.values()}
+        with ThreadPoolExecutor(1) as loader:
+            loader.submit(federated, "learning.models.keras_utils")  # TensorFlow starts while the network does.
+            engine = os.environ.get("ENGINE") or "auto"
+            network = resources.enter_context(
+                fl.local_network(list(tables), tokens=BUDGET, engine=engine, directory=home / ".network")
+            )
         interrupt.check()
-        tell(f"{folder.name}, {name}: enrolled with its own CA as {enrol(folder)}")
-    session = resources.enter_context(open_session(folders[0]))
-    with example.training(plain=plain, kind="keras") as processes:
-        interrupt.check()
-        story = Story(example.engine, example.task, measure=example.measure)
-        follow(story, session, console, Errors(example, session).of, lambda: require_running(processes))
-        with replaying(story, folders[1]) as replay:
-            story.outcomes = example.outcomes(processes)
-            story.answer = answer(session, example.task)
-            conclude(story, session.ledger, folders[1], replay)
-    return story
+        engine = networks.status(home / ".network").plan.engine
+        print(f"The network runs on {'Hyperledger Fabric' if engine == 'fabric' else 'devnet, the embedded ledger'}.")
+        sys.stdout.flush()
+
+        creator, auditor, *_ = network.values()
+        creator.create_task(
+            TASK,
+            {"kind": "keras", "hidden": HIDDEN},
+            data=home / SCHEMA,
+            rounds=trade.rounds,
+            training=training_of(trade),
+            budget=BUDGET,
+            masking={"groups": 1} if masked else None,
+        )
+        result = network.train(TASK, tables, holdout=HOLDOUT)
+
+        example = RunningExample(TASK, home, engine, files, lambda _: None)
+        with _auditing(auditor.profile) as audit:
+            outcomes = example.compared({me.profile: me.evaluate(result.committed)["loss"] for me in network.values()})
+            expected = answer(creator, result.committed, [site for site, _ in files.values()])
+            facts = ledger_facts(creator, result, example)
+            return Story(engine, result, outcomes, expected, facts, _verdict(audit))
 
 
-class Errors:
-    """The error of committed models: the median of what the clinics measured on patients of their own."""
+@contextmanager
+def _auditing(folder: Path) -> Iterator[subprocess.Popen[str]]:
+    """Have a separate process, with a newly enrolled identity, recompute the task from the ledger and the stores."""
+    enrol(folder)
+    command = [str(Path(sys.executable).with_name("fabric-fl")), "audit", TASK, "--profile", str(folder)]
+    pipe = subprocess.PIPE
+    with subprocess.Popen([*command, "--format", "json"], stdout=pipe, stderr=pipe, text=True) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
 
-    def __init__(self, example: RunningExample, session: Session) -> None:
-        self._example = example
-        self._ledger = session.ledger
-        self._data = session.ledger.task(example.task).data or ""
 
-    def of(self, number: int) -> float | None:
-        """Return the number-th model's; None until its round is settled."""
-        for round_ in self._ledger.scores(self._example.task).rounds:
-            if round_.j == number and round_.settlement is not None and "loss" in round_.settlement.metrics:
-                return self._example.error(self._data, round_.settlement.metrics["loss"] / 1e6)
-        return None
+def _verdict(audit: subprocess.Popen[str]) -> dict[str, int | bool]:
+    output, errors = audit.communicate()
+    if not output:
+        raise SystemExit(f"The audit failed: {errors.strip()}")
+    verdict = json.loads(output)
+    return {"rounds": len(verdict["rounds"]), "identical": verdict["identical"]}

@@ -1,4 +1,4 @@
-"""Each hospital gets its identity from its own certificate authority, over Fabric CA's REST API."""
+"""A new identity from an organisation's own certificate authority, over Fabric CA's REST API."""
 
 from __future__ import annotations
 
@@ -12,14 +12,11 @@ from hlf.profile import ConnectionProfile
 ROLES = "admin,auditor,coordinator,trainer,validator"
 
 
-def enrol(folder: Path) -> str:
-    """Register and enrol a hospital's program, and make it the identity that the folder's profile connects with.
+def enrol(folder: Path) -> None:
+    """Register and enrol an identity, and make it the one that the folder's profile connects with.
 
     Args:
         folder: the organisation's folder, with the profile that names its CA and its registrar.
-
-    Returns:
-        The subject of the new certificate.
     """
     profile = ConnectionProfile.load(folder)
     authority = profile.authority
@@ -27,9 +24,8 @@ def enrol(folder: Path) -> str:
         raise SystemExit(f"{profile.file} names no registrar for {authority.name}")
     client = CAClient(authority, profile.msp_id)
     registrar = client.enroll(*authority.registrar)
-    secret = client.register(registrar, "training-job", attributes={"fl.roles": ROLES})
-    identity = client.enroll("training-job", secret)
+    secret = client.register(registrar, "auditor", attributes={"fl.roles": ROLES})
+    identity = client.enroll("auditor", secret)
     shutil.rmtree(folder / "msp", ignore_errors=True)
     tls = [authority.tls_ca_certs] if authority.tls_ca_certs else []
     write_msp_dir(folder / "msp", ca_certs=[client.ca_certificates()], tls_ca_certs=tls, signer=identity)
-    return identity.identity.certificate.subject.rfc4514_string()

@@ -1,19 +1,106 @@
-"""What the demo leaves behind: report.json, and a plot."""
+"""What the demo shows at its end, and the details that it writes to report.json."""
 
 from __future__ import annotations
 
 import json
+from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
-from demo.answer import draw
-from demo.show import Story
+from demo.answer import Answer, draw
+from fabric_fl import Participant, Result
+from fabric_fl.cli.examplerun import Outcome, RunningExample
+from fabric_fl.sdk.tables import aligned
+from fl_chaincode.records import COMMITTED
+from hlf.gateway import connect
 
 
-def write(story: Story, folder: Path) -> tuple[Path, Path]:
-    """Write both files and return their paths."""
+@dataclass(frozen=True)
+class Story:
+    """What happened.
+
+    Attributes:
+        outcomes: The common model beside each clinic's own.
+        answer: What the common model predicts, for a picture.
+        facts: What `ledger_facts` has read.
+        replay: How many `rounds` the audit recomputed, and whether all were `identical`.
+    """
+
+    engine: str
+    result: Result
+    outcomes: list[Outcome]
+    answer: Answer
+    facts: dict[str, Any]
+    replay: dict[str, int | bool]
+
+
+def ending(story: Story) -> Iterator[str]:
+    """Yield the lines that the demo prints when the task has ended."""
+    result, rows = story.result, []
+    for outcome in story.outcomes:
+        score = result.scores[outcome.name]
+        contribution = "-" if score.contribution is None else f"{score.contribution:.2f}"
+        errors = f"{outcome.alone:.0f} g", f"{outcome.common:.0f} g"
+        rows.append((outcome.name, str(outcome.records), *errors, contribution, f"{score.payment:,}"))
+    yield ""
+    yield from aligned(("organisation", "records", "own model", "common model", "contribution", "payment"), rows)
+    yield ""
+    yield "The models' columns give the typical error on each clinic's held-out records. Payments are tokens."
+    if result.committed.task.masking is None:
+        yield "A contribution of 1 is average. To allow scores, the task is not masked; `make demo-masked` masks it."
+    else:
+        yield f"No single clinic can read an update. {result.scores.note}"
+    yield f"Model {result.number}: {result.digest}"
+    verdict = "every digest is identical" if story.replay["identical"] else "THE DIGESTS DIFFER"
+    yield f"Audit: a separate process recomputed {story.replay['rounds']} rounds, and {verdict}."
+
+
+def write(story: Story, folder: Path, seconds: float) -> tuple[Path, Path]:
+    """Write report.json and the picture, and return their paths."""
     folder.mkdir(parents=True, exist_ok=True)
-    report, plot = folder / "report.json", folder / "answer.png"
-    report.write_text(json.dumps(story.report(), indent=2) + "\n")
-    assert story.answer is not None  # it is asked before the task is concluded
-    draw(story.answer, plot)
-    return report, plot
+    report, picture = folder / "report.json", folder / "answer.png"
+    fields = {"engine": story.engine, "organisations": [vars(outcome) for outcome in story.outcomes], **story.facts}
+    report.write_text(json.dumps(fields | {"replay": story.replay, "seconds": seconds}, indent=2) + "\n")
+    draw(story.answer, picture)
+    return report, picture
+
+
+def ledger_facts(me: Participant, result: Result, example: RunningExample) -> dict[str, Any]:
+    """Return what the ledger holds of the task, as report.json has it."""
+    ledger, task = me.ledger, result.committed.task
+    rounds = ledger.rounds(task.id)
+    models = {model.j: model for model in ledger.models(task.id)}
+    errors = {row["model"]: example.error(task.data or "", row["loss"]) for row in result.history if "loss" in row}
+    settlements = [scored.settlement for scored in ledger.scores(task.id).rounds if scored.settlement is not None]
+    with connect(me.profile) as gateway:
+        blocks = gateway.network("fl").height()
+
+    def line(round_: Any) -> dict[str, Any]:
+        model = models[round_.j] if round_.status == COMMITTED else None
+        return {
+            "number": round_.number,
+            "selected": list(round_.selected),
+            "status": round_.status,
+            "digest": model and model.digest,
+            "attested_by": list(model.attested_by) if model else [],
+            example.measure: model and errors.get(model.j),
+        }
+
+    return {
+        "rounds": [line(round_) for round_ in rounds],
+        "scores": {member: [settled.scores.get(member, 0) for settled in settlements] for member in task.trainers},
+        "grades": {member: grade / 1e6 for settled in settlements for member, grade in (settled.grades or {}).items()},
+        "paid": {score.msp_id: score.payment for score in result.scores.values()},
+        "balances": {member: ledger.balance(member) for member in task.trainers},
+        "ledger": {
+            "blocks": blocks,
+            "participants": len(ledger.participants()),
+            "rounds": len(rounds),
+            "updates": sum(len(ledger.updates(task.id, round_.number)) for round_ in rounds),
+            "attestations": sum(len(ledger.attestations(task.id, round_.number)) for round_ in rounds),
+            "committed models": result.number,
+            "settlements": len(settlements),
+            "tokens": ledger.supply(),
+        },
+    }

@@ -35,14 +35,14 @@ Tell = Callable[[str], None]
 Processes = dict[Path, subprocess.Popen[str]]
 """By the organisation's folder; what each says while it works goes into a log beside it."""
 
-_HOLDOUT = 0.25
-_HIDDEN = 8
+HOLDOUT = 0.25
+HIDDEN = 8
 _EPOCHS, _BATCH = 2, 16
-_BUDGET = 10_000
+BUDGET = 10_000
 _SAME = 0.01  # a difference below this share of the error does not count
 _LIMIT_S = 600
 _LOOK_S = 0.1
-_SCHEMA = "schema.yaml"
+SCHEMA = "schema.yaml"
 
 
 class ExampleError(FabricFLError):
@@ -104,7 +104,7 @@ class RunningExample:
         self._files = files
         self._tell = tell
         self._example = example or TRADES[trade]
-        self._schema = read_schema(home / _SCHEMA)
+        self._schema = read_schema(home / SCHEMA)
         self._target = self._schema.column(self._schema.target)
 
     @property
@@ -137,7 +137,7 @@ class RunningExample:
                 session.ledger.register(name)
             sponsor = sessions[0]
             for session in sessions[: len(sessions) // 2 + 1]:  # a majority issues the budget
-                session.ledger.issue("budget", sponsor.msp_id, _BUDGET)
+                session.ledger.issue("budget", sponsor.msp_id, BUDGET)
             draft = self._draft([session.msp_id for session in sessions], kind, plain=plain)
             count_data(sponsor.ledger, sponsor.store, sponsor.reader, draft)
             self._tell("everybody counts its data, then all train together")
@@ -154,7 +154,12 @@ class RunningExample:
         Raises:
             ExampleError: A process failed.
         """
-        losses = {profile: _result(profile, process)["metrics"]["loss"] for profile, process in processes.items()}
+        return self.compared(
+            {profile: _result(profile, process)["metrics"]["loss"] for profile, process in processes.items()}
+        )
+
+    def compared(self, losses: Mapping[Path, float]) -> list[Outcome]:
+        """Return the common model beside each organisation's own, given its held-out loss by the folder."""
         with open_session(next(iter(self._files))) as session:
             task = session.ledger.task(self.task)
             initial = CommittedModels(session.ledger, session.reader, task).read(0)
@@ -199,7 +204,7 @@ class RunningExample:
         for profile, (_, file) in self._files.items():
             command = [sys.executable, "-c", "from fabric_fl.cli import main; main()", "participant", "run", self.task]
             command += ["--data", str(file), "--format", "json"]
-            commands[profile] = command + ([] if self._example.model else ["--holdout", str(_HOLDOUT)])
+            commands[profile] = command + ([] if self._example.model else ["--holdout", str(HOLDOUT)])
         with running_processes(commands) as processes:
             yield processes
 
@@ -248,19 +253,29 @@ def started(
         ExamplesMissingError: The data is not installed.
     """
     example = TRADES[trade] if model is None else replace(TRADES[trade], model=model)
-    sites = example.load()
     home = home.resolve()
+    files = write_files(example, home, tell)
+    with network_in(home, len(files), tell, engine) as running_on:
+        yield RunningExample(trade, home, running_on, files, tell, example)
+
+
+def write_files(example: Trade, home: Path, tell: Tell) -> dict[Path, tuple[Site, Path]]:
+    """Write an example's schema and tables; return each site and its file by the organisation's folder.
+
+    Raises:
+        ExamplesMissingError: The data is not installed.
+    """
+    sites = example.load()
     home.mkdir(parents=True, exist_ok=True)
     tell(f"{example.question}\nData: {example.credit}.{f' {example.note}' if example.note else ''}")
-    (home / _SCHEMA).write_text(example.schema, encoding="utf-8")
+    (home / SCHEMA).write_text(example.schema, encoding="utf-8")
     files = {}
     for number, site in enumerate(sites, 1):
         file = home / f"{re.sub(r'[^a-z ]', '', site.name.lower()).replace(' ', '-')}{site.habit.suffix}"
         site.habit.write(file, list(site.records[0]), site.records)
         files[home / ".network" / f"org{number}"] = site, file
         tell(f"{site.name}: {len(site.records)} records in {file.name}")
-    with network_in(home, len(sites), tell, engine) as running_on:
-        yield RunningExample(trade, home, running_on, files, tell, example)
+    return files
 
 
 @contextmanager
@@ -295,13 +310,18 @@ def require_running(processes: Processes) -> None:
 
 
 def _alone(file: Path, task: TrainingTask, name: str, member: str, initial: ModelBlob) -> float:
-    with closing(trainer_alone(task.kind, file, _HOLDOUT)) as trainer:
+    with closing(trainer_alone(task.kind, file, HOLDOUT)) as trainer:
         return trainer.evaluate(task, train_alone(trainer, task, name, member, initial, times=1))["loss"]
+
+
+def training_of(example: Trade) -> dict[str, Any]:
+    """Return the field `training` of an example's task."""
+    return {"optimizer": "sgd", "learning_rate": example.learning_rate, "epochs": _EPOCHS, "batch_size": _BATCH}
 
 
 def _specification(trade: str, example: Trade, members: list[str], kind: str) -> dict[str, Any]:
     if example.model:
-        return {"schema": 1, "id": trade, "trainers": members, "data": _SCHEMA, "model": dict(example.model)}
+        return {"schema": 1, "id": trade, "trainers": members, "data": SCHEMA, "model": dict(example.model)}
     return {
         "schema": 1,
         "id": trade,
@@ -313,19 +333,14 @@ def _specification(trade: str, example: Trade, members: list[str], kind: str) ->
         "rounds": example.rounds,
         "patience_s": 60,
         "masking": {"groups": 1},
-        "model": {"kind": kind, "hidden": _HIDDEN},
-        "data": _SCHEMA,
-        "training": {
-            "optimizer": "sgd",
-            "learning_rate": example.learning_rate,
-            "epochs": _EPOCHS,
-            "batch_size": _BATCH,
-        },
+        "model": {"kind": kind, "hidden": HIDDEN},
+        "data": SCHEMA,
+        "training": training_of(example),
         "server": {"step": "fedavg", "learning_rate": "1"},
         "quantisation": {"f": 24, "bound": 1 << 30},
         "max_examples": 10_000,
         "scoring": {"rule": "standing", "checking_percent": 20},
-        "budget": _BUDGET,
+        "budget": BUDGET,
         "horizon_rounds": example.rounds,
     }
 

@@ -58,7 +58,7 @@ def test_make_help_lists_every_target():
     shown = subprocess.run(["make"], cwd=ROOT, env=BY_HAND, capture_output=True, text=True, check=True).stdout
 
     assert {line.split()[1] for line in shown.splitlines()} == targets
-    assert targets >= {"help", "demo", "demo-plain", "test", "soak", "bench", "lint", "clean"}
+    assert targets >= {"help", "demo", "demo-plain", "demo-masked", "test", "soak", "bench", "lint", "clean"}
     assert targets >= {"network-up", "network-down", "network-status"}
 
 
@@ -88,7 +88,7 @@ def test_a_python_that_is_not_there_is_asked_for_in_one_sentence():
     assert looked.stdout == ""
 
 
-@pytest.mark.parametrize("demo", ["demo", "demo-plain"])
+@pytest.mark.parametrize("demo", ["demo", "demo-plain", "demo-masked"])
 def test_a_platform_without_tensorflow_federated_is_told_at_once_what_runs_there(demo):
     result = subprocess.run(
         ["make", demo, "PYTHON=python2.7-of-old"],

@@ -4,14 +4,12 @@ import sys
 
 import numpy as np
 
-from fabric_fl import Participant
-from fabric_fl.learning import TFFTrainer
+import fabric_fl as fl
 
 profile, task, path = sys.argv[1:]
 data = np.load(path)
-trainer = TFFTrainer((data["x"], data["y"]), holdout=(data["x_holdout"], data["y_holdout"]))
 
-with Participant.connect(profile, trainer=trainer) as me:
-    model = me.run(task)  # trains when selected, validates always, until the task has ended
-    print(f"{me.msp_id}: model {model.number}, {model.digest}")
-    print(f"on data that only {me.msp_id} has: {me.evaluate(model)}")
+with fl.connect(profile) as me:
+    result = me.train(task, (data["x"], data["y"]), holdout=(data["x_holdout"], data["y_holdout"]))
+    print(f"{me.msp_id}: model {result.number}, {result.digest}")
+    print(result.scores[me.msp_id])

@@ -1,33 +1,48 @@
-"""docs/api.md: its examples run in their order, each in the light of those before."""
+"""docs/api.md and docs/tff.md: their examples run as they are printed."""
 
 import re
 from pathlib import Path
 
 import pytest
+from tff_tasks import run_program
 
 from fabric_fl.learning.trainer import OptionalMethods
-from fabric_fl.ledger import FLLedger
-from fabric_fl.testing import Network
 
-PAGE = (Path(__file__).parents[2] / "docs" / "api.md").read_text()
-BLOCKS = re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
+DOCS = Path(__file__).parents[2] / "docs"
+PAGE = (DOCS / "api.md").read_text()
 
 
-def test_the_examples_run_as_they_stand(tmp_path, monkeypatch, capsys):
+def run_page(name):
+    """Run a page's examples in their order, with no set-up, and return their variables."""
+    names = {}
+    try:
+        for block in re.findall(r"^```python\n(.*?)^```$", (DOCS / name).read_text(), re.MULTILINE | re.DOTALL):
+            exec(compile(block, name, "exec"), names)
+    finally:
+        if "network" in names:
+            names["network"].close()
+    return names
+
+
+@pytest.mark.tff
+def test_the_examples_for_tensorflow_federated_run_as_they_are_printed(tmp_path):
+    """They run in a separate program, because they start TensorFlow Federated's own executor."""
+    script = "".join(re.findall(r"^```python\n(.*?)^```$", (DOCS / "tff.md").read_text(), re.MULTILINE | re.DOTALL))
+    printed = run_program(f"{script}\nimport os, sys\nsys.stdout.flush()\nos._exit(0)", tmp_path)
+
+    accuracies = [float(line.split()[2]) for line in printed.splitlines() if line[0].isdigit()]
+    assert len(accuracies) == 3 + 2
+    assert min(accuracies[2], accuracies[4]) > 0.8
+
+
+def test_the_examples_run_as_they_are_printed(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
-    with Network(organizations=1, command=None) as network:
-        with network.gateway("org1") as gateway:
-            ledger = FLLedger.on(gateway.network("fl"))
-            ledger.init_consortium()
-            ledger.register("Hospital 1")
-        names = {"folder": network.organization("org1")}
-        for block in BLOCKS:
-            exec(compile(block, "docs/api.md", "exec"), names)
+    names = run_page("api.md")
 
     assert names["model"].number == 2
     line = names["trainer"].predict(names["model"], names["x"])
     assert abs(line - names["z"]).max() < 0.05  # what it was made from
-    assert [round_.identical for round_ in names["replayed"].rounds] == [True, True]
+    assert [round_.identical for round_ in names["replayed"].rounds] == [True] * 3
     said = capsys.readouterr().out
     assert "FL-TASK-UNKNOWN there is no task 'nowhere'" in said
 

@@ -1,5 +1,6 @@
 """The notebook of the examples, from its first cell to its last, and what it shows on the way."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -25,10 +26,10 @@ def test_the_notebook_runs_from_its_first_cell_to_its_last(tmp_path):
         outputs = next(outputs for source, outputs in shown.items() if code in source)
         return "".join(output.get("text") or output.get("data", {}).get("text/plain", "") for output in outputs)
 
-    assert "[Participant('Org1MSP'), Participant('Org2MSP'), Participant('Org3MSP')]" in output("hospital.register")
-    assert "10/10" in output("me.run(")  # the bar
-    assert "CommittedModel('diabetes', number=10" in output("me.run(")
+    assert "10/10" in output("network.train(")  # the bar
+    assert "Result('diabetes', number=10" in output("network.train(")
+    assert re.search(r"\nSouth +\d\.\d\d +\d+\n", output("result.scores"))
     assert "Figure" in output("me.plot(")
-    assert "loss" in output("me.history(")
+    assert "loss" in output("result.history")
     assert "held-out records: the common model" in output("me.compare(")
-    assert "'yes'" in output("me.predict(")
+    assert "'yes'" in output("model.predict(")

@@ -149,8 +149,9 @@ class Movements:
         return _finite(-(self._whole @ slopes), -(self._new @ slopes))
 
     def _along(self, direction: Array) -> Float64:
-        of_model = np.einsum("i,i", self._weights, direction, dtype=np.float64) if self._model_is_known else 0.0
-        return np.append(self._updates.along(direction), of_model)
+        flat = direction.astype(np.float32, copy=False)
+        of_model = np.einsum("i,i", self._weights, flat, dtype=np.float64) if self._model_is_known else 0.0
+        return np.append(self._updates.along(flat), of_model)
 
     def _moved(self, movement: Float64) -> ModelBlob:
         scaled = self._weights * np.float32(1 + movement[-1]) if movement[-1] else self._weights

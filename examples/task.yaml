@@ -1,14 +1,13 @@
-# What the coordinator proposes. On the ledger it never changes; `architecture` and `initial` name files beside this one.
+# A training task. On the ledger it never changes. `architecture` and `initial` name files beside this one.
 schema: 1
 id: cancer
 
 trainers: [Org1MSP, Org2MSP, Org3MSP]
 validators: [Org1MSP, Org2MSP, Org3MSP]
 q: 2            # how many validators must compute the same bytes
-min_updates: 3  # fewer trainers do not make a model; a masked one needs a whole group
+min_updates: 3  # a model needs this many updates
 rounds: 5
-start: joined   # when all trainers are there; nobody waits for anybody before
-masking: {groups: 1}  # nobody reads one hospital's update, only the sum of all; `--plain` leaves this out
+start: joined   # the task starts when all trainers have joined
 patience_s: 30  # how long processes wait for each other before they vote to go on
 
 model:
@@ -21,6 +20,7 @@ server: {step: fedavg, learning_rate: "1"}
 quantisation: {f: 24, bound: 1073741824}  # weights change by less than 64 in a round, in steps of 2^-24
 max_examples: 1000
 
-scoring: {rule: standing}  # pay by what the others have found everybody's work to be worth so far
-budget: 900                # tokens, an equal part for each round
+# Validators read each update, to score it. `masking: {groups: 1}` would hide the updates, and pay all trainers equally.
+scoring: {rule: merit}  # pay by contribution, as the other hospitals measure it on their held-out records
+budget: 900             # tokens, divided equally among the rounds
 horizon_rounds: 5

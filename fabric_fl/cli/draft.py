@@ -240,6 +240,7 @@ def _task(target: str, trainers: tuple[str, ...]) -> str:
         lines.append("# two cannot hide their updates: of a sum, each knows the other's part; nobody reads data")
     else:
         lines.append("masking: {groups: 1}  # nobody reads one organisation's update, only the sum of all")
+    lines.append("scoring: {rule: merit}  # contribution scores need three or more trainers, and no masking")
     return "\n".join(lines) + "\n"
 
 

@@ -15,9 +15,7 @@ from fabric_fl.cli.output import Output, with_output
 if TYPE_CHECKING:
     from fabric_fl.cli.examplerun import Processes, RunningExample
 
-_MASKED = (
-    "Nobody could read anybody's update, so all were paid alike for training; with --plain each by what it is worth."
-)
+_MASKED = "Updates were masked, so all were paid equally for training. With --plain, each is paid by its contribution."
 
 
 @click.command()

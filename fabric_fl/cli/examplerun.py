@@ -339,7 +339,7 @@ def _specification(trade: str, example: Trade, members: list[str], kind: str) ->
         "server": {"step": "fedavg", "learning_rate": "1"},
         "quantisation": {"f": 24, "bound": 1 << 30},
         "max_examples": 10_000,
-        "scoring": {"rule": "standing", "checking_percent": 20},
+        "scoring": {"rule": "merit", "checking_percent": 20},
         "budget": BUDGET,
         "horizon_rounds": example.rounds,
     }

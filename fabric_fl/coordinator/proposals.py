@@ -27,7 +27,7 @@ from fabric_fl.ledger.paying import entries_covering
 from fabric_fl.ledger.shown import ShownError
 from fabric_fl.tasks.hidden import require_hidden
 from fabric_fl.tasks.naming import NamedError, require_unnamed
-from fabric_fl.tasks.taskfields import FIELDS, HEAVIEST
+from fabric_fl.tasks.taskfields import FIELDS, HEAVIEST, RECOMMENDED_SCORING
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode import canonical
 from fl_chaincode.caller import Caller
@@ -83,7 +83,7 @@ def proposal(
     Raises:
         ModelError: There is no such model.
     """
-    rule, scoring = values.get("rule", "none"), values.get("scoring", "standing")
+    rule, scoring = values.get("rule", "none"), values.get("scoring", RECOMMENDED_SCORING["rule"])
     like: dict[str, Any] = json.loads(values.get("like") or "{}")
     spec: dict[str, Any] = {"schema": 1, "quantisation": FIELDS["quantisation"].default, **like}
     spec.pop("sponsor", None)
@@ -130,7 +130,7 @@ def proposal(
 def form_of(task: Mapping[str, Any] | None = None) -> dict[str, str]:
     """Return the form's fields for a copy of a task, or for a new one."""
     record = {name: field.default for name, field in FIELDS.items() if field.default is not None}
-    record |= {"start": "joined"} if task is None else task
+    record |= {"start": "joined", "scoring": RECOMMENDED_SCORING} if task is None else task
     simple = [name for name in _SIMPLE if name in record or name not in _NEEDED]
     return {
         **{name: "" if record.get(name) is None else str(record[name]) for name in simple},

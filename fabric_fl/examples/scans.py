@@ -31,6 +31,7 @@ TASK = f"""\
 id: scans
 trainers: [Org1MSP, Org2MSP, Org3MSP]
 masking: {{groups: 1}}
+scoring: {{rule: merit}}
 rounds: {ROUNDS}
 model:
   kind: torch

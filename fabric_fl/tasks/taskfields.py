@@ -43,6 +43,9 @@ class TaskField:
     private: Any = None
 
 
+RECOMMENDED_SCORING = {"rule": "merit"}
+"""What new tasks are given. A file without `scoring` keeps `standing`, so that released programs can join its task."""
+
 FIELDS: Mapping[str, TaskField] = {
     "schema": TaskField("the version of this format", 1),
     "id": TaskField("the task's name: small letters, digits and hyphens", required=True),

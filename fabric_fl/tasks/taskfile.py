@@ -36,7 +36,7 @@ from fabric_fl.learning.optimizers import settings_of
 from fabric_fl.statistics.errors import StudyError
 from fabric_fl.statistics.studies import new_study
 from fabric_fl.tasks.noise import read_privacy
-from fabric_fl.tasks.taskfields import FIELDS, HEAVIEST, with_defaults
+from fabric_fl.tasks.taskfields import FIELDS, HEAVIEST, RECOMMENDED_SCORING, with_defaults
 from fl_chaincode.records import Task
 from fl_chaincode.specification import AggregationSpec, Decimal, Fraction, ServerSpec, TrainingSpec, fields_of
 from hlf.machine.strictyaml import Field, load, loads
@@ -185,7 +185,8 @@ def read_task(
         _require_rule(fields.get("model") or fields["policy"], model, terms.policy)
     fixed = {**kind_of(model["kind"]).fixed(trainers), **follows}
     for name, value in fixed.items():
-        if name in fields and given[name] != value:
+        # A draft has this scoring, and people turn drafts into analyses by adding a `model`.
+        if name in fields and given[name] not in (value, RECOMMENDED_SCORING):
             raise fields[name].error(f"a model of the kind {model['kind']} needs {value} here; leave this field out")
     known = model["kind"] == "numpy-mlp" or (model["kind"] == "keras" and request is not None)
     if not known or "privacy" in fields or (terms is not None and terms.policy is not None):

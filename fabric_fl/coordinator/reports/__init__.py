@@ -9,7 +9,7 @@ from fabric_fl.coordinator.reports.market import Market, market
 from fabric_fl.coordinator.reports.members import Member, MemberList, member, members, names, voters
 from fabric_fl.coordinator.reports.outcomes import TaskOutcome, medians, number_to_use, task_outcome
 from fabric_fl.coordinator.reports.overview import Finding, Overview, overview
-from fabric_fl.coordinator.reports.pay import PaidRound, PaidSpan, Pay, explained, paid_spans, pay
+from fabric_fl.coordinator.reports.pay import PaidRound, PaidSpan, Pay, explained, paid_spans, pay, recent_contributions
 from fabric_fl.coordinator.reports.rounds import RoundLine, RoundReport, round_lines, round_report
 from fabric_fl.coordinator.reports.tasks import (
     Curve,
@@ -64,6 +64,7 @@ __all__ = [
     "paid_spans",
     "pay",
     "question",
+    "recent_contributions",
     "round_lines",
     "round_report",
     "steps",

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from fabric_fl.coordinator.reports import Curve
+from fabric_fl.explain.contributions import Contributions
 from fabric_fl.explain.outcome import decimals, rises
 from fabric_fl.millionths import NUM_EXAMPLES
 
@@ -41,6 +42,7 @@ class Plot:
     Attributes:
         better: more or less: which values are good.
         guess: What the simplest guess reaches; None where nobody knows.
+        guess_name: What the legend calls that line.
     """
 
     metric: str
@@ -51,6 +53,7 @@ class Plot:
     across: tuple[Tick, ...]
     up: tuple[Tick, ...]
     guess: Tick | None = None
+    guess_name: str = "simplest guess"
 
 
 def plots(curves: Iterable[Curve], guesses: Mapping[str, float] | None = None, told: str = "") -> list[Plot]:
@@ -73,10 +76,21 @@ def plots(curves: Iterable[Curve], guesses: Mapping[str, float] | None = None, t
     return [_plot(metric, by_metric[metric], (guesses or {}).get(metric), digits) for metric in ordered]
 
 
-def _plot(metric: str, curves: list[Curve], guess: float | None, digits: int) -> Plot:
+def contribution_plot(found: Contributions) -> Plot | None:
+    """Return each organisation's contribution over the rounds; None unless at least two rounds were scored."""
+    curves = [
+        Curve("contribution", msp_id, tuple((number, round(1e6 * value)) for number, value in curve.items()))
+        for msp_id, curve in found.curves().items()
+    ]
+    if all(len(curve.points) < 2 for curve in curves):
+        return None
+    return replace(_plot("contribution", curves, 1, 2, floor=0), better="more", guess_name="average")
+
+
+def _plot(metric: str, curves: list[Curve], guess: float | None, digits: int, floor: float | None = None) -> Plot:
     rounds = [round_ for curve in curves for round_, _ in curve.points]
     values = [value / 1e6 for curve in curves for _, value in curve.points]
-    shown = [*values, guess] if guess is not None else values
+    shown = [value for value in (*values, guess, floor) if value is not None]
     first, last = min(rounds), max(rounds)
     ticks = _steps(min(shown), max(shown), 4)
     low, high = min(ticks[0], *shown), max(ticks[-1], *shown)
@@ -88,11 +102,11 @@ def _plot(metric: str, curves: list[Curve], guess: float | None, digits: int) ->
         return TOP + (HEIGHT - TOP - BOTTOM) * (1 - (value - low) / ((high - low) or 1))
 
     lines = []
-    for index, curve in enumerate(curves):
+    for index, curve in enumerate(curves, start=0 if curves[0].msp_id else -1):  # a median comes first
         points = [f"{x(round_):.1f} {y(value / 1e6):.1f}" for round_, value in curve.points]
         # a single point has no line, and a round cap makes it a dot
         path = "M" + "L".join(points if len(points) > 1 else points * 2)
-        style = "median" if not curve.msp_id else f"line-{(index - 1) % _COLOURS}"
+        style = "median" if not curve.msp_id else f"line-{index % _COLOURS}"
         texts = [f"{value / 1e6:.{digits}f}" for _, value in curve.points]
         lines.append(Line(curve.msp_id, style, path, texts[-1], " ".join(texts)))
     across = [
@@ -103,7 +117,8 @@ def _plot(metric: str, curves: list[Curve], guess: float | None, digits: int) ->
         better="more" if rises(metric) else "less",
         first=first,
         last=last,
-        lines=tuple(sorted(lines, key=lambda line: line.style == "median")),  # on top of the others
+        # The last line is drawn on top, and page.js takes the rounds from it.
+        lines=tuple(sorted(lines, key=lambda line: (line.style == "median", line.values.count(" ")))),
         across=tuple(across),
         up=tuple(Tick(round(y(at), 1), f"{at:.6g}") for at in ticks),
         guess=None if guess is None else Tick(round(y(guess), 1), f"{guess:.{digits}f}"),

@@ -36,7 +36,6 @@ def environment() -> jinja2.Environment:
             words.coded,
             words.day,
             words.duration,
-            words.grades_between,
             words.marks_between,
             words.measured,
         ),

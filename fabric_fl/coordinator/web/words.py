@@ -55,10 +55,11 @@ def round_state(status: str) -> str:
 
 def pay_rule(scoring: Mapping[str, Any]) -> str:
     """Return for what a task pays."""
-    if scoring["rule"] != "standing":
-        return "It pays by what the model loses without an update."
-    checking = scoring.get("checking_percent") or 0
-    return f"{checking} % of it is for checking, the rest for what each update was found to add."
+    if scoring["rule"] == "none":
+        return "Its scoring rule is none, so it pays for nothing."
+    if scoring["rule"] == "leave-one-out":
+        return "It pays for what the model loses without an update."
+    return f"{scoring.get('checking_percent') or 0}% of it is for checking, and the rest for training."
 
 
 def coded(text: str) -> Markup:
@@ -98,11 +99,6 @@ def between(ends: tuple[int, int] | None, write: Callable[[int], str] = thousand
 def marks_between(ends: tuple[int, int] | None) -> str:
     """Return the lowest and the highest mark."""
     return between(ends, signed)
-
-
-def grades_between(ends: tuple[int, int] | None) -> str:
-    """Return the lowest and the highest grade; 1 is average."""
-    return between(ends, lambda value: f"{value / 1e6:.2f}")
 
 
 def moment(time_ms: int | None) -> str:

@@ -5,15 +5,20 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from fabric_fl.data.words import folded
+from fabric_fl.explain.contributions import Contributions, read_contributions
 from fabric_fl.explain.history import history_rows
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.names import listed
 from fabric_fl.models import CommittedModel
+from fabric_fl.notebook import plot_contributions
 from fabric_fl.sdk.errors import UnknownNameError
 from fabric_fl.sdk.tables import Printed
+
+if TYPE_CHECKING:
+    from matplotlib.axes import Axes
 
 __all__ = ["History", "Result", "Score", "Scores"]
 
@@ -42,10 +47,16 @@ class Scores(Printed, Mapping[str, Score]):
         note: A sentence that says why no organisation was scored; empty if any was.
     """
 
-    def __init__(self, scores: Sequence[Score], note: str = "") -> None:
+    def __init__(self, scores: Sequence[Score], contributions: Contributions, task: str) -> None:
         names = [folded(score.name) for score in scores]
         self._scores = {score.name if names.count(folded(score.name)) == 1 else score.msp_id: score for score in scores}
-        self.note = note
+        self._contributions, self._task = contributions, task
+        self.note = contributions.unscored or ""
+
+    def plot(self) -> Axes:
+        """Draw each organisation's contribution over the rounds, and return matplotlib's axes."""
+        names = {score.msp_id: name for name, score in self._scores.items()}
+        return plot_contributions(self._contributions, names=names, title=self._task)
 
     def __getitem__(self, name: str) -> Score:
         by_id = [score for score in self._scores.values() if score.msp_id == name]
@@ -101,7 +112,7 @@ class Result:
     def read(cls, ledger: FLLedger, model: CommittedModel, build: Callable[[CommittedModel], Any]) -> Result:
         """Read the scores and the history of a model's task. `build` returns the model in its own library."""
         rows = [row for row in history_rows(ledger, model.task.id) if row["model"] <= model.number]
-        return cls(model, _scores(ledger, model), History(rows), build)
+        return cls(model, _scores(ledger, model.task.id), History(rows), build)
 
     @cached_property
     def model(self) -> Any:
@@ -126,8 +137,11 @@ def _number(value: float | None) -> str:
     return "-" if value is None else f"{value:.4f}" if isinstance(value, float) else str(value)
 
 
-def _scores(ledger: FLLedger, model: CommittedModel) -> Scores:
-    board = ledger.scores(model.task.id)
+def _scores(ledger: FLLedger, task: str) -> Scores:
+    contributions = read_contributions(ledger, task)
     names = {member.msp_id: member.name for member in ledger.participants()}
-    grades = {k: v / 1e6 for r in board.rounds if r.settlement for k, v in (r.settlement.grades or {}).items()}
-    return Scores([Score(names[m], m, grades.get(m), p.paid) for m, p in board.participants.items()])
+    scores = [
+        Score(names.get(msp_id, msp_id), msp_id, total.contribution, total.payment)
+        for msp_id, total in contributions.totals.items()
+    ]
+    return Scores(scores, contributions, task)

@@ -49,12 +49,12 @@ def test_a_task_is_trained_scored_and_paid(network, caplog):
     result = network.train("first", DATA, holdout=0.2)
 
     x, y = examples(9)
-    assert (task.trainers, task.masking, task.scoring.rule) == (("Org1MSP", "Org2MSP", "Org3MSP"), None, "standing")
+    assert (task.trainers, task.masking, task.scoring.rule) == (("Org1MSP", "Org2MSP", "Org3MSP"), None, "merit")
     assert isinstance(result.model, SavedModel)
     assert ((result.model.predict(x)[:, 0] > 0.5) == y).mean() > 0.8
     assert (result.number, result.digest) == (3, network["East"].ledger.latest_model("first").digest)
     assert list(result.scores) == NAMES
-    assert np.mean([score.contribution for score in result.scores.values()]) == pytest.approx(1, abs=0.2)
+    assert np.mean([score.contribution for score in result.scores.values()]) == pytest.approx(1, abs=1e-9)
     assert result.scores["Org2MSP"].payment == network["South"].balance() - before["South"] > 0
     assert [(row["model"], row["trainers"]) for row in result.history] == [(n, tuple(NAMES)) for n in (1, 2, 3)]
     assert result.history[-1]["digest"] == result.digest
@@ -94,6 +94,7 @@ def test_in_one_masked_group_nobody_is_scored_and_a_sentence_says_why(network):
     scores = network.train("masked", DATA, holdout=0.2).scores
 
     assert [score.contribution for score in scores.values()] == [None] * 3
+    assert "masked" in scores.note
     assert scores.note in str(scores)
 
 

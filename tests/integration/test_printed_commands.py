@@ -35,7 +35,7 @@ NOT_RUN = {
     r"fabric-fl consortium (agree|dismiss|follow)": "needs all members at the same moment",
     r"fabric-fl (participant (revoke|withdraw)|consortium leave)": "takes back what other commands need",
     r"fabric-fl approval (ask|paper|show)": "needs somebody who approves",
-    r"fabric-fl task draft TABLE": "begins with files that are here already",
+    r"fabric-fl task draft (TABLE|.* --profile hospital)": "begins with files that are here already",
     r"fabric-fl enroll": "needs a secret of the organisation's authority",
     r"fl-device|.* --devices |.* --url URL": "needs devices",
     r".*\b(scans|take_part)\b": "needs PyTorch",
@@ -47,6 +47,7 @@ NOT_RUN = {
 STANDS_FOR = {
     **dict.fromkeys(("cancer", "heart", "sugar", "task-1", "TASK", "OLD", "X"), "sick"),
     "examples/task.yaml": "sick.yaml",
+    "hospital": ".network/org1",
     "ORG": "Org3MSP",
     "MSP_ID": "Org1MSP",
     "PURPOSE": "credit",

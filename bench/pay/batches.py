@@ -15,6 +15,7 @@ from bench.pay.networks import Network, Stack
 from bench.pay.simulation import BUDGET, TASK, F, specification
 from fabric_fl.aggregation import BlobFile, ModelBlob, Tensors
 from fabric_fl.learning import describe_mlp
+from fabric_fl.millionths import NUM_EXAMPLES
 from fabric_fl.scoring.gains import Measured, Movements
 from fabric_fl.scoring.updates import Updates
 from fl_chaincode import selection, settlement, validation
@@ -87,10 +88,12 @@ class Scored(NamedTuple):
     Attributes:
         units: Which organisations or groups were scored, `[run, round, update]`.
         scores: By rule, in millionths: `[run, round, helped or new, scorer, update]`.
+        records: How many held-out records each scorer has, `[run, scorer]`.
     """
 
     units: np.ndarray
     scores: Mapping[str, np.ndarray]
+    records: np.ndarray
 
 
 class Outcome(NamedTuple):
@@ -141,7 +144,7 @@ def score(setting: Setting, case: Case, seed: int, runs: int = RUNS) -> Scored:
         last, theirs, known = (share[..., None] * updates[run, chosen]).sum(1), updates[:, 1], rows
         weights = weights + last
     by_rule = np.rint(1e6 * np.array(scores, np.float64)).astype(np.int64).transpose(2, 1, 0, 4, 3, 5)
-    return Scored(np.stack(units, 1), {"standing": by_rule[0], "merit": by_rule[1]})
+    return Scored(np.stack(units, 1), {"standing": by_rule[0], "merit": by_rule[1]}, Stack.of(holdouts).sizes)
 
 
 def settle(rule: str, case: Case, scored: Scored) -> Outcome:
@@ -156,7 +159,7 @@ def settle(rule: str, case: Case, scored: Scored) -> Outcome:
     pay, grades = np.zeros((runs, len(names))), np.zeros(scored.units.shape)
     for run in range(runs):
         equal = np.zeros(len(names))
-        for index, paid in enumerate(_settlements(task, case, scored.units[run], scores[run])):
+        for index, paid in enumerate(_settlements(task, case, scored.units[run], scores[run], scored.records[run])):
             trained = (scored.units[run, index][:, None] + np.arange(case.group)).ravel()
             equal[trained] += BUDGET / rounds / len(trained)
             pay[run] += [paid.payments.get(name, 0) for name in names]
@@ -165,15 +168,18 @@ def settle(rule: str, case: Case, scored: Scored) -> Outcome:
     return Outcome(pay, grades)
 
 
-def _settlements(task: Task, case: Case, units: np.ndarray, scores: np.ndarray) -> Iterator[Settlement]:
+def _settlements(
+    task: Task, case: Case, units: np.ndarray, scores: np.ndarray, records: np.ndarray
+) -> Iterator[Settlement]:
     standings, first = Standings(TASK), selection.waiting_round(task, Electorate(task.validators, task.q, 0))
     for number, (scored, (helped, new)) in enumerate(zip(units.tolist(), scores.tolist(), strict=True), start=1):
         groups = tuple(task.trainers[unit : unit + case.group] for unit in scored)
         names, included = [group[0] for group in groups], tuple(member for group in groups for member in group)
         openings = {}
-        for scorer, *given in zip(task.validators, helped, new, strict=True):
+        for scorer, count, *given in zip(task.validators, records.tolist(), helped, new, strict=True):
             by_helped, by_new = (dict(zip(names, kind, strict=True)) for kind in given)
-            both = (by_helped, {}, by_new) if task.scoring.by_merit else (by_new, {})
+            metrics = {NUM_EXAMPLES: 10**6 * count}
+            both = (by_helped, metrics, by_new) if task.scoring.by_merit else (by_new, metrics)
             openings[scorer] = Opening(TASK, number, scorer, "", *both)
         model = Model(TASK, number, number, 1, None, "", None, included, {}, None, None, task.validators)
         round_ = replace(first, number=number, j=number, groups=groups)
@@ -206,7 +212,7 @@ def _divide(
         parts = [list(part) for part in np.split(order, np.cumsum(sizes * len(order) // sizes.sum()))[:-1]]
     training, holdouts = [], []
     for index, part in enumerate(map(random.permutation, parts)):
-        x, y, held = data.x[part], data.y[part], len(part) // 5
+        x, y, held = data.x[part], data.y[part], max(1, len(part) // 5)
         if case.skew == "features":  # each organisation measures with other scales and offsets
             x = x * random.uniform(0.7, 1.3, x.shape[1]) + 0.5 * data.x.std(0) * random.normal(size=x.shape[1])
         if case.is_shuffled and index == 0:

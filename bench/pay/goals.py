@@ -134,7 +134,7 @@ GOALS = (
     Goal("sizes 5:4:3:2:1: order", _order(Case((5, 4, 3, 2, 1))), 0.8, is_least=True),
     Goal("0 to 80% wrong labels: order", _order(Case(_FIVE, wrong=(0, 0.2, 0.4, 0.6, 0.8))), 0.8, is_least=True),
     Goal("shuffled labels", _paid(_SHUFFLED), 0.35),
-    Goal("shuffled, beside a tiny member", _paid(replace(_SHUFFLED, sizes=(36, 36, 36, 2))), 0.35),
+    Goal("shuffled, beside a tiny member", _paid(replace(_SHUFFLED, sizes=(36, 36, 36, 1))), 0.35),
     Goal("shuffled, one of three", _paid(replace(_SHUFFLED, sizes=(1, 1, 1))), 0.35),
     Goal("shuffled, trained first model", _paid(replace(_SHUFFLED, is_trained=True)), 0.35),
     Goal("shuffled, 4 of 8 train in turn", _paid(replace(_ROTATING, is_shuffled=True)), 0.35),

@@ -8,7 +8,7 @@ above the highest. The constants were chosen in the simulation of `bench/pay` an
 settlements are executed again, so other constants need another rule.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 
 from fl_chaincode.canonical import MAX_INTEGER
@@ -26,6 +26,12 @@ NEW_WEIGHT = 2
 
 DISAGREEMENT_DIVISOR = 4
 """This part of the typical disagreement limits the neutral points, which would else grow without end as gains stop."""
+
+RECORDS = "num_examples"
+"""The metric in which a scorer says how many held-out records it has."""
+
+SMALL_DIVISOR = 4
+"""A scorer with less than this part of the middle scorer's held-out records differs by chance, and causes no doubt."""
 
 
 @dataclass(frozen=True)
@@ -74,8 +80,9 @@ def assess(units: Units, openings: Mapping[str, Opening], before: Mapping[str, M
         openings: by scorer; only those with both scores of every unit.
         before: every unit's accounts before this round.
     """
-    helped = _tally(units, {scorer: opening.scores for scorer, opening in openings.items()})
-    new = _tally(units, {scorer: opening.new or {} for scorer, opening in openings.items()})
+    small = _small(openings)
+    helped = _tally(units, {scorer: opening.scores for scorer, opening in openings.items()}, small)
+    new = _tally(units, {scorer: opening.new or {} for scorer, opening in openings.items()}, small)
     merits = {**before, **{unit: _book(before[unit], helped[unit], new[unit]) for unit in helped}}
     scores = {unit: helped[unit].score if unit in helped else 0 for unit in units}
     return Assessment(helped, new, scores, merits, _averaging_one({unit: result(merits[unit]) for unit in units}))
@@ -106,13 +113,24 @@ def _averaging_one(results: Mapping[str, int]) -> dict[str, int]:
     return {unit: value * len(results) * AVERAGE // total if total else AVERAGE for unit, value in results.items()}
 
 
-def _tally(units: Units, given: Marks) -> dict[str, Tally]:
+def _small(openings: Mapping[str, Opening]) -> frozenset[str]:
+    """Return the scorers that have far fewer held-out records than the others."""
+    records = {scorer: opening.metrics[RECORDS] for scorer, opening in openings.items() if RECORDS in opening.metrics}
+    middle = _middle(records.values()) if records else 0
+    return frozenset(scorer for scorer, count in records.items() if SMALL_DIVISOR * count < middle)
+
+
+def _tally(units: Units, given: Marks, small: frozenset[str]) -> dict[str, Tally]:
     """Return what one kind of scores comes to, for each update that at least two others scored."""
     others = {
-        unit: sorted(limited(scores[unit], MAX_SCORE) for scorer, scores in given.items() if scorer not in members)
+        unit: {scorer: limited(scores[unit], MAX_SCORE) for scorer, scores in given.items() if scorer not in members}
         for unit, members in units.items()
     }
-    found = {unit: (_middle(scores), _spread(scores)) for unit, scores in others.items() if len(scores) >= SCORERS}
+    found = {
+        unit: (_middle(scores.values()), _spread(scores, small))
+        for unit, scores in others.items()
+        if len(scores) >= SCORERS
+    }
     if not found:
         return {}
     typical = _middle(score for score, _ in found.values())
@@ -147,7 +165,11 @@ def _middle(values: Iterable[int]) -> int:
     return ordered[len(ordered) // 2]
 
 
-def _spread(ordered: Sequence[int]) -> int:
-    """Return the range of sorted scores without the outer quarters; four times that of two, which agree by chance."""
+def _spread(scores: Mapping[str, int], small: frozenset[str]) -> int:
+    """Return the range of the scores, without small scorers and without the outer quarters."""
+    ordered = sorted(score for scorer, score in scores.items() if scorer not in small)
+    if len(ordered) < 2:
+        ordered = sorted(scores.values())
     outer = (len(ordered) - 1) // 4
-    return (ordered[-1 - outer] - ordered[outer]) * (4 if len(ordered) == 2 else 1)
+    factor = 4 if len(scores) == 2 else 2 if len(ordered) == 2 else 1  # two scores often agree by chance
+    return factor * (ordered[-1 - outer] - ordered[outer])

@@ -11,6 +11,7 @@ from contract_scenario import ORG1, ORG2, ORG3, TASK, Scenario, examples
 from hypothesis import given
 from hypothesis import strategies as st
 
+from fabric_fl.millionths import NUM_EXAMPLES
 from fl_chaincode.canonical import MAX_INTEGER
 from fl_chaincode.errors import FLError
 from fl_chaincode.merit import Assessment, assess
@@ -134,8 +135,9 @@ def test_what_was_new_is_refused_under_another_rule_and_for_an_outsider(rule, ne
     assert refusal(lambda: open_scores(scenario, A, 1, LEARNS, new)) == "FL-SCORE-OPENING"
 
 
-def assessed(helped: Scores, new: Scores, held: dict[str, Merit]) -> Assessment:
-    openings = {scorer: Opening(TASK, 1, scorer, "", helped[scorer], {}, new[scorer]) for scorer in helped}
+def assessed(helped: Scores, new: Scores, held: dict[str, Merit], records: dict[str, int] | None = None) -> Assessment:
+    metrics = {scorer: {NUM_EXAMPLES: count} for scorer, count in (records or {}).items()}
+    openings = {name: Opening(TASK, 1, name, "", helped[name], metrics.get(name, {}), new[name]) for name in helped}
     before = {name: held.get(name) or Merit.empty(TASK, name) for name in helped}
     return assess({name: (name,) for name in helped}, openings, before)
 
@@ -146,6 +148,13 @@ def test_a_friends_wild_scores_do_not_lift_a_useless_update_to_average():
     assert assessed(wild, wild, {}).grades[A] == 0
 
 
+def test_a_scorer_with_very_few_records_causes_no_doubt():
+    scores = points((0, 80, 80, 2), (-14, 80, 80, 2), (-15, 80, 80, 2), (-290, 300, -90, 9))
+    records = {A: 90, B: 90, C: 90}
+    assert assessed(scores, scores, {}, records | {"Org4MSP": 23}).grades[A] > 10**6
+    assert assessed(scores, scores, {}, records | {"Org4MSP": 22}).grades[A] == 0
+
+
 @st.composite
 def rounds(draw: Any, largest: int = 10**7) -> tuple[Scores, Scores]:
     names = [f"Org{number}MSP" for number in range(1, draw(st.integers(2, 7)) + 1)]
@@ -153,17 +162,21 @@ def rounds(draw: Any, largest: int = 10**7) -> tuple[Scores, Scores]:
     return draw(st.tuples(*[st.fixed_dictionaries(dict.fromkeys(names, scores))] * 2))
 
 
-@given(st.lists(rounds(), min_size=1, max_size=4))
+@given(
+    st.lists(rounds(), min_size=1, max_size=4),
+    st.dictionaries(st.sampled_from([f"Org{number}MSP" for number in range(1, 8)]), st.sampled_from([1, 2, 8, 9])),
+)
 @examples(60)
-def test_the_rule_as_the_page_writes_it_gives_the_same_accounts_and_grades(history):
+def test_the_rule_as_the_page_writes_it_gives_the_same_accounts_and_grades(history, records):
     held: dict[str, Merit] = {}
     account: dict[str, Any] = {}
     for helped, new in history:
-        assessment = assessed(helped, new, held)
+        assessment = assessed(helped, new, held, records)
         held |= assessment.merits
         for name in helped:
             account.setdefault(name, {kind: Account(0, 0, 0, 0).to_json() for kind in ("helped", "new")})
         written = {"included": [*helped], "scorers": [*helped], "scores": helped, "new": new, "grade": {}}
+        written["n"] = {name: count for name, count in records.items() if name in helped}
         exec(RULE, written | {"account": account, "middle": lambda values: sorted(values)[len(values) // 2]})
         assert written["grade"] == assessment.grades
         assert account == {name: {"helped": it.helped.to_json(), "new": it.new.to_json()} for name, it in held.items()}

@@ -171,7 +171,7 @@ def _lines(asked: Asked) -> list[str]:
         "This leaves the house": page.leaves,
         "The group will know": page.known,
         "Who could learn more than that": [f"{who}: {what}" for who, what in page.learn],
-        "Earlier questions": page.earlier,
+        "Earlier questions, and warnings about this table": page.earlier,
     }
     told = (["", f"{heading}:", *(f"- {text}" for text in texts)] for heading, texts in parts.items() if texts)
     return [page.title, page.about, *(line for lines in told for line in lines)]

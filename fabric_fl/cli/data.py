@@ -92,7 +92,10 @@ def with_reading(command: F) -> F:
         click.option("--absent", multiple=True, metavar="COLUMN", help="A column that the file does not have."),
         click.option("--unit", multiple=True, metavar="COLUMN=UNIT", help="The unit of a column's numbers."),
         click.option(
-            "--column", multiple=True, metavar="HEADER=COLUMN", help="Which column a header of the file means."
+            "--column",
+            multiple=True,
+            metavar="HEADER=COLUMN",
+            help=r"Which column a header of the file means. In the name of a column, write \= for =.",
         ),
     ):
         chosen = option(chosen)
@@ -168,12 +171,12 @@ def _is_large(file: Path) -> bool:
 
 
 def _pairs(given: tuple[str, ...], option: str) -> dict[str, str]:
-    from fabric_fl.data.options import and_also
+    from fabric_fl.data.options import and_also, split_pair
 
     pairs: dict[str, str] = {}
     for text in given:
-        left, equals, right = text.rpartition("=")
-        if not equals or not left or not right:
+        left, right = split_pair(text)
+        if not left or not right:
             raise click.BadParameter(f"{text!r} has no = between two names", param_hint=option)
         pairs[left] = and_also(pairs.get(left, ""), right) if option == "--column" else right
     return pairs
@@ -181,9 +184,11 @@ def _pairs(given: tuple[str, ...], option: str) -> dict[str, str]:
 
 def _levels(given: tuple[str, ...]) -> dict[str, dict[str, str]]:
     """Return what words mean that COLUMN=WORD=LEVEL names, by column."""
+    from fabric_fl.data.options import split_pair
+
     levels: dict[str, dict[str, str]] = {}
     for text in given:
-        column, _, rest = text.partition("=")
+        column, rest = split_pair(text, at_first=True)
         for word, level in _pairs((rest,), "--level").items():
             levels.setdefault(column, {})[word] = level
     return levels
@@ -420,7 +425,7 @@ def preview(
         sent = leaving(record, terms, file, holdout, reading, ConnectionProfile.load(profile).participant)
         shown = Preview(
             *(file.name, me, record, is_counting, sent.schema, sent.counts, sent.sent_before),
-            *(len(sent.records), sent.held_out, sent.unread),
+            *(sent.records, sent.held_out, sent.unread),
             names,
             f"{datetime.now(UTC):%Y-%m-%d}",
             shlex.join(("fabric-fl", *sys.argv[1:])),

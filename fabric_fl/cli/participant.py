@@ -7,6 +7,7 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -174,7 +175,6 @@ def run(
     settings = loaded.participant
     words = () if own is None else tuple(own.options())
     part = Part(settings, file, held_out, reading, log is not None, words)
-    permission = Permission(Desk(loaded.folder), part)
     lines = LiveLines(sys.stderr)
 
     def tell(step: str, of: str, number: int) -> None:
@@ -197,15 +197,16 @@ def run(
             resources.callback(trainer.close)
             return trainer
 
-        def join(kind: str) -> Participant:
+        def join(kind: str) -> tuple[Participant, Permission]:
+            permission = Permission(Desk(loaded.folder), part)
             trainer = trainer_of(kind)
             me = Participant.connect(profile, trainer=trainer, on_step=tell, on_wait=lines.say, masked_only=masked_only)
-            return resources.enter_context(me)
+            return resources.enter_context(me), permission
 
         kind = _kind_of(task, profile, wait=wait)
         if own is None and devices is None and kind not in CROSSED:
             raise click.UsageError(_SOURCES)
-        me = join(kind or COUNTS)
+        me, permission = join(kind or COUNTS)
         _ask_about_spending(me, task)
         if OwnData.kept(settings.private, task) is None:  # or the question was answered before
             _ask_about_answers(me, task)
@@ -217,7 +218,7 @@ def run(
                 return
             if kind_of(kind).trainers != kind_of(COUNTS).trainers:
                 resources.close()
-                me = join(kind)
+                me, permission = join(kind)
         if own is not None:
             own.keep(settings.private, task)
         model = _take_part(me, task, accept, lines, permission, without_noise=without_noise)
@@ -333,10 +334,21 @@ def _take_part(
     if me.msp_id in record.trainers:
         told = "; ".join(who_reads(record, me.msp_id, MaskedTasks(me.ledger) if record.masking else None))
         lines.say(f"{task}: {told}. {trust(record)}")
-    given = permission.require(record)
-    with permission.watched(record, given) as stop:
-        approval = None if given is None else given.asked.digest
-        return me.run(task, stop=stop, accept=accept, without_noise=without_noise, approval=approval)
+    given = permission.require(record, partial(_load, me, record))
+    approval = None if given is None else given.asked.digest
+    return me.run(task, accept=accept, without_noise=without_noise, approval=approval)
+
+
+def _load(me: Participant, task: Task) -> None:
+    """Read the organisation's table, which its trainer then keeps. Arrays were read when the trainer was made."""
+    from fabric_fl.data import Terms
+
+    if me.table is not None and task.data is not None:
+        terms = Terms.from_text(task.data)
+        if terms.crossing is None:
+            me.table.records(terms.schema)
+        elif terms.crossing.part(me.msp_id) is not None:
+            me.table.records(terms.crossing.schema_of(terms.schema, me.msp_id), held_out=False)
 
 
 def _ask_about_answers(me: Participant, task: str) -> None:

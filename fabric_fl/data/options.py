@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, TypeVar
@@ -18,6 +19,23 @@ def meanings(said: str) -> tuple[str, ...]:
     """Return what a header stands for: a column, or the ends of several times, as in "age.until,follow-up.since"."""
     parts = said.split(",")
     return tuple(parts) if all(part.endswith(_ENDS) for part in parts) else (said,)
+
+
+def split_pair(text: str, *, at_first: bool = False) -> tuple[str, str]:
+    r"""Return both sides of an option's last `=`, or of its first. `\=` is an equals sign within a name.
+
+    With `at_first`, the right side keeps its backslashes, because it is split again.
+    """
+    places = [found.start() for found in re.finditer(r"(?<!\\)=", text)]
+    if not places:
+        return "", ""
+    place = places[0 if at_first else -1]
+    left, right = text[:place], text[place + 1 :]
+    return left.replace("\\=", "="), right if at_first else right.replace("\\=", "=")
+
+
+def _escaped(name: str) -> str:
+    return name.replace("=", "\\=")
 
 
 def and_also(before: str, said: str) -> str:
@@ -101,20 +119,20 @@ class ReadingOptions:
             for option, given in pairs.items()
             for left, right in given.items()
             for each in (meanings(right) if option == "--column" else (right,))
-            for word in (option, f"{left}={each}")
+            for word in (option, f"{left}={_escaped(each)}")
         ]
         words += [
             word
             for option, said in (("--yes", self.yes), ("--no", self.no))
             for column, named in said.items()
             for each in ([named] if isinstance(named, str) else named)
-            for word in (option, f"{column}={each}")
+            for word in (option, f"{column}={_escaped(each)}")
         ]
         words += [
             word
             for column, meant in self.levels.items()
             for said, level in meant.items()
-            for word in ("--level", f"{column}={said}={level}")
+            for word in ("--level", f"{_escaped(column)}={said}={_escaped(level)}")
         ]
         lists = {"--absent": self.absent, "--missing": self.missing}
         words += [word for option, given in lists.items() for value in given for word in (option, value)]

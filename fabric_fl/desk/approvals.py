@@ -320,10 +320,6 @@ class Approvals:
         """Return the colleagues who could approve a request on the page."""
         return [each.name for each in self._approvers() if asked.involves(each) is None]
 
-    def others(self, who: str, _how: str) -> list[str]:
-        """Return the other colleagues who could approve."""
-        return [each.name for each in self._approvers() if each.name != who]
-
     def objection(self, asked: Asked, who: Actor, how: str) -> ApprovalError | None:
         """Return why a person cannot approve a request; None if they can.
 

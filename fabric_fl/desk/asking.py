@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass, field
+import zipfile
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -15,10 +15,12 @@ from fabric_fl.data.filekinds import holds_arrays
 from fabric_fl.desk.approvals import Answer, ApprovalMissing, Approvals, Asked, Decision, Declaring
 from fabric_fl.desk.exports import Export
 from fabric_fl.desk.folder import Desk
-from fabric_fl.desk.leaving import leaving
+from fabric_fl.desk.leaving import Leaving, leaving
+from fabric_fl.desk.people import Actor
 from fabric_fl.desk.statement import Basis, statement
 from fabric_fl.explain.duties import command_line
 from fabric_fl.explain.leaving import REFUSED
+from fabric_fl.explain.outcome import terms_of
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.maskedtasks import MaskedTasks
 from fabric_fl.ledger.names import distinct, listed
@@ -27,8 +29,6 @@ from fl_chaincode.records import Join, Masking, Task
 
 if TYPE_CHECKING:
     from hlf.profile import ParticipantFile
-
-_LOOK_S = 2.0
 
 
 @dataclass(frozen=True)
@@ -55,22 +55,78 @@ class Part:
         """Return what an approval is about."""
         return Basis.of(task, self.data, self.holdout, self.reading)
 
+    def stamps(self) -> list[tuple[int, int]]:
+        """Return values that change when the data is written or replaced."""
+        found = [path.stat() for path in (self.data, self.holdout) if isinstance(path, Path) and path.exists()]
+        return [(status.st_ino, status.st_ctime_ns) for status in found]
+
+    def require_unchanged(self, stamps: list[tuple[int, int]]) -> None:
+        """Reject data that has changed since `stamps`: what was read may differ from what was hashed.
+
+        Raises:
+            ApprovalMissing: It has.
+        """
+        if self.stamps() != stamps:
+            raise ApprovalMissing(f"{self.data} changed while it was read", remedy="Run the same command again.")
+
     def export(self) -> Export | None:
         """Return by what a newer export of the data is recognised; None unless it is a table in one file."""
         is_table = self.data is not None and self.data.is_file() and not self.is_log and _is_table(self.data)
         return Export.of(self.data, self.reading) if self.data is not None and is_table else None
 
 
-def ask(desk: Desk, ledger: FLLedger, task: str, part: Part, by: str, called: str = "") -> Asked:
-    """Work out what would leave the house for a task, and ask for an approval of exactly that. Nothing is sent.
+@dataclass(frozen=True)
+class Examined:
+    """What reading an organisation's data has shown: small enough to come from another process.
+
+    Attributes:
+        basis: What an approval would be about.
+        leaving: What a table would send; None for other data.
+        export: By what a newer export of the table is recognised.
+    """
+
+    basis: Basis
+    leaving: Leaving | None
+    export: Export | None
+
+
+def examine(task: Task, part: Part) -> Examined:
+    """Read the data, and rehearse the organisation's part in a task. Nothing is sent.
+
+    Raises:
+        FabricFLError: The table does not fit, or was replaced while it was read.
+    """
+    stamps, leaves = part.stamps(), None
+    if part.data is not None and task.data is not None and not part.is_log and _is_table(part.data):
+        share = part.holdout if isinstance(part.holdout, float) else None
+        leaves = leaving(task, Terms.from_text(task.data), part.data, share, part.reading, part.settings)
+    examined = Examined(part.basis(task), leaves, part.export())
+    part.require_unchanged(stamps)
+    return examined
+
+
+def ask(
+    desk: Desk,
+    ledger: FLLedger,
+    task: str,
+    part: Part,
+    by: Actor | str,
+    called: str = "",
+    *,
+    hands: Iterable[Actor] = (),
+    read: Callable[[Task, Part], Examined] = examine,
+) -> Asked:
+    """Work out what would be sent for a task, and ask for an approval of exactly that. Nothing is sent.
 
     Args:
         desk: The organisation's.
         ledger: In its name.
         task: The question.
         part: With what it would take part.
-        by: Who asks, and has brought the table.
+        by: Who asks.
         called: What people call the table; by default the file's name.
+        hands: Who else has added or matched the table.
+        read: Runs `examine`; a web server does that in a separate process.
 
     Raises:
         FabricFLError: There is no such task, or the table does not fit.
@@ -78,14 +134,10 @@ def ask(desk: Desk, ledger: FLLedger, task: str, part: Part, by: str, called: st
     record = newest_record(ledger, task)
     me, known = part.settings.msp_id, MaskedTasks(ledger) if record.masking else None
     names = distinct({participant.msp_id: participant.name for participant in ledger.participants()})
-    leaves = None
-    if part.data is not None and record.data is not None and not part.is_log and _is_table(part.data):
-        share = part.holdout if isinstance(part.holdout, float) else None
-        terms = Terms.from_text(record.data)
-        leaves = leaving(record, terms, part.data, share, part.reading, part.settings)
+    found = read(record, part)
     asked = statement(
         *(record, me, names, known),
-        leaving=leaves,
+        leaving=found.leaving,
         file=called or (part.data.name if part.data else ""),
         reading=part.reading,
         earlier=_earlier(ledger, me, name_of(record)),
@@ -93,7 +145,7 @@ def ask(desk: Desk, ledger: FLLedger, task: str, part: Part, by: str, called: st
     declares = None
     if record.purpose is not None and part.data is not None and not part.is_log:
         declares = Declaring(record.purpose, str(part.data.absolute()), part.reading)
-    return Approvals(desk).ask(name_of(record), asked, part.basis(record), by, declares, export=part.export())
+    return Approvals(desk).ask(name_of(record), asked, found.basis, by, declares, hands=hands, export=found.export)
 
 
 def require_open(ledger: FLLedger, task: str) -> None:
@@ -118,7 +170,7 @@ def decline(ledger: FLLedger, task: str) -> str:
 
 
 class Permission:
-    """Whether an organisation may take part in a question, and as long as it may.
+    """Whether an organisation may take part in a question. Create it before anything reads the data.
 
     Args:
         desk: The organisation's.
@@ -128,19 +180,30 @@ class Permission:
     def __init__(self, desk: Desk, part: Part) -> None:
         self._approvals = Approvals(desk)
         self._part = part
+        self._stamps = part.stamps()
+        self._held: tuple[Basis, Export | None] | None = None
 
-    def require(self, task: Task) -> Decision | None:
-        """Return the approval for a task; None where the organisation needs none.
+    def require(self, task: Task, load: Callable[[], object] = lambda: None) -> Decision | None:
+        """Return the approval for a task; None if the organisation needs none.
+
+        Args:
+            task: The task that it is about to join.
+            load: Has the trainer read the data, which it then keeps. So what is compared is what is used.
 
         Raises:
-            ApprovalMissing: It needs one, and there is none for this plan, match and table.
+            ApprovalMissing: An approver has declined, or an approval of this plan, match and table is missing.
         """
         name = name_of(task)
         self._approvals.require_no_refusal(name)
 
         def is_covered(decision: Decision) -> bool:
-            basis = self._part.basis(task)
-            return decision.covers(basis) or (decision.newer and decision.covers(basis, self._part.export()))
+            if self._held is None:
+                load()
+                has_newer = any(each.newer for each in self._approvals.decisions(name))
+                held = self._part.basis(task), self._part.export() if has_newer else None
+                self._part.require_unchanged(self._stamps)
+                self._held = held
+            return decision.covers(replace(self._held[0], plan=Basis.of(task).plan), self._held[1])
 
         consent = self._approvals.consent(name, is_needed=self._part.settings.approval, is_covered=is_covered)
         if not consent.allows:
@@ -160,33 +223,12 @@ class Permission:
         message = f"of {name}, {listed(changed)} is not what {latest.who} has approved"
         return ApprovalMissing(message, remedy=f"`{asks}` writes the page that somebody is to approve now.")
 
-    @contextmanager
-    def watched(self, task: Task, given: Decision | None) -> Iterator[threading.Event | None]:
-        """Lend an event that is set as soon as somebody takes the approval back.
 
-        Raises:
-            ApprovalMissing: Somebody did.
-        """
-        if given is None:
-            yield None
-            return
-        name, back, over = name_of(task), threading.Event(), threading.Event()
-
-        def look() -> None:
-            while not over.wait(_LOOK_S):
-                if self._approvals.stands(name) is None:
-                    back.set()
-                    return
-
-        watching = threading.Thread(target=look, name="approval", daemon=True)
-        watching.start()
-        try:
-            yield back
-        finally:
-            over.set()
-            watching.join()
-        if back.is_set():
-            self._approvals.require_no_refusal(name)
+def has_holdout(arrays: Path) -> bool:
+    """Return whether a file with arrays has its own for scoring."""
+    with suppress(zipfile.BadZipFile, OSError), zipfile.ZipFile(arrays) as archive:
+        return "x_holdout.npy" in archive.namelist()
+    return False
 
 
 def _is_table(data: Path) -> bool:
@@ -198,5 +240,11 @@ def _earlier(ledger: FLLedger, me: str, question: str) -> list[str]:
     mine = {"participant": me}
     joined = {record.task for record in ledger.records(Join, mine)}
     joined |= {record.task for record in ledger.records(Masking, mine)}
-    names = [name_of(task) for task in ledger.tasks() if task.id in joined and task.model.kind != KIND]
-    return [name for name in dict.fromkeys(names) if name != question]
+    others = [task for task in ledger.tasks() if task.id in joined and task.model.kind != KIND]
+    return [*dict.fromkeys(_asked_in(task) for task in others if name_of(task) != question)]
+
+
+def _asked_in(task: Task) -> str:
+    """Return a task's question; its name if it has none."""
+    terms = terms_of(task.data)
+    return name_of(task) if terms is None or terms.plan is None else f"“{terms.plan.question}”"

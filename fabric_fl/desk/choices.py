@@ -12,6 +12,7 @@ from pathlib import Path
 from fabric_fl.data import ReadingOptions
 from fabric_fl.data.options import meanings
 from fabric_fl.desk.folder import Desk
+from fabric_fl.desk.people import Actor
 from fabric_fl.desk.seen import reading_of
 from hlf.machine.wholefile import PRIVATE, write_whole
 
@@ -44,10 +45,12 @@ class Choice:
     Attributes:
         file: The table's id at the desk; "" where none was brought.
         said: How it is to be read.
+        hands: Who has said that.
     """
 
     file: str = ""
     said: ReadingOptions = field(default_factory=ReadingOptions)
+    hands: tuple[Actor, ...] = ()
 
 
 class Choices:
@@ -61,7 +64,8 @@ class Choices:
         """Return what was said for a task; at first what holds for each table here."""
         with suppress(OSError, ValueError, KeyError, TypeError):
             fields = json.loads(self._file(task).read_text(encoding="utf-8"))
-            return Choice(fields["file"], reading_of(fields["said"]))
+            hands = tuple(map(Actor.from_json, fields.get("hands", ())))
+            return Choice(fields["file"], reading_of(fields["said"]), hands)
         return Choice(said=ReadingOptions(missing=self.nothing))
 
     def with_tables(self) -> dict[str, Choice]:

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from fabric_fl.desk.folder import Desk
+from fabric_fl.desk.people import Actor
 from fabric_fl.errors import FabricFLError
 from fabric_fl.tasks.questions import Said
 from hlf.machine.wholefile import PRIVATE, write_whole
@@ -42,6 +43,7 @@ class Draft:
         until: The last day on which somebody joins.
         message: To the others.
         task: Under which id it was sent; "" before.
+        person_id: The ID of who writes it; empty for a draft that an earlier version stored.
     """
 
     id: str
@@ -54,6 +56,12 @@ class Draft:
     until: str = ""
     message: str = ""
     task: str = ""
+    person_id: str = ""
+
+    @property
+    def owner(self) -> Actor:
+        """Who writes it."""
+        return Actor(self.person, self.person_id)
 
 
 class Drafts:
@@ -63,10 +71,11 @@ class Drafts:
         """Name the desk."""
         self._desk = desk
 
-    def begin(self, file: str, name: str, person: str, said: Said | None = None) -> Draft:
+    def begin(self, file: str, name: str, person: Actor | str, said: Said | None = None) -> Draft:
         """Begin a question about a table, of which something may be known already."""
         now = datetime.datetime.now(datetime.UTC)
-        draft = Draft(secrets.token_hex(8), file, name, person, f"{now:%Y-%m-%d %H:%M}", said or Said())
+        owner, since = Actor.of(person), f"{now:%Y-%m-%d %H:%M}"
+        draft = Draft(secrets.token_hex(8), file, name, owner.name, since, said or Said(), person_id=owner.id)
         self.folder(draft.id).mkdir(mode=0o700)
         self.keep(draft)
         return draft
@@ -81,6 +90,17 @@ class Drafts:
             with suppress(OSError, ValueError, TypeError, KeyError):
                 return _read(json.loads((self.folder(number) / _DRAFT).read_text(encoding="utf-8")))
         raise DraftMissing("this question is not here (any more)")
+
+    def of(self, person: Actor, number: str) -> Draft:
+        """Return a person's own question. Use this for every ID that comes from a request.
+
+        Raises:
+            DraftMissing: There is none with this ID, or another person writes it.
+        """
+        draft = self.find(number)
+        if not draft.owner.is_same(person):
+            raise DraftMissing("another person added this table", code="FL-PAGE-ROLE", remedy="Add your own table.")
+        return draft
 
     def all(self) -> list[Draft]:
         """Return all questions, the newest first."""

@@ -20,6 +20,7 @@ from typing import IO
 from fabric_fl.data.errors import TableError
 from fabric_fl.data.question import without_options
 from fabric_fl.desk.folder import Desk
+from fabric_fl.desk.people import Actor
 from fabric_fl.errors import FabricFLError
 from hlf.machine import system
 from hlf.machine.wholefile import PRIVATE, write_whole
@@ -51,6 +52,7 @@ class BroughtFile:
         size: Bytes.
         person: Who has brought it.
         since: When, in UTC.
+        person_id: That person's ID; empty for a table that an earlier version stored.
     """
 
     id: str
@@ -59,6 +61,12 @@ class BroughtFile:
     size: int
     person: str
     since: str
+    person_id: str = ""
+
+    @property
+    def owner(self) -> Actor:
+        """Who has added it."""
+        return Actor(self.person, self.person_id)
 
     def named(self, error: TableError) -> TableError:
         """Return an error about this table for a page: with the name that its owner gave it, and without options."""
@@ -120,7 +128,7 @@ class Files:
         self._quota = quota
 
     @contextmanager
-    def arriving(self, name: str, person: str) -> Iterator[Arriving]:
+    def arriving(self, name: str, person: Actor | str) -> Iterator[Arriving]:
         """Take a table piece by piece. One that does not come whole is deleted.
 
         Args:
@@ -130,7 +138,8 @@ class Files:
         Raises:
             FileRefused: This person is bringing another one.
         """
-        with self._only_one(person):
+        owner = Actor.of(person)
+        with self._only_one(owner.id or owner.name):
             number = secrets.token_hex(8)
             folder = self._desk.files / f"{_COMING}{number}"
             folder.mkdir(mode=0o700)
@@ -143,7 +152,8 @@ class Files:
                 if not coming.size:
                     raise FileRefused("the file is empty", remedy="Save the table again, and bring it then.")
                 now = datetime.datetime.now(datetime.UTC)
-                about = {"name": label(name), "size": coming.size, "person": person, "since": f"{now:%Y-%m-%d %H:%M}"}
+                about = {"name": label(name), "size": coming.size, "since": f"{now:%Y-%m-%d %H:%M}"}
+                about |= {"person": owner.name, "person_id": owner.id}
                 write_whole(folder / _ABOUT, json.dumps(about, ensure_ascii=False), mode=PRIVATE)
                 folder.rename(self._desk.files / number)
                 coming.file = self.find(number)
@@ -161,6 +171,17 @@ class Files:
             with suppress(OSError, ValueError, TypeError):
                 return BroughtFile(number, folder / _TABLE, **json.loads((folder / _ABOUT).read_text(encoding="utf-8")))
         raise FileRefused("this table is not here any more", code="FL-FILE-UNKNOWN")
+
+    def of(self, person: Actor, number: str) -> BroughtFile:
+        """Return a person's own table. Use this for every ID that comes from a request.
+
+        Raises:
+            FileRefused: There is none with this ID, or another person added it.
+        """
+        file = self.find(number)
+        if not file.owner.is_same(person):
+            raise FileRefused("another person added this table", code="FL-PAGE-ROLE", remedy="Add your own table.")
+        return file
 
     def all(self) -> list[BroughtFile]:
         """Return the tables, the newest first."""

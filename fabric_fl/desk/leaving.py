@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from fabric_fl.countingtask import KIND, in_threes, name_of
-from fabric_fl.data import ReadingOptions, Schema, Table, Terms
+from fabric_fl.data import ReadingOptions, Schema, Terms
 from fabric_fl.data.counts import Counts
 from fabric_fl.data.crossing import Crossing
 from fabric_fl.data.reading import unread_headers
@@ -32,28 +32,23 @@ class Leaving:
         schema: What the columns mean.
         counts: Which are sent; none where the schema says how numbers are scaled.
         sent_before: Whether these were sent before, so that the file is not counted again.
-        records: Of the file, those that would be used.
+        records: How many of the file's would be used.
         held_out: How many more are kept for validation: no model learns from them.
         unread: Headers of the file that the schema does not name.
         told: Of a study, what the organisation should know of its own patients before it joins, a sentence or two each.
-        columns: Of which sums tell something.
-        obstacle: Why the organisation could not join; `told` says it, too.
+        few: Groups of too few people who share several properties, the smallest first.
+        obstacle: Message, code and remedy of what would keep the organisation from joining.
     """
 
     schema: Schema
     counts: Counts
     sent_before: bool
-    records: Table = field(repr=False)
+    records: int
     held_out: int
     unread: Sequence[str]
     told: tuple[str, ...]
-    columns: tuple[str, ...]
-    obstacle: DataError | None = None
-
-    @property
-    def few(self) -> list[SmallGroup]:
-        """Return who is alike in several properties with too few others, the fewest first."""
-        return small_groups(self.records, self.columns, self.schema.least)
+    few: Sequence[SmallGroup] = ()
+    obstacle: tuple[str, str, str] | None = None
 
 
 def leaving(
@@ -102,24 +97,11 @@ def leaving(
         for part in parts:
             table.rules.require_alone(part.alone, name_of(task))
     except DataError as error:
-        obstacle = error
+        obstacle = error.message, error.code, error.remedy
         warnings.append(f"You could not join: {error.message}.")
     held_out, unread = 0 if kept is None else len(kept), unread_headers(file, schema, reading)
-    return Leaving(schema, counts, sent_before, trained, held_out, unread, tuple(warnings), columns, obstacle)
-
-
-def warnings_before_joining(
-    task: Task, file: Path, holdout: float | None, reading: ReadingOptions, settings: ParticipantFile
-) -> tuple[str, ...]:
-    """Return what an organisation should know before it joins; the arguments are those of `leaving`.
-
-    Raises:
-        FabricFLError: `participant run` would stop with this error, now or later.
-    """
-    found = leaving(task, Terms.from_text(task.data or ""), file, holdout, reading, settings)
-    if found.obstacle is not None:
-        raise found.obstacle
-    return found.told
+    few = small_groups(trained, columns, schema.least)
+    return Leaving(schema, counts, sent_before, len(trained), held_out, unread, tuple(warnings), few, obstacle)
 
 
 def _linked(terms: Terms, crossing: Crossing, table: OwnTable, file: Path, owner: str) -> Leaving:
@@ -131,4 +113,4 @@ def _linked(terms: Terms, crossing: Crossing, table: OwnTable, file: Path, owner
     schema, dates = crossing.schema_of(terms.schema, owner), [w for w, kind in crossing.words.items() if kind == "date"]
     records, _ = table.with_people(schema, part.people, dates, lambda whole: whole)
     unread = [header for header in unread_headers(file, schema, table.reading) if header not in part.people.values()]
-    return Leaving(schema, {}, False, records, 0, unread, (), ())
+    return Leaving(schema, {}, False, len(records), 0, unread, ())

@@ -16,9 +16,11 @@ from typing import Any, Self
 from fabric_fl.countingtask import KIND, in_threes, name_of
 from fabric_fl.data import ReadingOptions, Terms
 from fabric_fl.data.options import meanings
+from fabric_fl.data.schema import Number
 from fabric_fl.data.spoken import spoken
 from fabric_fl.desk.leaving import Leaving
 from fabric_fl.desk.rehearsal import planned_kind
+from fabric_fl.explain.crossed import ANY_TWO
 from fabric_fl.explain.planned import curves_told
 from fabric_fl.explain.reading import ALONE, SEVERAL, TWO, who_learns
 from fabric_fl.explain.taskwords import sentences, thousands
@@ -43,7 +45,7 @@ class Basis:
     """What was approved, as digests: if one changes, somebody is asked again.
 
     Attributes:
-        plan: Of the question: its task, or its plan where it has one.
+        plan: Of the task. For an analysis with a plan, of that plan: its initial counts and curves share it.
         match: Of how the table is read.
         table: Of the table's bytes; "" where machines or nobody bring data.
     """
@@ -63,9 +65,11 @@ class Basis:
         """Return what an organisation would take part with: the arguments are those of `participant run`."""
         terms = json.loads(task.data) if task.data else {}
         plan = task.to_json()
-        if "plan" in terms:  # counting and the task after it have the same one
+        if "plan" in terms and _is_study(task):
             shared = {name: value for name, value in terms.items() if name not in ("counts", "scaling", "counted")}
             plan = {"data": shared, "trainers": list(task.trainers), "masked": task.masking is not None}
+            if task.masking is not None and task.masking.groups > 1:  # totals of smaller groups reveal more
+                plan["groups"] = task.masking.groups
         kept = plain_digest(holdout) if isinstance(holdout, Path) else holdout
         match = {"reading": (reading or ReadingOptions()).to_json(), "holdout": kept}
         return cls(_digest(plan), _digest(match), "" if data is None else plain_digest(data))
@@ -142,33 +146,37 @@ def statement(
         leaving: What its table would send; None where it brings no table with columns.
         file: What the table is called.
         reading: How it is read.
-        earlier: Other tasks with its data.
+        earlier: Other questions that it has joined.
     """
     others = [trainer for trainer in task.trainers if trainer not in (member, task.sponsor)]
     about = "Asked by " + called(task.sponsor) + "."
     if others:
         about += " Also invited: " + all_of(others) + "."
     if leaving is not None:
-        about += f" {thousands(len(leaving.records))} records of {file} are prepared."
+        about += f" {thousands(leaving.records)} records of {file} are prepared."
     elif file:
         about += f" The examples in {file} are prepared."
     learnt = [
         (who, (_of_us(task, member) if who == TWO else "") or clause) for who, clause in who_learns(task, member, known)
     ]
     apart = [named(clause, names, ids=False) for who, clause in learnt if who == SEVERAL]
-    add = [f"Earlier questions used our records, too: {listed(earlier)}."] if earlier else []
+    add = (
+        [f"Your organisation has joined these questions, perhaps with other records: {listed(earlier)}."]
+        if earlier
+        else []
+    )
+    warnings = () if leaving is None else leaving.told
     return Statement(
         title=f"May {names.get(member, member)} take part in {_title(task)}",
         about=named(about, names, ids=False),
         plan=tuple(_plan(task, names.get(task.sponsor, task.sponsor))),
         match=tuple(_match(reading or ReadingOptions())),
-        stays=tuple(_stays(leaving)),
-        leaves=tuple(_leaves(task, leaving)),
+        stays=tuple(_stays(task, leaving)),
+        leaves=tuple(_leaves(task, member, leaving)),
         known=tuple(_known(task, leaving)),
         learn=tuple(_learn(task, [(who, named(clause, names, ids=False)) for who, clause in learnt], leaving)),
-        earlier=(*add, *map(_sentence, apart), *(() if leaving is None else leaving.told))
-        or ("No earlier question used our records.",),
-        records=None if leaving is None else len(leaving.records),
+        earlier=(*(add or ["No earlier question used our records."]), *map(_sentence, apart), *warnings),
+        records=None if leaving is None else leaving.records,
     )
 
 
@@ -208,8 +216,11 @@ def _plan(task: Task, sponsor: str) -> Iterator[str]:
     yield from sentences(task.to_json(), readers=False)
 
 
-def _stays(leaving: Leaving | None) -> Iterator[str]:
-    yield "The data itself, every record of it. No other computer reads it."
+def _stays(task: Task, leaving: Leaving | None) -> Iterator[str]:
+    if task.crossing is None:
+        yield "The data itself, every record of it. No other computer reads it."
+    else:
+        yield "The file itself."
     if leaving is None:
         return
     if leaving.unread:
@@ -223,7 +234,11 @@ def _stays(leaving: Leaving | None) -> Iterator[str]:
         yield f"{thousands(leaving.held_out)} records that are kept to check the model. No model learns from them."
 
 
-def _leaves(task: Task, leaving: Leaving | None) -> Iterator[str]:
+def _leaves(task: Task, member: str, leaving: Leaving | None) -> Iterator[str]:
+    if task.crossing is not None:
+        yield from _linked(leaving)
+        return
+    totals = f"totals over your records, such as {_example(task)}"
     if leaving is not None and leaving.counts:
         told = (
             "Each is a multiple of three near the exact one"
@@ -234,34 +249,53 @@ def _leaves(task: Task, leaving: Leaving | None) -> Iterator[str]:
         first = leaving.schema.columns[0].name
         yield f"{when}: counts, such as how many of our records have a value in {first}. {told}."
     if task.model.kind == KIND and _is_study(task):
-        yield (
-            "After that, in each round until the answer is there: "
-            "sums over our records, such as how many smoke, and how many of those are ill."
-        )
+        yield f"After that, in each round until the result is available: {totals}."
     elif task.model.kind == KIND:
-        yield "For the model itself, which comes after that, somebody is asked again if its plan is another one."
+        yield "Nothing else. The model that follows needs a separate approval."
     elif kind_of(task.model.kind).results:
-        yield "In each round: sums over our records, such as how many smoke, and how many of those are ill."
+        yield f"In each round: {totals}."
     else:
         numbers = thousands(task.model.size // 4)
         yield f"In each round: an update of the model, some {numbers} numbers that are computed from our records."
-        if task.masking is not None and leaving is not None and leaving.held_out:
-            yield "After the last model: by how much it errs on the records that are kept, beside a model of our own."
+    holds_out = (task.model.kind != KIND or _is_study(task)) and kind_of(planned_kind(task)).holds_out
+    if holds_out and task.masking is not None and leaving is not None and leaving.held_out:
+        yield "After the last model: by how much it errs on the records that are kept, beside a model of our own."
     if task.masking is not None:
         yield "Each of these is hidden with random numbers, which cancel when those of all who take part are added up."
+    is_measured = task.model.kind != KIND and (task.scoring.rule != "none" or task.worst is not None)
+    if holds_out and is_measured and member in task.validators and (leaving is None or leaving.held_out):
+        yield "As a validator, unmasked: how well each model does on your held-out records, and how many these are."
     if task.privacy is not None:
         yield f"Noise hides single records. It is paid from our privacy budget for {task.purpose}."
+
+
+def _linked(leaving: Leaving | None) -> Iterator[str]:
+    if leaving is not None:
+        columns = listed([column.name for column in leaving.schema.columns])
+        yield f"The values of every record in {columns}, encrypted."
+        yield "Keyed hashes of the columns that identify people, to link the records."
+    yield "Encrypted messages with which the four organisations compute the result."
+
+
+def _example(task: Task) -> str:
+    """Return one total of an analysis, in terms of its own outcome."""
+    schema = Terms.from_text(task.data or "").schema
+    if isinstance(schema.column(schema.target), Number):
+        return f"the sum of {schema.target}"
+    return f"how many have each value of {schema.target}"
 
 
 def _known(task: Task, leaving: Leaving | None) -> Iterator[str]:
     if task.model.kind == KIND:
         yield "How the values of each column are spread among the records of all who take part."
-    if _is_study(task):
+    if task.crossing is not None:
+        yield "The result, and how many people the tables have in common."
+    elif _is_study(task):
         yield "The answer, from the records of all who take part."
         yield "How many of all of them have several properties at once. These can be few people."
     elif task.model.kind != KIND:
         yield "The common model, after each round."
-    if leaving is None or task.masking is None:
+    if not _is_study(task) and task.model.kind != KIND:  # each update is weighted by this number
         yield "That we take part, and with how many records."
     if task.purpose is not None and leaving is not None:
         yield f"That this table may be used for {task.purpose}, and how many records it has. This is declared now."
@@ -274,10 +308,16 @@ def _learn(task: Task, learnt: Sequence[tuple[str, str]], leaving: Leaving | Non
     if few:
         more = f", and {thousands(len(few) - _FEW)} more such groups" if len(few) > _FEW else ""
         small = f"Some of what we send describes few of our people: {'; '.join(map(str, few[:_FEW]))}{more}."
+        small += " To avoid this, ask the creator for a question with fewer of these columns."
     two = [_sentence(clause) for who, clause in learnt if who == TWO]
+    two += [f"{ANY_TWO}."] * (task.crossing is not None)
     yield TOGETHER, " ".join((*two, *[small] * bool(small))) or "No more than each of them alone."
-    yield KNOWING, "With much skill, whether this person is among the records of all who take part."
-    yield OUTSIDE, "Nothing, until the group publishes the answer."
+    among = "With much skill, whether this person is among the records of all who take part."
+    yield KNOWING, among
+    if task.masking is None:
+        yield OUTSIDE, "Each update, if they can read your blob store or that of a validator."
+    else:
+        yield OUTSIDE, "Nothing, unless a member passes on results."
 
 
 def _match(reading: ReadingOptions) -> Iterator[str]:

@@ -25,7 +25,7 @@ from fabric_fl.coordinator.web.organisation import Organisation
 from fabric_fl.coordinator.web.pages import Pages, logged_in
 from fabric_fl.coordinator.web.part import Participating
 from fabric_fl.coordinator.web.rendering import Remembered
-from fabric_fl.coordinator.web.roles import RoleMissing, for_role, held, require_signing
+from fabric_fl.coordinator.web.roles import for_role, held, require_signing
 from fabric_fl.coordinator.web.service import CopyMissing, Service
 from fabric_fl.countingtask import counting_ids, name_of
 from fabric_fl.data import Terms
@@ -96,12 +96,10 @@ class _Asking:
 
     async def begin(self, request: Request) -> Response:
         """Begin a question about a table that lies at the desk."""
-        file = self._files.find(form(await request.body()).get("file", ""))
-        who = logged_in(request)
-        if file.person != who.name:
-            raise _not_his()
+        who = logged_in(request).actor
+        file = self._files.of(who, form(await request.body()).get("file", ""))
         said = Said(missing=self._choices.nothing)
-        return RedirectResponse(f"/ask/{self._drafts.begin(file.id, file.name, who.name, said).id}", 303)
+        return RedirectResponse(f"/ask/{self._drafts.begin(file.id, file.name, who, said).id}", 303)
 
     async def show(self, request: Request) -> Response:
         """Show the question with its blanks, and the columns as they were understood."""
@@ -186,17 +184,14 @@ class _Asking:
         except FabricFLError:
             self._drafts.keep(draft)
             raise
-        self._choices.keep(name_of(task), Choice(draft.file, draft.said.reading))
+        self._choices.keep(name_of(task), Choice(draft.file, draft.said.reading, (draft.owner,)))
         self._choices.remember_nothing(draft.said.reading)
         self._service.await_copy(task)
         return name_of(task)
 
     def _own(self, request: Request) -> Draft:
         """Return the question that an address names, for whoever writes it alone."""
-        draft = self._drafts.find(request.path_params["draft"])
-        if draft.person != logged_in(request).name:
-            raise _not_his()
-        return draft
+        return self._drafts.of(logged_in(request).actor, request.path_params["draft"])
 
     async def _understand(self, draft: Draft) -> Understood:
         file = self._files.find(draft.file)
@@ -327,7 +322,3 @@ def _day(text: str) -> str:
         return datetime.date.fromisoformat(text.strip()).isoformat()
     except ValueError:
         return ""
-
-
-def _not_his() -> RoleMissing:
-    return RoleMissing("this table was brought by somebody else", remedy="Drop a table of your own.")

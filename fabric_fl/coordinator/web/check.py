@@ -129,8 +129,8 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, des
     async def bring(request: Request) -> Response:
         name, who = request.path_params["task"], logged_in(request)
         new, old = (await posted(request)).get("file", ""), choices.of(_matching(name)).file
-        if new and files.find(new).person != who.name:
-            raise FileRefused("somebody else has brought this table")
+        if new:
+            files.of(who.actor, new)
         if old != new:
             await run_in_threadpool(forget, name, old)
         choices.keep(_matching(name), Choice(new))

@@ -20,6 +20,7 @@ from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 
 from fabric_fl.coordinator.web import join
+from fabric_fl.coordinator.web.people import Person
 from fabric_fl.coordinator.web.roles import for_role, held, require_signing
 from fabric_fl.desk import decisions
 from fabric_fl.desk.decisions import Done
@@ -44,9 +45,11 @@ class Given:
 
     Args:
         fields: By name; what was ticked several times stands with spaces between.
+        person: Who has sent it.
     """
 
-    def __init__(self, fields: Mapping[str, str]) -> None:
+    def __init__(self, fields: Mapping[str, str], person: Person | None = None) -> None:
+        self.person = person
         self._fields = fields
 
     def text(self, name: str) -> str:
@@ -268,7 +271,9 @@ class Buttons:
                 require_signing(self._organisation)
             sent = parse_qs((await request.body()).decode("utf-8", "replace"), max_num_fields=1000)
             fields = {field: " ".join(values) for field, values in sent.items()}
-            return RedirectResponse(await run_in_threadpool(carry_out, request, Given(fields)), 303)
+            return RedirectResponse(
+                await run_in_threadpool(carry_out, request, Given(fields, request.state.person)), 303
+            )
 
         return Route(path, for_role(decision.role, decide), methods=["POST"])
 

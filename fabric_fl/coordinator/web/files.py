@@ -28,7 +28,7 @@ def files_route(desk: Desk) -> Route:
         try:
             if said.isascii() and said.isdigit() and len(said) < 20:
                 await run_in_threadpool(files.require, int(said))
-            with files.arriving(request.query_params.get("name", ""), who.name) as coming:
+            with files.arriving(request.query_params.get("name", ""), who.actor) as coming:
                 async for piece in request.stream():
                     await run_in_threadpool(coming.write, piece)
         except FileRefused as error:

@@ -68,16 +68,16 @@ def home_route(service: Service, pages: Pages, organisation: Organisation, desk:
                 "to_approve": _waiting(desk, reading) if desk is not None and APPROVER in held(request) else [],
                 "refusals": [] if desk is None or who is None else _refusals(desk, reading, it, who.actor),
                 **_about_people(desk, held(request)),
-                "drafts": [] if desk is None or who is None else _open(desk, who.name),
+                "drafts": [] if desk is None or who is None else _open(desk, who.actor),
             }
             return HTMLResponse(pages.render("home.html", request, values))
 
     return Route("/", show)
 
 
-def _open(desk: Desk, name: str) -> list[Draft]:
+def _open(desk: Desk, who: Actor) -> list[Draft]:
     """Return the questions that somebody has begun and not sent."""
-    return [draft for draft in Drafts(desk).all() if draft.person == name and not draft.task][:3]
+    return [draft for draft in Drafts(desk).all() if draft.owner.is_same(who) and not draft.task][:3]
 
 
 def _waiting(desk: Desk, reading: Reading) -> list[approvals.Asked]:

@@ -20,7 +20,7 @@ from fabric_fl.desk.drafts import Drafts
 from fabric_fl.desk.files import BroughtFile, Files, spoken
 from fabric_fl.desk.folder import Desk
 from fabric_fl.desk.parts import Parts
-from fabric_fl.desk.people import APPROVER, DATA_MANAGER, READER, ROLES
+from fabric_fl.desk.people import ADMINISTRATOR, APPROVER, DATA_MANAGER, READER, ROLES
 from fabric_fl.errors import FabricFLError
 from fabric_fl.explain.budgets import likelier, meaning, statement
 from fabric_fl.explain.departed import CALLS, Span, departed, on_days
@@ -55,6 +55,14 @@ def data_routes(
         """Return in which question that is being written each other table is used."""
         return {} if desk is None else {draft.file: draft.id for draft in Drafts(desk).all() if not draft.task}
 
+    def named(given: Given) -> BroughtFile:
+        """Return the table that a form names. One for an unsent question is its owner's, or an administrator's."""
+        assert files is not None
+        assert given.person is not None
+        number = given.text("table")
+        is_private = number in drafted() and ADMINISTRATOR not in given.person.may
+        return files.of(given.person.actor, number) if is_private else files.find(number)
+
     def answer(reading: Reading, request: Request) -> dict[str, Any]:
         ledger = mirrored_ledger(reading, service.caller)
         sent = _sent(reading, me)
@@ -86,8 +94,7 @@ def data_routes(
         }
 
     def declare(own: Organisation, given: Given) -> Done[Declaration]:
-        assert files is not None
-        table = files.find(given.text("table"))
+        table = named(given)
         last = given.number("last_round") if given.optional("last_round") else None
         return decisions.declare(
             own.connected, given.text("purpose"), table.path, last, private=own.private, on_page=True
@@ -95,7 +102,7 @@ def data_routes(
 
     def delete(_: Organisation, given: Given) -> Done[None]:
         assert files is not None
-        table = files.find(given.text("table"))
+        table = named(given)
         if task := used().get(table.id):
             remedy = "End the participation on the question's page first, or wait for the answer."
             raise FabricFLError(f"{table.name} is used for {task}", code="FL-FILE-USED", remedy=remedy)

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import json
-import zipfile
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import Any
 
 from starlette.concurrency import run_in_threadpool
@@ -27,18 +27,18 @@ from fabric_fl.countingtask import counting_ids
 from fabric_fl.data import ReadingOptions, TableError, Terms
 from fabric_fl.data.options import and_also
 from fabric_fl.desk.apart import apart, seconds_for
-from fabric_fl.desk.approvals import BY_CERTIFICATE, Approvals
+from fabric_fl.desk.approvals import Answer, Approvals, Consent
 from fabric_fl.desk.approvals import needed as approval_needed
-from fabric_fl.desk.asking import Part, ask, require_open
+from fabric_fl.desk.asking import Examined, Part, ask, examine, has_holdout, require_open
 from fabric_fl.desk.choices import Choice, Choices
 from fabric_fl.desk.drafts import Drafts
 from fabric_fl.desk.files import BroughtFile, FileRefused, Files
 from fabric_fl.desk.folder import Desk
-from fabric_fl.desk.leaving import warnings_before_joining
 from fabric_fl.desk.looking import look
 from fabric_fl.desk.parts import DONE, NEEDS, WAITS, Keeper, PartError, Parts, State
-from fabric_fl.desk.people import DATA_MANAGER, House
+from fabric_fl.desk.people import DATA_MANAGER, Actor, House
 from fabric_fl.desk.seen import Seen
+from fabric_fl.desk.statement import Basis
 from fabric_fl.errors import FabricFLError
 from fabric_fl.explain.duties import ARRAYS, LOG, NOTHING, PROGRAM, TABLE, brought, holds_out, run_command
 from fabric_fl.explain.leaving import REFUSED, TAKEN_BACK
@@ -127,30 +127,53 @@ class Participating:
             self.choices.keep(task, replace(choice, file=""))
         return True
 
+    def consent(self, task: str) -> Consent:
+        """Return whether the organisation may take part with what it last asked an approver about."""
+        asked = self.approvals.asked(task)
+        return self.approvals.consent(
+            task,
+            is_needed=self.needs_approval,
+            is_covered=lambda decision: asked is not None and decision.covers(asked.basis, asked.export),
+        )
+
     def rehearse(self, task: Task, file: BroughtFile, reading: ReadingOptions) -> tuple[str, ...]:
         """Run the organisation's own part without sending anything. Return what it should know before it joins.
 
         Raises:
             TableError: `participant run` would stop with this error.
         """
-        share = _HOLDOUT if holds_out(task.to_json()) else None
-        arguments = (task, file.path, share, reading, self.settings)
-        return apart(warnings_before_joining, *arguments, seconds=seconds_for(file.size))
+        found = _examined(task, self.part(task.to_json(), TABLE, file, reading)).leaving
+        if found is not None and found.obstacle is not None:
+            message, code, remedy = found.obstacle
+            raise TableError(message, code=code, remedy=remedy)
+        return () if found is None else found.told
 
-    def ask(
-        self, ledger: FLLedger, task: str, question: Asked, file: BroughtFile | None, table: Seen | None, by: str
-    ) -> None:
-        """Ask for an approval of exactly what `participant run` would take part with."""
-        share = _HOLDOUT if question.brings == TABLE and holds_out(question.record) else None
-        held_out = file.path if file and question.brings == ARRAYS and _has_holdout(file) else None
-        part = Part(
-            self.settings,
-            file.path if file else None,
-            held_out if share is None else share,
-            ReadingOptions() if table is None else table.reading,
-            is_log=question.brings == LOG,
-        )
-        ask(self.desk, ledger, task, part, by, file.name if file else "")
+    def part(self, task: Mapping[str, Any], brings: str, file: BroughtFile | None, reading: ReadingOptions) -> Part:
+        """Return with what the organisation would take part: for the rehearsal, the approval and the process."""
+        if file is None or brings == NOTHING:
+            return Part(self.settings)
+        holdout: Path | float | None = None
+        if brings == TABLE and holds_out(task):
+            holdout = _HOLDOUT
+        elif brings == ARRAYS and apart(has_holdout, file.path):
+            holdout = file.path
+        return Part(self.settings, file.path, holdout, reading, is_log=brings == LOG)
+
+    def begin(self, ledger: FLLedger, task: str, part: Part, file: BroughtFile | None, by: Actor) -> None:
+        """Have a participation started. It waits if an approval is needed, or if an approver has declined."""
+        require_open(ledger, task)
+        if self.needs_approval or self.consent(task).answer is Answer.NO:
+            hands = (*([file.owner] if file else []), *self.choices.of(task).hands)
+            ask(self.desk, ledger, task, part, by, file.name if file else "", hands=hands, read=_examined)
+        words = [] if part.data is None else ["--log" if part.is_log else "--data", str(part.data)]
+        words += [] if part.holdout is None else ["--holdout", str(part.holdout)]
+        words += ["--profile", str(self.desk.profile.absolute())]
+        self.parts.begin(task, words, person=by.name, file=file.id if file else "", reading=part.reading)
+        self.keeper.wake()
+
+
+def _examined(task: Task, part: Part) -> Examined:
+    return apart(examine, task, part, seconds=seconds_for(part.data.stat().st_size if part.data else 0))
 
 
 @dataclass(frozen=True)
@@ -241,8 +264,8 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
             "refused": REFUSED,
             "taken_back": TAKEN_BACK,
             "state": state,
-            **(approval := _approval(taking, task)),
-            **_steps(state, table, question.brings, is_approved=taking.needs_approval, lacks=approval["lacks"]),
+            **(approval := _approval(taking, task, Task.from_json(question.record))),
+            **_steps(state, table, question.brings, is_approved=approval["is_asked"], lacks=approval["lacks"]),
             "file": file,
             "seen": table,
             "shown": "" if table is None else shown(table),
@@ -257,16 +280,16 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
     async def bring(request: Request) -> Response:
         """Take a table that was just brought in the place of an earlier one."""
         task, form = request.path_params["task"], await posted(request)
-        old, new = taking.choices.of(task), form.get("file", "")
+        old, new, who = taking.choices.of(task), form.get("file", ""), logged_in(request).actor
         if new:
-            taking.files.find(new)  # or it is refused
+            taking.files.of(who, new)  # or it is rejected
         with service.reading() as reading:
             question = asked(reading, task)
         table = (await seen(question, Choice(new, old.said)))[1]
         # most likely the same table, in which somebody has corrected a cell
         is_same = not new or (table is not None and old.said.columns.keys() <= {*table.headers})
         said = old.said if is_same else ReadingOptions(missing=taking.choices.nothing)
-        taking.choices.keep(task, Choice(new, said))
+        taking.choices.keep(task, Choice(new, said, old.hands if is_same else ()))
         if old.file and old.file != new and not taking.parts.need(old.file):
             taking.files.delete(old.file)
         return RedirectResponse(request.url.path.removesuffix("/file"), 303)
@@ -277,7 +300,9 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
         with service.reading() as reading:
             question = asked(reading, task)
         before = taking.choices.of(task)
-        choice = Choice(before.file, said(form, before.said))
+        choice = Choice(
+            before.file, said(form, before.said), (*dict.fromkeys((*before.hands, logged_in(request).actor)),)
+        )
         file, table, problem = await seen(question, choice)
         taking.choices.keep(task, choice)
         is_shown = table is None or form.get("shown") == shown(table)
@@ -291,17 +316,10 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
 
     def begin(request: Request, task: str, question: Asked, file: BroughtFile | None, table: Seen | None) -> None:
         require_signing(organisation)
-        who = logged_in(request).name
-        require_open(organisation.connected.ledger, task)
-        if taking.needs_approval:
-            taking.ask(organisation.connected.ledger, task, question, file, table, who)
-        words = [*arguments(question, file), "--profile", str(taking.desk.profile.absolute())]
-        taking.parts.begin(
-            task, words, person=who, file=file.id if file else "", reading=table.reading if table else None
-        )
+        part = taking.part(question.record, question.brings, file, table.reading if table else ReadingOptions())
+        taking.begin(organisation.connected.ledger, task, part, file, logged_in(request).actor)
         if table is not None:
             taking.choices.remember(table.reading)
-        taking.keeper.wake()
 
     async def end(request: Request) -> Response:
         """End a participation, for good if somebody says so, or begin anew where only a person could go on."""
@@ -327,18 +345,20 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
     ]
 
 
-def _approval(taking: Participating, task: str) -> dict[str, Any]:
-    """Return what somebody was asked to approve, who can, and the newest decision if it was no."""
-    asked = taking.approvals.asked(task) if taking.needs_approval else None
-    is_approved = taking.approvals.stands(task) is not None
-    if asked is None:
-        return {"asked": None, "approved": is_approved, "lacks": False}
+def _approval(taking: Participating, task: str, record: Task) -> dict[str, Any]:
+    """Return what an approver was asked, who can approve it, and the latest decision if it was a refusal."""
+    consent = taking.consent(task)
+    is_asked = taking.needs_approval or consent.answer is Answer.NO
+    asked = taking.approvals.asked(task) if is_asked else None
+    is_outdated = asked is not None and asked.basis.plan != Basis.of(record).plan
     return {
         "asked": asked,
-        "approved": is_approved,
-        "lacks": taking.approvals.given(task, asked.basis) is None,
-        "no": taking.approvals.refusal(task),
-        "approvers": taking.approvals.others(asked.by, BY_CERTIFICATE),
+        "is_asked": is_asked,
+        "is_outdated": is_outdated,
+        "approved": taking.approvals.stands(task) is not None,
+        "lacks": asked is not None and (is_outdated or not consent.allows),
+        "no": taking.approvals.refusal(task) if asked and taking.approvals.is_decided(asked) else None,
+        "approvers": [] if asked is None else taking.approvals.approvers(asked),
     }
 
 
@@ -417,22 +437,3 @@ def _texts(text: str, count: int) -> list[str]:
 def shown(table: Seen) -> str:
     """Return by what a form knows how the table was understood when it was shown."""
     return json.dumps([sorted(table.reading.arguments()), table.complete])
-
-
-def arguments(question: Asked, file: BroughtFile | None) -> list[str]:
-    """Return the options that name the data for `participant run`."""
-    if file is None or question.brings == NOTHING:
-        return []
-    if question.brings == LOG:
-        return ["--log", str(file.path)]
-    words = ["--data", str(file.path)]
-    if question.brings == ARRAYS:
-        return [*words, "--holdout", str(file.path)] if _has_holdout(file) else words
-    return [*words, "--holdout", str(_HOLDOUT)] if holds_out(question.record) else words
-
-
-def _has_holdout(file: BroughtFile) -> bool:
-    """Return whether a file with arrays has some of its own for scoring."""
-    with suppress(zipfile.BadZipFile, OSError), zipfile.ZipFile(file.path) as archive:
-        return "x_holdout.npy" in archive.namelist()
-    return False

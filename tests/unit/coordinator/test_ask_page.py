@@ -148,7 +148,7 @@ def test_nobody_else_sees_the_table(pages, organisation, question):
     other = Person(pages, colleague(organisation))
     refused = other.get(question)
     assert refused.status == 403
-    assert "this table was brought by somebody else" in refused.text
+    assert "another person added this table" in refused.text
 
 
 def test_a_table_that_cannot_be_read_is_told_by_its_name(doctor):

@@ -116,6 +116,32 @@ ROUTES = {
     "POST /tasks/{task}/part/end": MANAGER,
     "POST /tasks/{task}/part/refuse": MANAGER,
 }
+OWN = "the person's own"
+QUESTION = "the one that its owner gave to the question"
+UNLESS_DRAFTED = "any, but one for an unsent question only if it is the person's own, or for an administrator"
+APART, NOWHERE = "in a separate process", "nowhere"
+TABLES = {
+    "PUT /files": (OWN, NOWHERE),
+    "POST /tasks/new/columns": (OWN, APART),
+    "POST /ask": (OWN, NOWHERE),
+    "GET /ask/{draft}": (OWN, APART),
+    "POST /ask/{draft}": (OWN, NOWHERE),
+    "GET /ask/{draft}/plan": (OWN, APART),
+    "POST /ask/{draft}/plan": (OWN, APART),
+    "POST /ask/{draft}/delete": (OWN, NOWHERE),
+    "POST /tasks/{task}/part/file": (OWN, APART),
+    "GET /tasks/{task}/part": (QUESTION, APART),
+    "POST /tasks/{task}/part": (QUESTION, APART),
+    "POST /tasks/{task}/part/end": (QUESTION, NOWHERE),
+    "POST /tasks/{task}/approval": (QUESTION, APART),
+    "POST /tasks/{task}/approval/take-back": (QUESTION, NOWHERE),
+    "POST /tasks/{task}/check/file": (OWN, APART),
+    "GET /tasks/{task}/check": (QUESTION, APART),
+    "POST /tasks/{task}/check": (QUESTION, APART),
+    "POST /data/declare": (UNLESS_DRAFTED, APART),
+    "POST /data/delete": (UNLESS_DRAFTED, NOWHERE),
+}
+"""Of routes that touch a table: whose it may be, and where it is read. test_secrets.py tries both."""
 NEED_A_ROLE = {route: may for route, may in ROUTES.items() if may not in (ANYBODY, READS)}
 EXAMPLES = {"number:int": "1", "task": "heart", "msp_id": "Org1MSP"}
 
@@ -157,6 +183,13 @@ def call(pages, route, **headers):
 def test_each_address_stands_in_the_table_with_who_may_call_it(pages):
     """Whoever adds an address says here who may call it, and wraps its endpoint in `for_role`."""
     assert routes_of(pages) == {route: may - ANYBODY - READS for route, may in ROUTES.items()}
+
+
+def test_each_address_that_takes_a_file_or_a_draft_says_whose_it_is():
+    assert {route for route in ROUTES if re.search(r"/files?$|{draft}", route)} - TABLES.keys() == {
+        "GET /tasks/new/files"  # a task's own files
+    }
+    assert TABLES.keys() <= ROUTES.keys()
 
 
 def test_programs_read_and_do_not_write(pages):

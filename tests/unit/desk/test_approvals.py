@@ -5,6 +5,7 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
+from approvals import ask as approvals_ask
 from specifications import specification
 
 from fabric_fl.data import ReadingOptions
@@ -188,18 +189,40 @@ def test_who_refuses_or_takes_back_ends_every_earlier_approval(desk, ledger, par
     assert decided == ["refused", "approved", "taken back", "approved"]
 
 
-def test_taking_back_ends_a_participation_that_runs(desk, ledger, part, monkeypatch):
-    monkeypatch.setattr("fabric_fl.desk.asking._LOOK_S", 0.01)
-    approvals, permission, task = Approvals(desk), Permission(desk, part), ledger.task("lungs")
-    given = approvals.approve("lungs", asked(desk, ledger, part).digest, "Anna", ON_PAPER)
+def test_taking_back_ends_a_participation_that_runs(desk, consortium):
+    """Also that of a program, and before it sends an update that it has just trained."""
+    consortium.create_task(k=3)  # so that this organisation is selected
+    approvals, ledger = Approvals(desk), consortium.ledgers["Org1MSP"]
+    approvals.approve(consortium.task, approvals_ask(desk, consortium.task).digest, "Anna", ON_PAPER)
 
-    def take_part():
-        with permission.watched(task, given) as stop:
-            approvals.take_back("lungs", "Anna", ON_PAPER, "A patient has objected.")
-            assert stop.wait(60)
+    def withdraw(step, *_):
+        if step == "trained":
+            approvals.take_back(consortium.task, "Anna", ON_PAPER, "A patient has objected.")
 
-    with pytest.raises(ApprovalMissing, match="taken back"):
-        take_part()
+    with consortium.participant("Org1MSP", on_step=withdraw) as me:
+        me.profile = desk.profile
+        for _ in range(2):  # starting again does not help
+            with pytest.raises(ApprovalMissing, match="Anna has taken back the approval"):
+                me.run(consortium.task)
+    assert not ledger.status(consortium.task).submitted
+
+
+def test_approved_counts_do_not_cover_a_model(ledger, part):
+    data = json.dumps(SCHEMA | {"plan": {"question": "Who is sick?"}})
+    training = replace(ledger.task("lungs"), data=data)
+    counting = replace(training, id="lungs-data", model=replace(training.model, kind="counts"))
+
+    assert part.basis(counting) != part.basis(training)
+
+
+def test_a_table_that_is_replaced_while_it_is_read_is_not_the_approved_one(desk, ledger, part):
+    Approvals(desk).approve("lungs", asked(desk, ledger, part).digest, "Anna", ON_PAPER)
+    approved, export = part.data.read_text(), part.data.with_suffix(".new")
+    export.write_text(approved)
+    part.data.write_text(approved + "\n44,north,no,no,B1")  # this one is read, and the approved one is hashed
+
+    with pytest.raises(ApprovalMissing, match="changed while it was read"):
+        Permission(desk, part).require(ledger.task("lungs"), lambda: export.replace(part.data))
 
 
 def test_nobody_approves_their_own_table_once_there_are_two(desk, ledger, part):

@@ -80,8 +80,8 @@ def test_who_approves_the_counting_reads_what_leaves_for_the_answer(file):
     first, then = (statement(task, "Org2MSP", {"Org2MSP": "Uniklinik"}, None) for task in (counting, made))
 
     assert first.title == "May Uniklinik take part in “Does therapy change how often relapse comes?”"
-    sums = "sums over our records, such as how many smoke, and how many of those are ill."
-    assert f"After that, in each round until the answer is there: {sums}" in first.leaves
+    sums = "totals over your records, such as how many have each value of relapse."
+    assert f"After that, in each round until the result is available: {sums}" in first.leaves
     assert f"In each round: {sums}" in then.leaves
     assert {"The answer, from the records of all who take part."} <= {*first.known} & {*then.known}
 

@@ -1,0 +1,139 @@
+"""For each kind of task, the approved page beside all that left the organisation. `pytest -s` prints both."""
+
+import json
+from concurrent.futures import ThreadPoolExecutor
+
+import numpy as np
+import pandas as pd
+import pytest
+from crossed_task import NAMES, Four
+from organisations import ORGANISATIONS
+from studytask import Study
+
+from fabric_fl.blobs import BlobReader
+from fabric_fl.coordinator import counted, create_task, read_task_file
+from fabric_fl.coordinator.web.preview import Preview
+from fabric_fl.countingtask import newest_record
+from fabric_fl.data import Terms
+from fabric_fl.desk.asking import Part, ask, examine
+from fabric_fl.desk.folder import Desk
+from fabric_fl.explain.crossed import ANY_TWO
+from fabric_fl.explain.departed import departed
+from fabric_fl.explain.reading import who_reads
+from hlf.profile import ParticipantFile
+
+ME = "Org2MSP"
+SCHEMA = """
+columns:
+- {name: age, kind: number, low: 0, high: 120}
+- {name: days, kind: number, unit: days, low: 0, high: 2000}
+- {name: ill, kind: yes-no}
+target: ill
+"""
+PLAN = "\nplan: {question: 'Who is ill?'%s}"
+KINDS = {
+    "regression": "{kind: logistic}" + PLAN % "",
+    "survival": "{kind: cox, time: days}" + PLAN % ", curves: {time: days}",
+    "summary": "{kind: summary}" + PLAN % "",
+    "trees": "{kind: trees, trees: 1, depth: 1}" + PLAN % "",
+    "plain training": "{kind: numpy-mlp, hidden: 0}\nrounds: 1",
+    "masked training": "{kind: numpy-mlp, hidden: 0}\nrounds: 1\nmasking: {groups: 1}",
+}
+ANNOUNCED = {
+    "of counts": "counts, such as",
+    "of sums": "totals over your records",
+    "of the model, each with": "an update of the model",
+    "measurement": "how well each model does on your held-out records",
+    "with encrypted values": "Encrypted messages",
+}
+"""For what `departed` lists, the words with which an approval must have announced it."""
+
+
+def patients():
+    random = np.random.default_rng(4)
+    age = random.integers(30, 90, 450)
+    ill = np.where(random.random(450) < age / 120, "yes", "no")
+    return pd.DataFrame({"age": age, "days": random.integers(1, 1500, 450), "ill": ill})
+
+
+def part_of(msp_id, private, table, holdout=None):
+    return Part(ParticipantFile(msp_id, "fl", "fl", private, "store", {}), table, holdout)
+
+
+def compare(kind, pages, ledger, chain, store):
+    """Check that the pages announce what the ledger has of this organisation, and that its store has no more."""
+    announced = [sentence for page in pages for sentence in page.leaves]
+    gone = [(each.task, what) for each in departed(ledger, ME, lambda _: None) if each.task for what in each.what]
+    blobs = {file.name: file.stat().st_size for file in store.rglob("*") if file.is_file() and len(file.name) == 64}
+    print(f"\n## {kind}", "Approved:", *announced, "Left:", *(f"{task}: {what}" for task, what in gone), sep="\n")
+    print(f"Store: {len(blobs)} blobs, {sum(blobs.values())} bytes")
+
+    for task, what in gone:
+        words = next(words for listed, words in ANNOUNCED.items() if listed in what)
+        if task.endswith("-worth"):
+            words = "After the last model"
+        elif kind == "linked":
+            words = "Encrypted messages"
+        assert words in " ".join(announced), (task, what)
+    assert gone
+    written = b"".join(value or b"" for versions in chain._chain._history.values() for _, value in versions)
+    assert [digest for digest in blobs if digest.encode() not in written] == []
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_what_leaves_is_what_was_approved(tmp_path, worker, kind):
+    study = Study(tmp_path, worker, KINDS[kind], SCHEMA, patients())
+    ledgers, stores, draft = study.consortium.ledgers, study.consortium.stores, read_task_file(study.task_file)
+    creator = ledgers["Org1MSP"], stores["Org1MSP"]
+    reader = BlobReader(stores["Org1MSP"], dict(stores))
+    ledgers["Org1MSP"].init_consortium()
+    for msp_id, ledger in ledgers.items():
+        ledger.register(msp_id)
+    files = zip(ORGANISATIONS, study.files, strict=True)
+    parts = {msp_id: part_of(msp_id, tmp_path / f"private-{msp_id}", file, 0.2) for msp_id, file in files}
+
+    def everyone(work):
+        def one(site):
+            with study.participant(site) as me:
+                work(me)
+
+        with ThreadPoolExecutor(3) as pool:
+            list(pool.map(one, range(3)))
+
+    counted(*creator, reader, draft)
+    counting = newest_record(ledgers[ME], "release")
+    requests = [ask(Desk(tmp_path), ledgers[ME], "release", parts[ME], "Max")]
+    promised = [examine(counting, part).leaving.counts for part in parts.values()]
+    everyone(lambda me: me.run(counting.id))
+    task = create_task(*creator, "Org1MSP", counted(*creator, reader, draft))
+    totals = Terms.from_text(task.data).counts
+    assert {name: [*each] for name, each in totals.items()} == {
+        name: np.sum([counts[name] for counts in promised], axis=0).tolist() for name in totals
+    }
+
+    is_covered = parts[ME].basis(task) == requests[0].basis
+    assert is_covered == ("training" not in kind)
+    if not is_covered:
+        requests.append(ask(Desk(tmp_path), ledgers[ME], "release", parts[ME], "Max"))
+    everyone(lambda me: (me.run("release"), me.worth("release")))
+
+    pages = [request.statement for request in requests]
+    compare(kind, pages, ledgers[ME], study.consortium.chain, study.consortium.folder / ME / "store")
+
+
+def test_a_linked_analysis_says_everywhere_what_two_others_can_read(tmp_path, worker):
+    four = Four(tmp_path, worker)
+    part = part_of(ME, tmp_path / ME / "private", tmp_path / f"{NAMES[ME]}.csv")
+    page = ask(Desk(tmp_path), four.ledgers[ME], "joint", part, "Max").statement
+    helper = ask(Desk(tmp_path), four.ledgers["Org4MSP"], "joint", part_of("Org4MSP", tmp_path, None), "Max").statement
+    sent = examine(four.task, part).leaving
+    preview = Preview("t.csv", ME, four.task, False, sent.schema, {}, False, sent.records, 0, (), NAMES, "", "")
+
+    for text in (json.dumps(page.learn), json.dumps(helper.learn), preview.to_html(), *who_reads(four.task, ME)):
+        assert ANY_TWO in text
+    assert ANY_TWO in "".join(who_reads(four.task))  # what `task create` prints
+    assert "The values of every record in claims and age, encrypted." in page.leaves
+    assert "No other computer reads it" not in "".join(page.stays)
+
+    four.run()
+    compare("linked", [page], four.ledgers[ME], four.chain, tmp_path / ME / "store")

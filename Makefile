@@ -52,7 +52,7 @@ soak: $(STAMP) ## the tests that scale, at their full counts (takes long); SEED=
 bench: $(STAMP) ## measure speed and memory into bench/results.json
 	@$(KEEP_BYTECODE) $(BIN)/python -m bench
 
-bench-scores: $(STAMP) ## simulate what docs/pay.md's rule pays whom, and write its tables there (about five minutes)
+bench-scores: $(STAMP) ## simulate what the scoring rules pay whom, and write the tables of docs/pay.md (15 minutes of processor time)
 	@$(BIN)/python -m bench.pay
 
 lint: $(STAMP) ## ruff and mypy

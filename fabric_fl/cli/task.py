@@ -92,7 +92,7 @@ def create(file: Path, wait: bool, plain: bool, accept: bool, profile: Path, out
             ]
             out.text("\n".join(lines), session.ledger.task(counting).to_json())
             return
-        created = create_task(session.ledger, session.store, session.msp_id, ready)
+        created = create_task(session.ledger, session.store, session.msp_id, ready, lambda note: _tell_notes([note]))
         noise = noise_told(session.ledger, created)
         read = who_reads(created, known=MaskedTasks(session.ledger) if created.masking else None)
     _tell_created(created, out, noise, read)

@@ -120,22 +120,27 @@ def _merit(marks: Mapping[str, int], round_: MeritRound) -> Iterator[str]:
     if round_.helped is None or round_.new is None:
         yield _TOO_FEW
     else:
-        yield from _account("How much it helped", marks, round_.helped, accounts.helped)
-        yield from _account("How much of that was new", round_.new_marks, round_.new, accounts.new)
+        usual, own = points(round_.helped.typical_disagreement), points(round_.new.disagreement)
+        doubt = f"Scorers typically disagree by {usual}, and {merit.CAUTION} times that is added to its doubt."
+        yield from _account("How much it helped", marks, round_.helped, doubt, accounts.helped)
+        usual = points(round_.new.typical_disagreement)
+        doubt = f"Scorers typically disagree by {usual}. Its own disagree by {own}, which is added to its doubt."
+        yield from _account("How much of that was new", round_.new_marks, round_.new, doubt, accounts.new)
     helped, new = grade(merit.ratio(accounts.helped)), grade(merit.ratio(accounts.new))
     result = grade(merit.result(accounts))
     yield f"Result: the lower of {helped} for helping and {merit.NEW_WEIGHT} x {new} for new work is {result}."
 
 
-def _account(title: str, marks: Mapping[str, int], tally: merit.Tally, account: Account) -> Iterator[str]:
+def _account(title: str, marks: Mapping[str, int], tally: merit.Tally, doubt: str, account: Account) -> Iterator[str]:
     yield f"{title}: " + _given(marks) + "."
     yield f"  The {_middle(marks)} score counts: {points(tally.score)}. The typical update has {points(tally.typical)}."
     if tally.counted != tally.score:
         yield f"  The typical update did harm too, and only harm beyond that counts: {points(tally.counted)}."
     own, typical, neutral = points(account.own), points(account.typical), points(merit.neutral(account))
     scale = f"{typical} + {points(account.disagreement)} / {merit.DISAGREEMENT_DIVISOR}"
+    yield f"  {doubt}"
     yield f"  So far it has {own} points, and a typical member {typical}."
-    yield f"  Doubt adds neutral points to both: {points(account.doubt)}² / ({scale}) = {neutral}."
+    yield f"  Its doubt so far adds neutral points to both: {points(account.doubt)}² / ({scale}) = {neutral}."
     yield "  Ratio: " + _ratio(account.own, account.typical, merit.neutral(account), merit.ratio(account))
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
 
 from fabric_fl.blobs import BlobStore
 from fabric_fl.explain.contributions import creation_notices
@@ -20,16 +21,17 @@ __all__ = ["create_task", "entries_covering", "require_funds"]
 _log = logging.getLogger(__name__)
 
 
-def create_task(ledger: FLLedger, store: BlobStore, msp_id: str, draft: TaskDraft) -> Task:
+def create_task(
+    ledger: FLLedger, store: BlobStore, msp_id: str, draft: TaskDraft, notify: Callable[[str], None] = _log.warning
+) -> Task:
     """Publish the initial model in the organisation's own store, then create the task; repeating it changes nothing.
-
-    Logs a warning if the task's payments will not follow contributions.
 
     Args:
         ledger: In the name of the sponsor.
         store: The sponsor's own, where the others fetch the initial model.
         msp_id: The sponsor, who pays the budget.
         draft: The task.
+        notify: Is given a notice if the task's payments will not follow contributions; by default, that is logged.
 
     Raises:
         LedgerRefused: The contract refuses the specification, or the sponsor has too few tokens.
@@ -42,7 +44,7 @@ def create_task(ledger: FLLedger, store: BlobStore, msp_id: str, draft: TaskDraf
     budget = draft.spec["budget"]
     created = pay_from(ledger, msp_id, budget, lambda inputs: ledger.create_task(draft.spec, inputs))
     for notice in creation_notices(created):
-        _log.warning("%s", notice)
+        notify(notice)
     return created
 
 

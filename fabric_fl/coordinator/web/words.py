@@ -59,7 +59,9 @@ def pay_rule(scoring: Mapping[str, Any]) -> str:
         return "Its scoring rule is none, so it pays for nothing."
     if scoring["rule"] == "leave-one-out":
         return "It pays for what the model loses without an update."
-    return f"{scoring.get('checking_percent') or 0}% of it is for checking, and the rest for training."
+    return (
+        f"{scoring.get('checking_percent') or 0}% of each round's tokens are for checking, and the others for training."
+    )
 
 
 def coded(text: str) -> Markup:

@@ -195,13 +195,15 @@ Round 1: 75 tokens for checking and 225 for training.
   Checking: 75 / 3 validators = 25 tokens.
   How much it helped: 120 by Org1MSP, 110 by Org2MSP.
     The higher score counts: 120. The typical update has 150.
+    Scorers typically disagree by 40, and 3 times that is added to its doubt.
     So far it has 120 points, and a typical member 150.
-    Doubt adds neutral points to both: 120² / (150 + 40 / 4) = 90.
+    Its doubt so far adds neutral points to both: 120² / (150 + 40 / 4) = 90.
     Ratio: (90 + 120) / (90 + 150) = 0.88.
   How much of that was new: 120 by Org1MSP, 110 by Org2MSP.
     The higher score counts: 120. The typical update has 150.
+    Scorers typically disagree by 40. Its own disagree by 40, which is added to its doubt.
     So far it has 120 points, and a typical member 150.
-    Doubt adds neutral points to both: 40² / (150 + 40 / 4) = 10.
+    Its doubt so far adds neutral points to both: 40² / (150 + 40 / 4) = 10.
     Ratio: (10 + 120) / (10 + 150) = 0.81.
   Result: the lower of 0.88 for helping and 2 x 0.81 for new work is 0.88.
   Contribution, scaled to average 1: 3 x 0.88 / (1.04 + 1.00 + 0.88) = 0.90.
@@ -233,3 +235,8 @@ def test_nobody_is_explained_who_has_no_part(call, paid):
 
     assert result.exit_code == 2
     assert "Org9MSP has no part in task-1; there are Org1MSP, Org2MSP, Org3MSP." in result.stderr
+
+
+@pytest.mark.parametrize("rule", ["leave-one-out"])
+def test_the_creator_of_a_task_is_warned_of_leave_one_out(call, paid, tmp_path):
+    assert "note: The rule leave-one-out pays for" in call("task", "create", tmp_path / "task.yaml").stderr

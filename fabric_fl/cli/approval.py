@@ -166,7 +166,7 @@ def _lines(asked: Asked) -> list[str]:
     page = asked.statement
     parts = {
         "The plan": page.plan,
-        "How our table is read": page.match,
+        "How your table is read": page.match,
         "This stays here": page.stays,
         "This leaves the house": page.leaves,
         "The group will know": page.known,

@@ -66,6 +66,7 @@ class ConnectedOrganisation:
         self._session = session
         self._chaincode = chaincode
         self.signs = signs
+        self._failures: dict[str, str] = {}
 
     @property
     def connected(self) -> Session:
@@ -142,11 +143,19 @@ class ConnectedOrganisation:
                 outage.end()
             except GatewayError as error:
                 if not is_outage(error):
-                    logger.warning("%s is counted, and could not be created: %s", name, error)
+                    self._give_up(name, error)
                     return
             except FabricFLError as error:
-                logger.warning("%s is counted, and could not be created: %s", name, error)
+                self._give_up(name, error)
                 return
+
+    def _give_up(self, task: str, error: FabricFLError | GatewayError) -> None:
+        logger.warning("%s is not created: %s", task, error)
+        self._failures[task] = f"{error.message}. {error.remedy}"
+
+    def not_created(self, task: str) -> str:
+        """Return why a task could not be created after its initial counts; "" if nothing has failed."""
+        return self._failures.get(task, "")
 
     def _create_if_counted(self, draft: TaskDraft) -> bool:
         session = self._session

@@ -175,7 +175,7 @@ def statement(
         leaves=tuple(_leaves(task, member, leaving)),
         known=tuple(_known(task, leaving)),
         learn=tuple(_learn(task, [(who, named(clause, names, ids=False)) for who, clause in learnt], leaving)),
-        earlier=(*(add or ["No earlier question used our records."]), *map(_sentence, apart), *warnings),
+        earlier=(*(add or ["No earlier question used your records."]), *map(_sentence, apart), *warnings),
         records=None if leaving is None else leaving.records,
     )
 
@@ -183,7 +183,7 @@ def statement(
 def _of_us(task: Task, member: str) -> str:
     """Return which two could read what this organisation sends; "" where its group is larger than three."""
     others = [other for group in task.groups if member in group for other in group if other != member]
-    return all_of(others) + " together can read what we send" if len(others) == LEAST - 1 else ""
+    return all_of(others) + " together can read what you send" if len(others) == LEAST - 1 else ""
 
 
 def _title(task: Task) -> str:
@@ -247,7 +247,7 @@ def _leaves(task: Task, member: str, leaving: Leaving | None) -> Iterator[str]:
         )
         when = "Already sent" if leaving.sent_before else "Once"
         first = leaving.schema.columns[0].name
-        yield f"{when}: counts, such as how many of our records have a value in {first}. {told}."
+        yield f"{when}: counts, such as how many of your records have a value in {first}. {told}."
     if task.model.kind == KIND and _is_study(task):
         yield f"After that, in each round until the result is available: {totals}."
     elif task.model.kind == KIND:
@@ -256,17 +256,17 @@ def _leaves(task: Task, member: str, leaving: Leaving | None) -> Iterator[str]:
         yield f"In each round: {totals}."
     else:
         numbers = thousands(task.model.size // 4)
-        yield f"In each round: an update of the model, some {numbers} numbers that are computed from our records."
+        yield f"In each round: an update of the model, some {numbers} numbers that are computed from your records."
     holds_out = (task.model.kind != KIND or _is_study(task)) and kind_of(planned_kind(task)).holds_out
     if holds_out and task.masking is not None and leaving is not None and leaving.held_out:
-        yield "After the last model: by how much it errs on the records that are kept, beside a model of our own."
+        yield "After the last model: by how much it errs on the records that are kept, beside your own model."
     if task.masking is not None:
         yield "Each of these is hidden with random numbers, which cancel when those of all who take part are added up."
     is_measured = task.model.kind != KIND and (task.scoring.rule != "none" or task.worst is not None)
     if holds_out and is_measured and member in task.validators and (leaving is None or leaving.held_out):
         yield "As a validator, unmasked: how well each model does on your held-out records, and how many these are."
     if task.privacy is not None:
-        yield f"Noise hides single records. It is paid from our privacy budget for {task.purpose}."
+        yield f"Noise hides single records. It is paid from your privacy budget for {task.purpose}."
 
 
 def _linked(leaving: Leaving | None) -> Iterator[str]:
@@ -296,7 +296,7 @@ def _known(task: Task, leaving: Leaving | None) -> Iterator[str]:
     elif task.model.kind != KIND:
         yield "The common model, after each round."
     if not _is_study(task) and task.model.kind != KIND:  # each update is weighted by this number
-        yield "That we take part, and with how many records."
+        yield "That you take part, and with how many records."
     if task.purpose is not None and leaving is not None:
         yield f"That this table may be used for {task.purpose}, and how many records it has. This is declared now."
 
@@ -307,7 +307,7 @@ def _learn(task: Task, learnt: Sequence[tuple[str, str]], leaving: Leaving | Non
     small = ""
     if few:
         more = f", and {thousands(len(few) - _FEW)} more such groups" if len(few) > _FEW else ""
-        small = f"Some of what we send describes few of our people: {'; '.join(map(str, few[:_FEW]))}{more}."
+        small = f"Some of what you send describes few of your people: {'; '.join(map(str, few[:_FEW]))}{more}."
         small += " To avoid this, ask the creator for a question with fewer of these columns."
     two = [_sentence(clause) for who, clause in learnt if who == TWO]
     two += [f"{ANY_TWO}."] * (task.crossing is not None)
@@ -324,16 +324,16 @@ def _match(reading: ReadingOptions) -> Iterator[str]:
     for header, column in ((header, each) for header, said in reading.columns.items() for each in meanings(said)):
         name, _, end = column.rpartition(".")
         if name and end in _ENDS:
-            yield f"Our column {header} has the date {_ENDS[end]} which {name} is counted."
+            yield f"Your column {header} has the date {_ENDS[end]} which {name} is counted."
         else:
-            yield f"Our column {header} is {column}."
+            yield f"Your column {header} is {column}."
     yield from (f"{column} is in {unit}." for column, unit in reading.units.items())
     for words, meaning in ((reading.yes, "yes"), (reading.no, "no")):
         for column, said in words.items():
             yield f"In {column}, {listed([said] if isinstance(said, str) else list(said))} means {meaning}."
     for column, levels in reading.levels.items():
         yield f"In {column}, {listed([f'{word} means {level}' for word, level in levels.items()])}."
-    yield from (f"We have no {column}." for column in reading.absent)
+    yield from (f"You have no {column}." for column in reading.absent)
     if reading.missing:
         yield f"{listed(reading.missing)} means that nobody knows the value."
     if reading.dates:

@@ -8,12 +8,12 @@ STATEMENT = Statement(
     title="May Clinique Est take part in “heart”?",
     about="St Mary asks. Uniklinik takes part. 206 records of export.csv are prepared.",
     plan=("All 3 trainers take part in each round.",),
-    match=("Our column Alter is age.",),
+    match=("Your column Alter is age.",),
     stays=("The data itself, every record of it. No other computer reads it.",),
     leaves=("In each round: sums over our records.",),
     known=("The answer, from the records of all who take part.",),
     learn=(("Others who act together", "Any two of these together can read what the third one sends."),),
-    earlier=("No earlier question used our records.",),
+    earlier=("No earlier question used your records.",),
     records=206,
 )
 

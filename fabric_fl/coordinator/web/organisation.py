@@ -79,6 +79,10 @@ class Organisation(Protocol):
         """Return a task's committed model; 0 is the one that it started from."""
         ...
 
+    def not_created(self, task: str) -> str:
+        """Return why a task could not be created after its initial counts; "" if nothing has failed."""
+        ...
+
     def compared(self, task: str) -> str:
         """Return what the organisation found when it compared a task's model with its own; "" where it has not."""
         ...

@@ -13,6 +13,7 @@ from contract.contract_scenario import ORG1
 from scenes import consortium
 from served_pages import ATTRIBUTES, ServedPages
 from visitors import Visitor
+from waiting import wait_for
 
 from fabric_fl.cli.owndata import reading_in
 from fabric_fl.desk.folder import Desk
@@ -127,3 +128,13 @@ def test_an_ended_question_says_so_and_keeps_no_table(pages, doctor, has_failed)
     ledger = pages.acting.connected.ledger
     with pytest.raises(FabricFLError, match="FL-TASK-ENDED"):
         require_not_ended(ledger, ledger.task(f"{task}-data-2"))
+
+
+def test_the_creator_reads_why_the_task_is_not_created_after_the_counts(pages, doctor, monkeypatch):
+    def too_few(_draft):
+        raise FabricFLError("4 yes were counted", remedy="Invite more organisations.")
+
+    monkeypatch.setattr(pages.acting, "_create_if_counted", too_few)
+    task = sent(doctor, kind="along")
+
+    wait_for(lambda: "could not be created: 4 yes were counted. Invite more" in text(doctor.get(f"/tasks/{task}")))

@@ -23,7 +23,7 @@ from fabric_fl.data.parts import Parts, new_parts
 from fabric_fl.data.question import UNIT, Question
 from fabric_fl.data.schema import Category, Column, Group, Number, YesNo
 from fabric_fl.data.schemafile import units_of
-from fabric_fl.data.suspicious import code_questions, unit_question
+from fabric_fl.data.suspicious import atypical, code_questions, unit_question
 from fabric_fl.data.units import is_common_unit
 from fabric_fl.data.words import NOTHING as NO_VALUE
 from fabric_fl.data.words import folded, without_zeros
@@ -216,6 +216,11 @@ class ColumnPlan:
         yield from code_questions(self.column, values, lambda code: numbers.exact(code, POINT), self._answers)
         if not (is_confirmed or unknown or self._unit or numbers.has_units):
             yield unit_question(self.column, values)
+
+    def doubt(self, values: Integers) -> str | None:
+        """Return a warning if the values are atypical although their unit is stated: it may be an earlier table's."""
+        sentence = atypical(self.column, values) if self._unit and isinstance(self.column, Number) else None
+        return sentence and f"{sentence}. Check that they are really in {self._unit}"
 
     def _unknown_unit(self, column: Number, numbers: NumberCells, place: Place) -> Question | None:
         """Return a question if the file names a unit from which the column cannot be converted.

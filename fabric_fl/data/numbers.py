@@ -52,6 +52,7 @@ _SCIENTIFIC = re.compile(r"(?<![0-9.,])([0-9])[.,]([0-9]+e[+-]?[0-9]{1,3})(?![0-
 """As programs write large and small numbers: also where the file has commas, 1.38E+02 is 138."""
 _UNIT = re.compile(r"[^\W\d_][^ ]*|[%‰°€$£][^ ]*")  # as far as one can see it
 _CLOCK = re.compile(r"([0-9]{1,6}):([0-5][0-9])(?::([0-5][0-9](?:[.,][0-9]{1,9})?))?")
+_ISO_DURATION = re.compile(r"pt([0-9]+)h([0-9]+)m([0-9.]+)s")  # as .ods files hold a day or more
 _FLAGGED = re.compile(r"(.*[0-9]) ?(?:[(\[]?(?:hh?|ll?)[)\]]?|[↑↓]{1,2})")
 """Laboratories mark a value that is too high or too low."""
 _FLAG_LIKE = frozenset(("l", "dl", "ml", "μl", *SECONDS))  # in columns with these units, H and L may be units
@@ -225,7 +226,7 @@ class NumberCells:
         return None if value is None else round(value)  # half to even
 
     def _unrounded(self, word: str, mark: str, conversion: Conversion | None = None) -> Fraction | None:
-        if ":" in word:
+        if ":" in word or word.startswith("pt"):
             seconds, conversion = self._seconds(word), self._conversion("seconds")
             return None if seconds is None or conversion is None else seconds * conversion[1] * self._step
         parts = _parts_of(minus_first(word) if self._low < 0 else word, mark)  # elsewhere it may mean something else
@@ -240,7 +241,7 @@ class NumberCells:
 
     def _seconds(self, word: str) -> Fraction | None:
         """Return the length of a time such as 36:15:00; None if it is none, or if 36:15 can mean two things."""
-        match = _CLOCK.fullmatch(with_ascii_digits(word))
+        match = _clock(word)
         if match is None or (match[3] is None and CLOCK not in self._answers):
             return None
         first_two = Fraction(int(match[1]) * 60 + int(match[2]))
@@ -259,7 +260,7 @@ class NumberCells:
     def question(self, cell: str) -> Question | None:
         """Return the question whose answer makes a number of a cell that does not fit; None if there is none."""
         word, name = folded(cell), self._column.name
-        if _CLOCK.fullmatch(word) and self.can_convert("seconds"):
+        if _clock(word) and self.can_convert("seconds"):
             return Question.of(f"{name}:{CLOCK}", f"{name} has times such as 36:15. What are the two parts?")
         if without_flag(word) != word and is_number(without_flag(word)) and FLAGS not in self._answers:
             text = f"{name} has numbers with H or L after them. Are these a laboratory's flags for high and low?"
@@ -275,7 +276,7 @@ class NumberCells:
             return f"has a {written} before its decimals, and other numbers of the file have a {wanted}"
         if word[:1] in ("<", ">", "≤", "≥"):
             return "is a limit, not a number: write a number there, or say --missing with it"
-        if _CLOCK.fullmatch(word):
+        if _clock(word):
             return "is a time, and the schema gives this column no unit of time, such as hours"
         parts = _parts_of(word, mark)
         if parts and parts["after"] and not parts["before"] and _UNIT.fullmatch(parts["after"]):
@@ -448,10 +449,15 @@ def hours_in(cell: object) -> float | None:
     """Return the hours of a duration in a workbook, or of a text such as 36:15:00; None for any other cell."""
     if isinstance(cell, timedelta):
         return cell.total_seconds() / 3600
-    match = _CLOCK.fullmatch(cell.strip()) if isinstance(cell, str) and ":" in cell else None
+    match = _clock(folded(cell)) if isinstance(cell, str) and (":" in cell or cell.startswith("PT")) else None
     if match is None or match[3] is None:
         return None
     return int(match[1]) + int(match[2]) / 60 + float(match[3].replace(COMMA, POINT)) / 3600
+
+
+def _clock(word: str) -> re.Match[str] | None:
+    """Return the two or three parts of a folded word such as 36:15:00."""
+    return _CLOCK.fullmatch(with_ascii_digits(word)) or _ISO_DURATION.fullmatch(word)
 
 
 def _as_timedelta(length: time | timedelta) -> timedelta:

@@ -7,7 +7,8 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, TypeVar
 
-from fabric_fl.data.question import ORDER, ROWS, meanings_of
+from fabric_fl.data.question import ORDER, ROWS, UNIT, meanings_of
+from fabric_fl.data.schema import Number, Schema
 from fabric_fl.data.words import folded, without_zeros
 
 T = TypeVar("T")
@@ -97,6 +98,15 @@ class ReadingOptions:
     def meanings_of_answers(self) -> dict[str, str]:
         """Return what each answer means, by its question's key."""
         return {key: meanings_of(key).get(answer, answer) for key, answer in self.answers.items()}
+
+    def for_another_table(self, schema: Schema) -> ReadingOptions:
+        """Return the options without those that only confirmed one table: the next one is asked about again."""
+        own = {column.name: column.unit for column in schema.columns if isinstance(column, Number)}
+        return replace(
+            self,
+            units={name: unit for name, unit in self.units.items() if unit != own.get(name)},
+            answers={key: answer for key, answer in self.answers_about_cells.items() if not key.endswith(f":{UNIT}")},
+        )
 
     def to_json(self) -> dict[str, Any]:
         """Return the fields. Without answers they are those of earlier versions, whose digests approvals hold."""

@@ -476,6 +476,7 @@ class _Reading:
         is_whole = len(findings.problems) == problems and not self._each_by_itself and not self._schema.is_unanswered
         for question in plan.questions(values if is_whole else None):
             findings.ask(question, plan.column.name)
+        findings.doubts += filter(None, [plan.doubt(values) if is_whole else None])
         self._require_calculated(plan, values)
         return values
 

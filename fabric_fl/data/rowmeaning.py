@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
@@ -33,6 +34,7 @@ _COUNTS = re.compile(
 _STARTS = re.compile(r"(t|time|interval|period)? ?(start|begin|beginn|from|von)( time| day)?|t0|time ?1")
 _STOPS = re.compile(r"(t|time|interval|period)? ?(stop|end|ende|to|bis)( time| day)?|t|time ?2")
 _FIRST = 400  # rows that show whether a table has counts or periods
+_SPARSE = 50  # a table of counts has at least one in so many of all possible combinations
 _COMPARED = 4_000_000  # rows among which copies are looked for
 _RUN, _DIFFERENT = 10, 20  # so many different rows are not repeated by chance: in their order, or all equally often
 
@@ -71,7 +73,8 @@ def count_column(header: Row, records: Sequence[Row], answer: str | None) -> int
         for place, cells in enumerate(zip(*records, strict=True))
         if place != position and heading(str(header[place])) not in ("", "rownames")
     ]
-    has_few_values = all(len(set(cells)) * 2 <= len(records) for cells in columns)
+    sizes = [len(set(cells)) for cells in columns]
+    has_few_values = max(sizes, default=0) * 2 <= len(records) and math.prod(sizes) <= _SPARSE * len(records)
     return position if has_few_values and len(set(zip(*columns, strict=True))) == len(records) else None
 
 

@@ -74,29 +74,33 @@ def typical_range(column: Number, values: Integers) -> tuple[float, float] | Non
     return low, high
 
 
-def unit_question(column: Number, values: Integers) -> Question | None:
-    """Return the question in which unit a column is, if its typical values lie wholly outside the schema's `usual`."""
+def atypical(column: Number, values: Integers) -> str | None:
+    """Return a sentence if a column's typical values lie wholly outside the schema's `usual`; None otherwise."""
     own = typical_range(column, values)
-    if column.usual is None or own is None:
+    if column.usual is None or own is None or (own[0] <= float(column.usual[1]) and own[1] >= float(column.usual[0])):
         return None
-    low, high = map(float, column.usual)
-    if own[0] <= high and own[1] >= low:
+    side, unit = "above" if own[0] > float(column.usual[1]) else "below", f" {column.unit}" if column.unit else ""
+    return f"{column.name}: your typical values are far {side} the usual {' to '.join(column.usual)}{unit}"
+
+
+def unit_question(column: Number, values: Integers) -> Question | None:
+    """Return the question in which unit a column is, if its values are atypical. The likeliest unit comes first."""
+    if (compared := atypical(column, values)) is None:
         return None
-    compared = f"{column.name}: your typical values are far {'above' if own[0] > high else 'below'} the usual"
-    compared += f" {column.usual[0]} to {column.usual[1]}{f' {column.unit}' if column.unit else ''}."
+    own, usual = (sum(map(float, ends or ())) / 2 for ends in (typical_range(column, values), column.usual))
     known = conversions(column)
     if len(known) < 2:
-        text = f"{compared} If they are in another unit, convert them in your file. Are they in the same unit?"
+        text = f"{compared}. If they are in another unit, convert them in your file. Are they in the same unit?"
         return Question.of(f"{column.name}:{UNIT}", text, assumed="same")
 
     def distance(unit: str) -> float:
         zero, factor = known[unit]
-        return abs(math.log(max(float((Fraction(sum(own) / 2) - zero) * factor), 1e-9) / max((low + high) / 2, 1e-9)))
+        return abs(math.log(max(float((Fraction(own) - zero) * factor), 1e-9) / max(usual, 1e-9)))
 
     units = sorted(offered_units(column), key=distance)
     likely = "" if units[0] == column.unit else f" They would be closest in {units[0]}."
     choices = {unit: f"{column.name} is read in {unit}" for unit in units}
-    return Question(f"{compared}{likely} Which unit are they in?", column.name, choices, "unit", str(column.unit))
+    return Question(f"{compared}.{likely} Which unit are they in?", column.name, choices, "unit", str(column.unit))
 
 
 def _sample(values: Integers) -> Integers:

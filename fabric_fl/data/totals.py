@@ -47,19 +47,19 @@ class Totals:
         totals = set[int]()
         for position in {0, *self._texts[:_LAST]}:
             others = [other for other in self._texts if other != position]
-            if others and not {"", None} & set(rows.column(others[0])):
+            if others and all(rows.column(others[0])):
                 self._note_values(rows.column(position), is_text=position in self._texts)
                 continue
             cells = rows.column(position)
             labels = _labels(cells)
             places: dict[object, list[int]] = {}
             for index, cell in enumerate(cells) if labels else ():
-                if cell in labels:
+                if isinstance(cell, str) and cell in labels:
                     places.setdefault(cell, []).append(index)
             for label, indices in places.items():
                 word = heading(str(label))
                 is_bare = all(not word_of(rows.row(index)[other]) for index in indices for other in others)
-                is_last = len(indices) == 1 and indices[0] >= count - _LAST
+                is_last = len(indices) == 1 and indices[0] >= max(count - _LAST, 0 if self._above else 2)
                 is_alone = word in _ALONE and (bool(others) or is_last or position not in self._texts)
                 is_label = (
                     word in _CERTAIN or is_alone or all(self._follows(word, rows, at, position) for at in indices)
@@ -84,8 +84,8 @@ class Totals:
 
 
 def _labels(cells: Sequence[object]) -> set[str]:
-    """Return the texts that contain a word for totals. Most columns have none, which is seen without a loop."""
-    texts = {cell for cell in set(cells) if isinstance(cell, str)}
+    """Return the texts that contain a word for totals. Most columns have none, which one search shows."""
+    texts = {cell for cell in cells if isinstance(cell, str)}
     joined = "\n".join(texts).lower()
     hints = [hint for hint in _HINTS if hint in joined]
     return {text for text in texts if any(hint in text.lower() for hint in hints)} if hints else set()

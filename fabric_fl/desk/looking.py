@@ -80,10 +80,11 @@ class _Look:
         self._match = self._matched(said, known)
         columns = self._chosen | {match.header: name for name, match in self._match.items() if match.header}
         same = {name: each for name, each in known.items() if columns.get(each.header) == name}
+        earlier = ReadingOptions(units={name: each.unit for name, each in same.items() if each.unit})
         merged = replace(
             said,
             columns=columns,
-            units={name: each.unit for name, each in same.items() if each.unit} | dict(said.units),
+            units={**earlier.for_another_table(schema).units, **said.units},
             yes={name: each.yes for name, each in same.items() if each.yes} | dict(said.yes),
             no={name: each.no for name, each in same.items() if each.no} | dict(said.no),
             levels={name: each.levels for name, each in same.items() if each.levels} | dict(said.levels),

@@ -289,6 +289,8 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
         # most likely the same table, in which somebody has corrected a cell
         is_same = not new or (table is not None and old.said.columns.keys() <= {*table.headers})
         said = old.said if is_same else ReadingOptions(missing=taking.choices.nothing)
+        if new and question.terms is not None:
+            said = said.for_another_table(question.terms.schema)
         taking.choices.keep(task, Choice(new, said, old.hands if is_same else ()))
         if old.file and old.file != new and not taking.parts.need(old.file):
             taking.files.delete(old.file)

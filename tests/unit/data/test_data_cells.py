@@ -54,6 +54,7 @@ def test_units_below_the_header_in_cells_and_in_options_are_converted(tmp_path, 
     below = write_csv(tmp_path, [["time", "sick"], ["Wochen", ""], [2, "no"]])
     assert column_of(below, schema_with(DAYS), "time") == ["14"]
     assert column_of(table("time", "2 semaines", "1岁", "48:00:00"), schema_with(DAYS), "time") == ["14", "365", "2"]
+    assert column_of(table("time", "PT72H00M00S"), schema_with(DAYS), "time") == ["3"]
     assert column_of(table("time", 2), schema_with(DAYS), "time", units={"time": "weeks"}) == ["14"]
 
 

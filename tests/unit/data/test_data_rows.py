@@ -132,3 +132,10 @@ def test_a_patients_number_that_a_spreadsheet_has_rounded_is_rejected(cell, is_r
     frame = pandas.DataFrame([[cell, 30, 2, "no"]], columns=["patient_id", "age", "stay", "sick"])
     problems = [problem.text for problem in examine(frame, STAY).problems]
     assert ["has rounded" in problem for problem in problems] == [True] * is_rounded
+
+
+def test_a_single_record_is_no_total_and_a_column_that_is_not_read_may_hold_lists():
+    frame = pandas.DataFrame([["Average", 40, 1]], columns=["rating", "age", "sick"])
+    assert len(read_table(frame, AGE)) == 1
+    frame = pandas.DataFrame([[["a"], "x", 40, 1], [[], "", 50, 0]], columns=["tags", "note", "age", "sick"])
+    assert len(read_table(frame, AGE)) == 2

@@ -9,7 +9,7 @@ import pytest
 from fabric_fl.data import ReadingOptions, TableError
 from fabric_fl.data.schema import Category, Level, Number, Schema, YesNo
 from fabric_fl.desk.apart import apart
-from fabric_fl.desk.choices import Choices
+from fabric_fl.desk.choices import Choices, Known
 from fabric_fl.desk.folder import Desk
 from fabric_fl.desk.looking import look
 
@@ -202,3 +202,10 @@ def test_months_are_converted_if_the_header_names_them_and_asked_about_if_it_doe
     answered = look(follow_up(tmp_path, "time"), TIMED, ReadingOptions(units={"time": "months"}))
     assert answered.is_ready
     assert answered.lines[0].units == ["days", "weeks", "months", "years"]
+
+
+def test_the_unit_of_an_earlier_table_hides_no_atypical_values(tmp_path):
+    table = follow_up(tmp_path, "time")
+    assert look(table, TIMED, ReadingOptions(), {"time": Known("time", unit="days")}).questions
+    (note,) = look(table, TIMED, ReadingOptions(), {"time": Known("time", unit="weeks")}).notes
+    assert note.endswith("far below the usual 400 to 1500 days. Check that they are really in weeks")

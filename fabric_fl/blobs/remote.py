@@ -346,8 +346,8 @@ async def _check_redirect(_session: Any, _context: Any, redirect: Any) -> None:
         return
     if target.scheme == "https":
         with suppress(OSError, UnicodeError):
-            found = await asyncio.get_running_loop().getaddrinfo(target.host, target.port)
-            if all(ipaddress.ip_address(address[0]).is_global for *_, address in found):
+            addresses = await asyncio.get_running_loop().getaddrinfo(target.host, target.port)
+            if all(ipaddress.ip_address(address[0]).is_global for *_, address in addresses):
                 return
     redirect.response.close()
     raise ValueError(f"it redirects to {target.scheme}://{target.host}:{target.port}, which is no public https address")

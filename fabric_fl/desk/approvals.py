@@ -253,7 +253,7 @@ class Approvals:
         Raises:
             ApprovalMissing: It names the approver and the reason.
         """
-        has_decisions = (self._desk.profile / "desk").exists()  # a program may not be allowed to create it
+        has_decisions = (self._desk.profile / "desk" / "approvals" / task).exists()  # a job creates no folders here
         if has_decisions and (no := self.refusal(task)) is not None:
             raise ApprovalMissing(
                 f"{no.who} has {no.what} the approval of {task}: {no.why}",

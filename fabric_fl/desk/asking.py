@@ -57,8 +57,8 @@ class Part:
 
     def stamps(self) -> list[tuple[int, int]]:
         """Return values that change when the data is written or replaced."""
-        found = [path.stat() for path in (self.data, self.holdout) if isinstance(path, Path) and path.exists()]
-        return [(status.st_ino, status.st_ctime_ns) for status in found]
+        statuses = [path.stat() for path in (self.data, self.holdout) if isinstance(path, Path) and path.exists()]
+        return [(status.st_ino, status.st_ctime_ns) for status in statuses]
 
     def require_unchanged(self, stamps: list[tuple[int, int]]) -> None:
         """Reject data that has changed since `stamps`: what was read may differ from what was hashed.
@@ -134,10 +134,10 @@ def ask(
     record = newest_record(ledger, task)
     me, known = part.settings.msp_id, MaskedTasks(ledger) if record.masking else None
     names = distinct({participant.msp_id: participant.name for participant in ledger.participants()})
-    found = read(record, part)
+    examined = read(record, part)
     asked = statement(
         *(record, me, names, known),
-        leaving=found.leaving,
+        leaving=examined.leaving,
         file=called or (part.data.name if part.data else ""),
         reading=part.reading,
         earlier=_earlier(ledger, me, name_of(record)),
@@ -145,7 +145,9 @@ def ask(
     declares = None
     if record.purpose is not None and part.data is not None and not part.is_log:
         declares = Declaring(record.purpose, str(part.data.absolute()), part.reading)
-    return Approvals(desk).ask(name_of(record), asked, found.basis, by, declares, hands=hands, export=found.export)
+    return Approvals(desk).ask(
+        name_of(record), asked, examined.basis, by, declares, hands=hands, export=examined.export
+    )
 
 
 def require_open(ledger: FLLedger, task: str) -> None:

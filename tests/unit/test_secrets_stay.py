@@ -11,6 +11,7 @@ import pkgutil
 import re
 import traceback
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 from approvals import STATEMENT
@@ -22,6 +23,7 @@ from fabric_fl.aggregation.masking.keys import MaskingKey
 from fabric_fl.blobs import BlobStore
 from fabric_fl.coordinator.login import Login
 from fabric_fl.coordinator.web.people import People
+from fabric_fl.coordinator.web.server import load_tls
 from fabric_fl.crossing import linking, moves
 from fabric_fl.data.threes import chance_of
 from fabric_fl.desk.approvals import Asked
@@ -145,6 +147,9 @@ CALLS = {
     "Asked": [lambda secret, _: Asked("heart", STATEMENT, Basis("", "", ""), "Max", "today", secret.decode()).digest],
     "Login": [lambda secret, _: Login("https://localhost:1", secret.decode(), 1)],
     "People.person": [lambda secret, folder: people(folder).person(secret.decode())],
+    "People.bind": [lambda secret, folder: people(folder).bind(secret.decode(), 1000)],
+    "People.bound_user": [lambda secret, folder: people(folder).bound_user(secret.decode())],
+    "load_tls": [lambda secret, _: load_tls(Path(__file__), Path(__file__), secret.decode())],
     "People.end": [lambda secret, folder: people(folder).end(secret.decode())],
     "People.is_form_token": [lambda secret, folder: people(folder).is_form_token(secret.decode(), secret.decode())],
     "People.is_metrics_token": [lambda secret, folder: people(folder).is_metrics_token(secret.decode())],

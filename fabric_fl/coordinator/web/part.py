@@ -142,11 +142,11 @@ class Participating:
         Raises:
             TableError: `participant run` would stop with this error.
         """
-        found = _examined(task, self.part(task.to_json(), TABLE, file, reading)).leaving
-        if found is not None and found.obstacle is not None:
-            message, code, remedy = found.obstacle
+        leaves = _examined(task, self.part(task.to_json(), TABLE, file, reading)).leaving
+        if leaves is not None and leaves.obstacle is not None:
+            message, code, remedy = leaves.obstacle
             raise TableError(message, code=code, remedy=remedy)
-        return () if found is None else found.told
+        return () if leaves is None else leaves.told
 
     def part(self, task: Mapping[str, Any], brings: str, file: BroughtFile | None, reading: ReadingOptions) -> Part:
         """Return with what the organisation would take part: for the rehearsal, the approval and the process."""

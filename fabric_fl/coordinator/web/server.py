@@ -174,10 +174,10 @@ class _Renewing(uvicorn.Server):
     def _read_stamps(self) -> list[tuple[int, int]]:
         """Return values that change when either file is written, replaced or made readable."""
         try:
-            found = [file.stat() for file in (self._listening.certificate, self._listening.key) if file]
+            statuses = [file.stat() for file in (self._listening.certificate, self._listening.key) if file]
         except OSError:
             return []
-        return [(status.st_ino, status.st_ctime_ns) for status in found]
+        return [(status.st_ino, status.st_ctime_ns) for status in statuses]
 
 
 def _public(host: str) -> str:

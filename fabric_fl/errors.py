@@ -44,6 +44,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     │   ├── DataError                    the organisation's data do not fit
     │   ├── LearningUnavailableError     no TensorFlow Federated here
     │   ├── ModelError                   the task's model cannot be used
+    │   ├── OptionError                  a trainer was given an option that it cannot use
     │   ├── TrainerError                 a method of the trainer returned what cannot be used
     │   └── TrainingError                training diverged
     ├── LedgerFormatError                the contract's answer is of a newer version

@@ -23,7 +23,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Literal, Self
+from typing import TYPE_CHECKING, Any, Literal, Self, cast
 
 from fabric_fl import notebook
 from fabric_fl.aggregation import AggregationWorker
@@ -36,6 +36,7 @@ from fabric_fl.desk.folder import Desk
 from fabric_fl.errors import FabricFLError
 from fabric_fl.explain.best import number_to_use
 from fabric_fl.explain.leaving import who_left
+from fabric_fl.explain.stopping import stopped_unmeasured
 from fabric_fl.learning import DataError, LearningError, NoData, Trainer, TrainingTask
 from fabric_fl.learning.alone import best_alone
 from fabric_fl.learning.choosing import trainer_for_task
@@ -44,9 +45,11 @@ from fabric_fl.learning.firstschemas import FirstSchemas
 from fabric_fl.learning.holding import Holding
 from fabric_fl.learning.judged import Judged
 from fabric_fl.learning.kinds import kind_of, part_of, require_kind, trainer_in
+from fabric_fl.learning.ownlayers import OwnLayers, with_own_layers
 from fabric_fl.learning.policy import decide
 from fabric_fl.learning.prediction import like_input, predict, predict_arrays, predict_table, takes_arrays
 from fabric_fl.learning.tables import OwnRules, OwnTable
+from fabric_fl.learning.torch.ranks import rank
 from fabric_fl.learning.torch.recipe import KIND as TORCH
 from fabric_fl.learning.trainer import offered
 from fabric_fl.learning.worth import judged_number, prepare, worth_results
@@ -325,6 +328,9 @@ class Participant:
         """
         record = self._ledger_outage.outlast(partial(newest_record, self.ledger, task), stop)
         has_trainer = data is None and holdout is None and not options
+        if record.id != task and rank():  # Rank 0 counts the records.
+            self.await_task(task, record, stop)
+            record = self.ledger.task(task)
         if record.id != task:  # The kind of model is not known until the records are counted.
             if not has_trainer:
                 reading = {name: value for name, value in options.items() if name == "reading"}
@@ -340,7 +346,8 @@ class Participant:
         model = self.run(
             task, stop=stop, accept=accept, without_noise=without_noise, progress=progress, approval=approval
         )
-        if not self.has_left and not (stop is not None and stop.is_set()) and (benefit := self.worth(task)):
+        has_ended = not self.has_left and not (stop is not None and stop.is_set())
+        if has_ended and not rank() and (benefit := self.worth(task)):
             self._on_wait(benefit)
         return self._result(model)
 
@@ -430,6 +437,26 @@ class Participant:
                 run again.
         """
         self.has_left = False
+        with self._together(task) as speaks:
+            if speaks:
+                return self._run_as_only_job(task, stop, accept, without_noise, progress, approval)
+        return self.latest(task)
+
+    def _together(self, task: str) -> contextlib.AbstractContextManager[bool]:
+        together = offered(self._trainer, "together")
+        if together is None:
+            return contextlib.nullcontext(True)
+        return cast("contextlib.AbstractContextManager[bool]", together(f"{self.msp_id}/{task}"))
+
+    def _run_as_only_job(
+        self,
+        task: str,
+        stop: threading.Event | None,
+        accept: bool,
+        without_noise: bool,
+        progress: bool | None,
+        approval: str | None,
+    ) -> CommittedModel:
         with only_job(self._private, task):
             shown = in_cell() if progress is None else progress
             try:
@@ -518,6 +545,8 @@ class Participant:
                         part.journal.forget_masking()  # nothing is masked for this task any more
                         if status.state == CANCELLED:
                             self._on_wait(_cancelled(status))
+                        elif unmeasured := stopped_unmeasured(status.task, status.head):
+                            self._on_wait(unmeasured)
                         break
                     newcomers.look(validator.lacking, status.round.j)
                     pause = _SOON_S if any(acted) else min(_POLL_S, validator.turn_in_s)
@@ -596,7 +625,7 @@ class Participant:
 
     def evaluate(self, model: CommittedModel) -> dict[str, float]:
         """Evaluate a model on this organisation's holdout; return its loss and metrics by name."""
-        return self._trainer_in(model.task).evaluate(TrainingTask.from_spec(model.task), model.weights)
+        return self._trainer_in(model.task).evaluate(TrainingTask.from_spec(model.task), self._own(model).weights)
 
     def predict(self, model: CommittedModel, record: Any) -> Any:
         """Predict the target of new records, which are written as in this organisation's own file.
@@ -615,6 +644,7 @@ class Participant:
         Raises:
             LearningError: A record does not fit the task.
         """
+        model = self._own(model)
         task, table = TrainingTask.from_spec(model.task), offered(self._trainer, "table")
         if takes_arrays(task, record):
             own = {"net": self.module(model)} if task.kind == TORCH else {}  # which may have no factory
@@ -643,7 +673,7 @@ class Participant:
         Raises:
             ModelError: The task's PyTorch module is not known here, and its factory is not allowed.
         """
-        return self._builder(model.task)(model)
+        return self._builder(model.task)(self._own(model))
 
     def compare(self, task: str, number: int | None = None) -> Comparison:
         """Compare a committed model with one that this organisation trains on its own data alone.
@@ -713,7 +743,7 @@ class Participant:
 
     def _compared(self, task: str, chosen: int) -> tuple[Comparison, Judged]:
         """Compare a model with one of the own data alone; keep what came out."""
-        model = self.model(task, chosen)
+        model = self._own(self.model(task, chosen))
         if not kind_of(model.task.model.kind).holds_out:
             raise DataError(f"the models of {task} learn from all records: none are held out", code="FL-DATA-HOLDOUT")
         training, trainer = TrainingTask.from_spec(model.task), self._trainer_in(model.task)
@@ -798,7 +828,12 @@ class Participant:
         return module_builder(task, self._trainer, self.creator.modules.get(task.id))
 
     def _result(self, model: CommittedModel) -> Result:
-        return self._ledger_outage.outlast(partial(Result.read, self.ledger, model, self._builder(model.task)))
+        build = partial(self._builder(model.task), self._own(model))
+        return self._ledger_outage.outlast(partial(Result.read, self.ledger, model, build))
+
+    def _own(self, model: CommittedModel) -> CommittedModel:
+        """Return a model with this organisation's own layers, if its task has any."""
+        return replace(model, weights=with_own_layers(model.task, model.weights, self._private))
 
     def _msp_id_of(self, name: str) -> str:
         try:
@@ -928,6 +963,9 @@ class Participant:
 
     def _participation(self, task: str, accept: bool = False, approval: str | None = None) -> Participation:
         record = self.ledger.task(task)
+        trainer = self._trainer_in(record)
+        if record.own is not None:
+            trainer = cast("Trainer", OwnLayers(trainer, record, self._private))
 
         def observe(step: str, of: str, number: int) -> None:
             self._on_step(step, of, number)
@@ -940,7 +978,7 @@ class Participant:
             journal=Journal(self._private, task),
             store=self._store,
             reader=self._reader,
-            trainer=self._trainer_in(record),
+            trainer=trainer,
             observer=observe,
             accept=accept,
             spending=self.spending if record.privacy is not None and self.msp_id in record.trainers else None,

@@ -61,15 +61,21 @@ class ModelSpec(Value):
     size: int  # bytes of that blob
 
 
+SETTINGS = ("momentum", "beta_1", "beta_2", "epsilon", "weight_decay")
+"""What a task may say of its clients' optimizer besides the learning rate."""
+
+FEDPROX, SCAFFOLD = ALGORITHMS = ("fedprox", "scaffold")
+
+
 @dataclass(frozen=True)
 class TrainingSpec(Value):
     """The clients' work: ``{"optimizer", "learning_rate", "epochs", "batch_size"}``.
 
-    The optimizer's other settings are optional decimals, which no rule reads: ``momentum``, ``beta_1``, ``beta_2``,
-    ``epsilon`` and ``weight_decay``.
+    The other fields are optional, and no rule reads them: the optimizer's `SETTINGS`; ``algorithm``, with ``mu`` for
+    fedprox; and ``decay`` with ``decay_every``.
     """
 
-    ABSENT = ("momentum", "beta_1", "beta_2", "epsilon", "weight_decay")
+    ABSENT = (*SETTINGS, "algorithm", "mu", "decay", "decay_every")
 
     optimizer: str
     learning_rate: Decimal
@@ -80,11 +86,15 @@ class TrainingSpec(Value):
     beta_2: Fraction | None = None
     epsilon: Decimal | None = None
     weight_decay: Decimal | None = None
+    algorithm: str | None = None  # against the drift of trainers with different data
+    mu: Decimal | None = None  # how strongly fedprox pulls the weights back to the round's model
+    decay: Fraction | None = None  # the learning rate is multiplied by it after every `decay_every` models
+    decay_every: int | None = None
 
     @property
     def settings(self) -> tuple[tuple[str, str], ...]:
         """The optional settings that the task gives, as pairs of a name and a decimal."""
-        return tuple((name, value) for name in self.ABSENT if (value := getattr(self, name)) is not None)
+        return tuple((name, value) for name in SETTINGS if (value := getattr(self, name)) is not None)
 
 
 @dataclass(frozen=True)
@@ -265,9 +275,9 @@ class Task(Record):
     ``{"schema":1,"id","trainers":[msp],"validators":[msp],"q","k","min_updates","rounds","patience_s","model":{…},
     "training":{…},"server":{…},"quantisation":{…},"max_examples","aggregation":{…},"scoring":{…},"budget",
     "horizon_rounds","sponsor":msp,"purpose":id|null,"stop":{…}|null,"data":text,"start":"joined",
-    "masking":{…},"metrics":[name],"worst":int,"privacy":{…},"crossing":{…},"worth":"none","series":id,"seed":int}``;
-    tasks:Create takes all of these but the sponsor, who is the caller; `purpose` and what follows it may be left out,
-    and what follows `stop` is then absent from the record.
+    "masking":{…},"metrics":[name],"worst":int,"privacy":{…},"crossing":{…},"worth":"none","series":id,"seed":int,
+    "own":[pattern]}``; tasks:Create takes all of these but the sponsor, who is the caller; `purpose` and what follows
+    it may be left out, and what follows `stop` is then absent from the record.
     """
 
     PREFIX = "task"
@@ -284,7 +294,7 @@ class Task(Record):
         "privacy": PrivacySpec,
         "crossing": CrossingSpec,
     }
-    ABSENT = ("data", "start", "masking", "metrics", "worst", "privacy", "crossing", "worth", "series", "seed")
+    ABSENT = ("data", "start", "masking", "metrics", "worst", "privacy", "crossing", "worth", "series", "seed", "own")
 
     id: str
     trainers: tuple[str, ...]
@@ -316,6 +326,7 @@ class Task(Record):
     worth: str | None = None  # "none": its models are not judged in a task of their own at the end; no rule reads it
     series: str | None = None  # the first study of a living one, of which this is a repetition: see series.py
     seed: int | None = None  # replaces the id in the selection of trainers and in the order of their examples
+    own: tuple[str, ...] | None = None  # patterns of the weights that stay with each trainer; no rule reads them
 
     @property
     def lot(self) -> str:

@@ -8,11 +8,14 @@ from fl_chaincode.canonical import MAX_INTEGER
 from fl_chaincode.errors import FLError
 from fl_chaincode.groups import LEAST
 from fl_chaincode.specification import (
+    ALGORITHMS,
     CUMULATIVE,
+    FEDPROX,
     MASKING,
     ROBUST,
     RULES,
     SCORING,
+    SETTINGS,
     STEPS,
     AggregationSpec,
     CrossingSpec,
@@ -83,6 +86,7 @@ def specification(what: str, text: str) -> Task:
             worth=fields.take("worth", args.nullable(args.one_of("none"))) if "worth" in fields else None,
             series=fields.take("series", args.nullable(args.identifier)) if "series" in fields else None,
             seed=fields.integer("seed", 0) if "seed" in fields else None,
+            own=fields.listed("own", args.text(200), low=1) if "own" in fields else None,
         )
     _check(task)
     return task
@@ -103,6 +107,7 @@ def _check(task: Task) -> None:
         raise FLError("FL-TASK-SPEC", "a task that is not scored opens no metrics, so it cannot have a stop rule")
     if task.stop is not None and task.stop.target is None and task.stop.patience is None:
         raise FLError("FL-TASK-SPEC", "a stop rule has a target, a patience, or both")
+    _check_training(task.training)
     if task.privacy is not None:
         _check_privacy(task, task.privacy.noise)
     if task.crossing is not None:
@@ -111,6 +116,13 @@ def _check(task: Task) -> None:
         _check_masking(task, task.masking.groups)
     if task.series is not None and not (task.adds_up and task.crossing is None):
         raise FLError("FL-TASK-SERIES", "only a study is repeated: masking.groups and max_examples must be 1")
+
+
+def _check_training(training: TrainingSpec) -> None:
+    if (training.algorithm == FEDPROX) != (training.mu is not None):
+        raise FLError("FL-TASK-SPEC", "training.mu belongs to the algorithm fedprox, which needs it")
+    if (training.decay is None) != (training.decay_every is None) or _zero(training.decay or "1"):
+        raise FLError("FL-TASK-SPEC", "training.decay is above 0, and is given together with decay_every")
 
 
 def _check_privacy(task: Task, noise: str) -> None:
@@ -184,7 +196,9 @@ def _training(fields: Fields) -> TrainingSpec:
             learning_rate=fields.take("learning_rate", _rate),
             epochs=fields.integer("epochs", 1, 1_000_000),
             batch_size=fields.integer("batch_size", 1),
-            **{name: _setting(fields, name) for name in TrainingSpec.ABSENT if name in fields},
+            **{name: _setting(fields, name) for name in (*SETTINGS, "mu", "decay") if name in fields},
+            algorithm=fields.take("algorithm", args.one_of(*ALGORITHMS)) if "algorithm" in fields else None,
+            decay_every=fields.integer("decay_every", 1, 1_000_000) if "decay_every" in fields else None,
         )
 
 

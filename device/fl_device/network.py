@@ -7,7 +7,7 @@ A loss is `binary_crossentropy` (one output), `sparse_categorical_crossentropy` 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import numpy as np
@@ -26,6 +26,7 @@ def train(
     rate: float,
     batches: list[npt.NDArray[np.int64]],
     counts: npt.NDArray[Any] | None = None,
+    pull: Callable[[int, Float64], Float64] | None = None,
 ) -> Weights:
     """Return the weights after a step of stochastic gradient descent for each batch.
 
@@ -37,11 +38,14 @@ def train(
         rate: The learning rate.
         batches: Indices of the examples of each step, as `batches_of` draws them.
         counts: How much each example counts `[n]`; None where all count the same.
+        pull: Given the place of an array and its present weights, returns what is added to their gradient.
     """
     weights = [array.astype(np.float64) for array in weights]
     for batch in batches:
         slopes = gradients(weights, x[batch], y[batch], loss, None if counts is None else counts[batch])
-        for array, slope in zip(weights, slopes):  # in place: a small machine has no room for more copies
+        for place, (array, slope) in enumerate(zip(weights, slopes)):  # in place: a small machine has little room
+            if pull is not None:
+                np.add(slope, pull(place, array), out=slope)
             np.multiply(slope, rate, out=slope)
             np.subtract(array, slope, out=array)
         del slope, slopes  # before the next ones are made

@@ -9,7 +9,7 @@ from fabric_fl.explain.duties import learns_from_logs
 from fabric_fl.explain.validators import together
 from fabric_fl.learning.kinds import kind_of
 from fl_chaincode.groups import LEAST
-from fl_chaincode.specification import TrainingSpec
+from fl_chaincode.specification import SETTINGS
 
 
 def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
@@ -28,13 +28,20 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
     )
     training = task["training"]
     rule, heaviest = task["aggregation"]["rule"], task["aggregation"].get("heaviest")
-    settings = "".join(f", {name} {training[name]}" for name in TrainingSpec.ABSENT if name in training)
+    settings = "".join(f", {name} {training[name]}" for name in SETTINGS if name in training)
     work = [
         f"Each trains {_count(training['epochs'], 'epoch')} with {training['optimizer']}, learning rate"
         f" {training['learning_rate']}{settings}, in batches of {training['batch_size']}.",
         f"The updates are combined by {task['server']['step']}"
         + ("." if rule == "none" else f", after the rule {rule}."),
     ]
+    if "decay" in training:
+        work.append(f"The learning rate is multiplied by {training['decay']} after {_every(training['decay_every'])}.")
+    if "algorithm" in training:
+        name = f"FedProx, with mu {training['mu']}," if "mu" in training else "SCAFFOLD"
+        work.append(f"{name} keeps the organisations' models from drifting apart.")
+    if task.get("own"):
+        work.append(f"These weights stay with each organisation: {', '.join(task['own'])}.")
     if heaviest is not None:
         work.append(
             f"Each update is weighted by its number of records, up to {_count(heaviest, 'time')} the median number."
@@ -113,6 +120,10 @@ def _stop(stop: dict[str, Any]) -> str:
     if stop["patience"] is not None:
         parts.append(f"when {stop['metric']} has not improved for {_count(stop['patience'], 'model')}")
     return " or ".join(parts)
+
+
+def _every(models: int) -> str:
+    return "each model" if models == 1 else f"every {models} models"
 
 
 def _count(number: int, what: str) -> str:

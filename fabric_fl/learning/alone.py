@@ -59,7 +59,7 @@ def train_alone(
     """
     model = initial
     for number in range(1, times + 1):
-        delta = trained(trainer, task, model, training_seed(name, number, msp_id)).delta
+        delta = trained(trainer, task.for_round(number), model, training_seed(name, number, msp_id)).delta
         weights = {
             tensor: (np.asarray(array, np.float64) - np.asarray(delta[tensor], np.float64)).astype(np.float32)
             for tensor, array in model.tensors.items()

@@ -21,6 +21,7 @@ from fabric_fl.learning.update import fitted
 logger = logging.getLogger(__name__)
 
 _SHARES = ("accuracy", "auc", "f1", "precision", "recall")
+_ROUNDING = 1e-5
 _RESULT = "it returns TrainResult(first minus last weights, how many examples)"
 _METRICS = "it returns numbers by name, such as {'loss': 0.31, 'accuracy': 0.9}"
 
@@ -47,6 +48,25 @@ def trained(trainer: Trainer, task: TrainingTask, model: ModelBlob, seed: int) -
         )
     answer: TrainResult = replace(result, delta=fitted(result.delta, model.tensors, method), num_examples=count)
     return answer
+
+
+def require_change(trainer: Trainer, task: TrainingTask, result: TrainResult) -> None:
+    """Reject a first update that changes no weight, and warn of a later one: a loop may keep its best epoch.
+
+    Raises:
+        TrainerError: The first update is all zeros.
+    """
+    if any(array.any() for array in result.delta.arrays()):
+        return
+    message = f"{_method(trainer, 'train')} has changed no weight in round {task.round}"
+    if task.round > 1:
+        logger.warning("%s: the update only slows the common model down", message)
+        return
+    raise TrainerError(
+        message,
+        remedy="Train the model that you are given, and not a copy or another instance; a PyTorch `fit` may also "
+        "return the trained module. Nothing was sent.",
+    )
 
 
 def whole(count: Any, told: str) -> int:
@@ -89,6 +109,12 @@ def measured(trainer: Trainer, task: TrainingTask, model: ModelBlob) -> Metrics:
     for name, value in metrics.items():
         if not _is_number(value):
             raise TrainerError(f"{method} returned {_shown(value)} for {name}; {_METRICS}")
+    if "crossentropy" in task.loss and float(metrics.get("loss", 0)) < -_ROUNDING:
+        raise TrainerError(
+            f"{method} returned the loss {float(metrics['loss']):.3g}, but a crossentropy cannot be below 0",
+            remedy=f"If the model gives logits, the task needs the loss {task.loss.removesuffix('_from_logits')}"
+            "_from_logits. Otherwise correct the labels or the method. Nothing was sent.",
+        )
     return Metrics(metrics, method)
 
 

@@ -16,6 +16,10 @@ _LAYER = (
     "Leave it out: what it does to the examples, each organisation does when it prepares its data. "
     "fabric_fl.learning.architecture.LAYERS are the layers that a task's model may have."
 )
+_FUNCTION = (
+    "Write that step with layers such as Add, Multiply, Rescaling or ReLU. Of keras.applications, MobileNetV2, "
+    "ResNet50 and EfficientNet have no such step."
+)
 _OWN_CLASS = "Use Keras's own class of that name: a task carries no code, so the others do not have yours."
 _FLOAT32 = (
     "Call keras.mixed_precision.set_global_policy('float32') before you build the model, and give layers no dtype."
@@ -126,6 +130,8 @@ def _check(value: Any, depth: int) -> None:
 
 def _check_object(value: dict[str, Any]) -> None:
     name, module, registered = (value.get(key) for key in ("class_name", "module", "registered_name"))
+    if name in ("TFOpLambda", "SlicingOpLambda"):
+        raise _unsafe(f"it calls a function of TensorFlow between its layers (a {name!r}), which is code", _FUNCTION)
     if not isinstance(name, str) or name not in LAYERS | MODELS | PARTS:
         raise _unsafe(f"it has a {_shown(name)}, which is not among the layers that are known to be data", _LAYER)
     if not isinstance(module, str | None) or module not in MODULES:

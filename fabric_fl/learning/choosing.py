@@ -13,7 +13,7 @@ import numpy as np
 from fabric_fl.data import Terms
 from fabric_fl.data.filekinds import holds_arrays
 from fabric_fl.learning.crossing import NoData
-from fabric_fl.learning.errors import DataError, TrainerError
+from fabric_fl.learning.errors import DataError, OptionError
 from fabric_fl.learning.kinds import imported, make_trainer, require_trainer
 from fabric_fl.learning.log_trainer import LogTrainer
 from fabric_fl.learning.trainer import Trainer
@@ -28,7 +28,7 @@ def trainer_for_task(task: Task, data: Any, holdout: Any, options: Mapping[str, 
     Raises:
         DataError: The data cannot be used.
         ModelError: No trainer is known for the task's kind of model (FL-MODEL-KIND).
-        TrainerError: The trainer does not have one of the options.
+        OptionError: The trainer does not have one of the options.
     """
     if data is None:
         if holdout is not None or options:
@@ -79,7 +79,7 @@ def _require_options(trainers: list[type], options: Mapping[str, Any]) -> None:
         return
     known = dict.fromkeys(parameter.name for parameter in parameters if parameter.kind is parameter.KEYWORD_ONLY)
     if unknown := [name for name in options if name not in known]:
-        raise TrainerError(
+        raise OptionError(
             f"{trainers[0].__name__} has no option {unknown[0]}",
             remedy=f"Its options are: {', '.join(known) or 'none'}. Rounds, epochs, batch size and optimizer are "
             "arguments of `create_task`, because all organisations train alike.",

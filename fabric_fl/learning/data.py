@@ -78,7 +78,12 @@ class Examples:
             message = (
                 "data are given as a pair (features, labels) of arrays, or with weights as (features, labels, weights)"
             )
-            raise DataError(message, code="FL-DATA-TYPE")
+            raise DataError(
+                f"{message}, and not as a {type(data).__name__}",
+                code="FL-DATA-TYPE",
+                remedy="For data larger than the memory, give a packed folder or data sets of HDF5 instead of the "
+                "arrays: docs/data.md shows how. Keras models also take a tf.data.Dataset.",
+            )
         try:
             return cls(
                 *(_taken(part, what) for part, what in zip(data, ("features", "labels", "weights"), strict=False))
@@ -103,11 +108,8 @@ class Examples:
 
         Labels are class numbers, or one-hot.
         """
-        numbers = np.concatenate([_class_numbers(part) for part in parts_of(self.y)])
-        weights = np.ones(len(self)) if self.weights is None else self.weights.astype(np.float64)
-        for number, weight in classes.items():
-            weights = np.where(numbers == number, weights * weight, weights)
-        return replace(self, weights=weights)
+        weights = np.concatenate([class_weights(part, classes) for part in parts_of(self.y)])
+        return replace(self, weights=weights if self.weights is None else weights * self.weights)
 
     def require_features(self, shape: tuple[int | None, ...]) -> None:
         """Refuse features of another shape than the model takes; None stands for any length.
@@ -199,9 +201,14 @@ def _not_finite(part: Array) -> int:
     return 0 if finite.all() else int(np.count_nonzero(~finite.reshape(len(part), -1).all(axis=1)))
 
 
-def _class_numbers(labels: Array) -> Array:
+def class_weights(labels: Array, classes: Mapping[int, float]) -> Array:
+    """Return the weight of each example's class, given class numbers or one-hot labels; 1 for a class not named."""
     rows = labels.reshape(len(labels), -1)
-    return np.asarray(rows[:, 0] if rows.shape[1] == 1 else rows.argmax(axis=1))
+    numbers = rows[:, 0] if rows.shape[1] == 1 else rows.argmax(axis=1)
+    weights = np.ones(len(labels))
+    for number, weight in classes.items():
+        weights[numbers == number] = weight
+    return weights
 
 
 def require_number(count: int, max_examples: int) -> None:

@@ -4,6 +4,7 @@ FabricFLError
 └── LearningError
     ├── DataError                   the organisation's data cannot be used with this task
     ├── ModelError                  the task's model cannot be used here
+    ├── OptionError                 a trainer was given an option that it cannot use
     ├── TrainerError                a method of the trainer returned what cannot be used
     ├── TrainingError               training gave nothing that could be sent
     └── LearningUnavailableError    TensorFlow Federated does not run here
@@ -55,6 +56,13 @@ class TrainerError(LearningError):
 
     code = "FL-TRAINER-RESULT"
     remedy = "Correct that method and start the program again: it goes on where it was. Nothing was sent."
+
+
+class OptionError(LearningError, ValueError):
+    """A trainer was given an option that it cannot use."""
+
+    code = "FL-TRAINER-OPTION"
+    remedy = "Correct that option; docs/models.md lists them."
 
 
 class TrainingError(LearningError):

@@ -41,6 +41,21 @@ def check_metrics(loss: str, names: Iterable[str]) -> None:
             )
 
 
+def require_probabilities(loss: str, outputs: Array) -> None:
+    """Reject a crossentropy of probabilities for a model whose outputs are none.
+
+    Raises:
+        ModelError: Some of these outputs are below 0 or above 1 (FL-MODEL-OPTION).
+    """
+    if loss.endswith("crossentropy") and outputs.size and not -1e-4 <= outputs.min() <= outputs.max() <= 1 + 1e-4:
+        raise ModelError(
+            f"the loss {loss} needs probabilities, but the model gives numbers from {outputs.min():.3g} to "
+            f"{outputs.max():.3g}",
+            code="FL-MODEL-OPTION",
+            remedy=f"Choose the loss {loss}_from_logits, or end the model with a softmax or a sigmoid.",
+        )
+
+
 def is_known(loss: str, name: str) -> bool:
     """Return whether `measure` knows a metric for a model with this loss."""
     return name in ("loss", *_known(loss)) or ("crossentropy" in loss and _PART.fullmatch(name) is not None)

@@ -65,6 +65,7 @@ class NumpyTrainer(Holding):
     """
 
     adds_noise = True
+    corrects_drift = True
 
     def __init__(
         self,
@@ -103,6 +104,12 @@ class NumpyTrainer(Holding):
 
     def _trained(self, weights: Weights, task: TrainingTask, seed: int) -> Weights:
         """Return the weights after the task's epochs."""
+        first = weights
+        correction: list[Any] = [0.0] * len(first) if task.correction is None else task.correction.arrays()
+
+        def pull(place: int, now: Float64) -> Float64:
+            return np.asarray(task.mu * (now - first[place]) - correction[place])
+
         for read in self._data.read(network.each_batch(len(self._data), task.batch_size, seed, task.epochs)):
             weights = network.train(
                 weights,
@@ -112,6 +119,7 @@ class NumpyTrainer(Holding):
                 rate=float(task.learning_rate),
                 batches=read.batches,
                 counts=read.weights,
+                pull=None if task.algorithm is None else pull,
             )
         return weights
 

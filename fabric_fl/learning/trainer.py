@@ -6,7 +6,9 @@ Names follow TensorFlow Federated: an update is initial minus final weights, its
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from contextlib import AbstractContextManager
+from dataclasses import dataclass, field, replace
+from decimal import Context, Decimal
 from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Protocol, Self, runtime_checkable
@@ -25,6 +27,9 @@ if TYPE_CHECKING:
     from fabric_fl.learning.arrays import Array
     from fabric_fl.learning.tables import OwnTable
 
+_DIGITS = Context(prec=12)
+_LEAST_RATE = Decimal("1e-20")
+
 
 @dataclass(frozen=True)
 class TrainingTask:
@@ -41,6 +46,12 @@ class TrainingTask:
         organisations: How many train; None where nobody says it.
         id: The task's id; nothing where a program describes a task of its own.
         settings: The optimizer's other settings that the task gives, such as `("momentum", "0.5")`.
+        algorithm: `fedprox`, `scaffold` or None. Only a trainer with `corrects_drift` takes part if there is one.
+        mu: With `fedprox`, each gradient gets `mu * (weights - the round's weights)` added.
+        decay: Factor by which the learning rate falls after every `decay_every` models, as decimal text; or None.
+        decay_every: See `decay`.
+        round: In `train`, the number of the model that is being trained, from 1. `learning_rate` is this round's.
+        correction: In `train` with `scaffold`, what is subtracted from each gradient, by the model's names.
     """
 
     kind: str
@@ -57,6 +68,25 @@ class TrainingTask:
     organisations: int | None = None
     id: str = ""
     settings: tuple[tuple[str, str], ...] = ()
+    algorithm: str | None = None
+    mu: float = 0.0
+    decay: str | None = None
+    decay_every: int = 1
+    round: int = field(default=1, compare=False)
+    correction: Tensors | None = field(default=None, compare=False, repr=False)
+
+    def for_round(self, number: int, correction: Tensors | None = None) -> Self:
+        """Return the task for training its `number`-th model. Every organisation computes the same learning rate."""
+        rate = self.learning_rate
+        if self.decay is not None and (times := (number - 1) // self.decay_every):
+            factor = _DIGITS.power(Decimal(self.decay), times)
+            rate = f"{max(_DIGITS.multiply(Decimal(rate), factor), _LEAST_RATE).normalize(_DIGITS):f}"
+        return replace(self, learning_rate=rate, round=number, correction=correction)
+
+    @property
+    def setup(self) -> Self:
+        """The task without what changes from round to round: what a trainer compiles for."""
+        return replace(self, learning_rate="", correction=None)
 
     @classmethod
     def from_spec(cls, task: Task) -> Self:
@@ -77,6 +107,10 @@ class TrainingTask:
             organisations=len(task.trainers),
             id=task.id,
             settings=task.training.settings,
+            algorithm=task.training.algorithm,
+            mu=float(task.training.mu or 0),
+            decay=task.training.decay,
+            decay_every=task.training.decay_every or 1,
         )
 
 
@@ -152,10 +186,12 @@ class OptionalMethods(Protocol):
     Attributes:
         table: The organisation's own table, an `OwnTable`. Without it there is nothing to count before a task.
         adds_noise: Whether it does what `TrainingTask.privacy` asks for. Without it, it takes part in no such task.
+        corrects_drift: Whether it does what `TrainingTask.algorithm` asks for. Likewise.
     """
 
     table: OwnTable | None
     adds_noise: bool
+    corrects_drift: bool
 
     def num_examples(self, task: TrainingTask) -> int:
         """Return how many examples there are to train on.
@@ -203,6 +239,13 @@ class OptionalMethods(Protocol):
 
         In a plain task everybody sees the number beside the metrics. In a masked one it says how far metrics are
         rounded, as if there were ten without this method.
+        """
+
+    def together(self, name: str) -> AbstractContextManager[bool]:
+        """Train in several processes until the block ends; yield whether this one speaks to the ledger.
+
+        `name` is the same for all processes of one organisation in one task. In the others, entering the block returns
+        when the first has left it. Without this method, one process trains.
         """
 
     def keep_in(self, private: Path) -> None:

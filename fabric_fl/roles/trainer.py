@@ -8,8 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 from fabric_fl.aggregation import ModelBlob, UpdateBlob, decode_update
-from fabric_fl.learning import ModelError, TrainResult, make_update, training_seed
-from fabric_fl.learning.answers import rehearse, trained
+from fabric_fl.learning import DataError, ModelError, TrainResult, make_update, training_seed
+from fabric_fl.learning.answers import rehearse, require_change, trained
 from fabric_fl.learning.kinds import kind_of
 from fabric_fl.learning.rehearsal import Worth, rehearse_noise, worth_of
 from fabric_fl.learning.selection import Selection
@@ -21,8 +21,10 @@ from fabric_fl.roles.masking import MaskedRole
 from fabric_fl.roles.ownupdate import own_update
 from fabric_fl.roles.participation import Participation
 from fabric_fl.roles.publication import ModelPublisher
+from fabric_fl.roles.scaffold import Scaffold
 from fl_chaincode.hashes import update_commitment
 from fl_chaincode.records import Round
+from fl_chaincode.specification import SCAFFOLD
 
 logger = logging.getLogger(__name__)
 
@@ -46,6 +48,7 @@ class TrainerRole:
         self._awaited: tuple[int, ModelBlob] | None = None
         self._masked = MaskedRole(participation, publisher, self._trained)
         self._selection = _selection(participation)
+        self._scaffold = Scaffold(participation) if participation.training.algorithm == SCAFFOLD else None
         self._crossing = None if participation.task.crossing is None else CrossingRole(participation, self._masked)
 
     def act(self, status: TaskStatus) -> bool:
@@ -105,10 +108,10 @@ class TrainerRole:
         answers = offered(self._part.trainer, "answers_at_once")
         if answers is None:
             return True
-        self._require_noise()
+        self._require_able()
         if self._awaited is None or self._awaited[0] != number:
             self._awaited = (number, self._part.models.read(number))
-        return bool(answers(self._part.training, self._awaited[1], seed))
+        return bool(answers(self._part.training.for_round(number + 1), self._awaited[1], seed))
 
     def _seed(self, j: int, number: int) -> int:
         """Return the seed of training: in a masked task that of the model, because sums must not differ by it."""
@@ -174,15 +177,23 @@ class TrainerRole:
 
     def _check(self, model: ModelBlob) -> None:
         if not self._checked:
-            self._require_noise()
+            self._require_able()
             self._part.trainer.check(self._part.training, model)
             if self._selection is not None and self._selection.choose():
                 self._part.trainer.check(self._part.training, model)  # those who are left may be too few
             self._rehearse(model)
             self._checked = True
 
-    def _require_noise(self) -> None:
-        """Refuse a trainer that does not add the noise that the task asks for."""
+    def _require_able(self) -> None:
+        """Reject a trainer that would ignore the algorithm or the noise that the task asks for."""
+        algorithm = self._part.training.algorithm
+        if algorithm is not None and not offered(self._part.trainer, "corrects_drift"):
+            raise ModelError(
+                f"{self._part.task.id} trains with {algorithm}, which {type(self._part.trainer).__name__} lacks",
+                code="FL-MODEL-OPTION",
+                remedy="Take part with NumpyTrainer, TFFTrainer, KerasTrainer or TorchTrainer. For a trainer of your "
+                "own, see `corrects_drift` in docs/api.md.",
+            )
         if self._part.task.privacy is not None and not offered(self._part.trainer, "adds_noise"):
             raise ModelError(
                 f"{self._part.task.id} asks for noise in training, which {type(self._part.trainer).__name__} lacks",
@@ -197,11 +208,27 @@ class TrainerRole:
         scores = task.scoring.rule != "none"
         if self._part.msp_id not in task.validators or not (scores or task.worst):
             return
+        if task.stop is not None and task.stop.patience is not None and not kind_of(task.model.kind).adapter:
+            self._warn_unmeasured(task.stop.metric, model)
         alone = task.masking is not None and task.masking.groups == 1  # one sum has nothing to be compared with
         by_losses = (
             scores and not alone and (offered(trainer, "holdout_gradient") is None or not task.scoring.is_cumulative)
         )
         rehearse(trainer, self._part.training, model, compares=by_losses or task.worst is not None)
+
+    def _warn_unmeasured(self, metric: str, model: ModelBlob) -> None:
+        """Warn before the first round if this validator cannot measure the metric by which the task stops."""
+        part, count = self._part, offered(self._part.trainer, "holdout_examples")
+        try:
+            if count is not None:
+                count(part.training, model)
+        except DataError as error:
+            if error.code != "FL-DATA-HOLDOUT":
+                raise
+            part.tell(
+                f"{part.task.id} stops when its {metric} no longer improves, and your organisation has no holdout. "
+                "If no validator measures it, the task ends early."
+            )
 
     def _train(self, round_: Round) -> UpdateEntry:
         part = self._part
@@ -256,7 +283,12 @@ class TrainerRole:
         self._check(model)
         if self._selection is not None:
             self._selection.begin()
-        result = trained(part.trainer, part.training, model, self._seed(j, number))
+        training = part.training.for_round(j, None if self._scaffold is None else self._scaffold.correction(j, model))
+        result = trained(part.trainer, training, model, self._seed(j, number))
+        if not kind_of(training.kind).adapter:  # The totals of an analysis can be zero.
+            require_change(part.trainer, training, result)
+        if self._scaffold is not None:
+            self._scaffold.remember(training, result)
         part.done("trained", number)
         return result
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from copy import deepcopy
+from functools import partial
 from typing import Any
 
 from fabric_fl.blobs import BlobReader, BlobStore
@@ -13,6 +14,7 @@ from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.tasks.arguments import draft_of
 from fabric_fl.tasks.counting import count_data
 from fabric_fl.tasks.creating import checked_draft, create_task
+from fabric_fl.tasks.earlier import fetch_model
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode.records import ACTIVE, Task
 
@@ -43,11 +45,14 @@ class Creator:
         """Create a task, as `Participant.create_task` describes it."""
         existing = self._ledger.find_task(task)
         trainers = self._registered() if existing is None else existing.trainers
-        draft = draft_of(model, {**fields, "id": task, "trainers": fields.get("trainers") or trainers})
+        given = {**fields, "id": task, "trainers": fields.get("trainers") or trainers}
+        draft = draft_of(model, given, partial(fetch_model, self._ledger, self._reader))
         draft, notes = checked_draft(self._ledger, self._msp_id, draft, accept=accept)
         created = self._create(draft)
         if is_from(model, "torch"):
             self.modules[task] = deepcopy(model)
+        elif isinstance(model, Mapping) and model.get("from") in self.modules:
+            self.modules[task] = self.modules[model["from"]]
         if created is None:
             self._uncounted[task] = draft
             notes.append(

@@ -106,18 +106,21 @@ class Result:
     committed: CommittedModel
     scores: Scores
     history: History
-    _build: Callable[[CommittedModel], Any] = field(compare=False)
+    _build: Callable[[], Any] = field(compare=False)
 
     @classmethod
-    def read(cls, ledger: FLLedger, model: CommittedModel, build: Callable[[CommittedModel], Any]) -> Result:
+    def read(cls, ledger: FLLedger, model: CommittedModel, build: Callable[[], Any]) -> Result:
         """Read the scores and the history of a model's task. `build` returns the model in its own library."""
         rows = [row for row in history_rows(ledger, model.task.id) if row["model"] <= model.number]
         return cls(model, _scores(ledger, model.task.id), History(rows), build)
 
     @cached_property
     def model(self) -> Any:
-        """The last committed model in its own library: a Keras model, a `torch.nn.Module`, or a `SavedModel`."""
-        return self._build(self.committed)
+        """The last committed model in its own library: a Keras model, a `torch.nn.Module`, or a `SavedModel`.
+
+        If the task has `own` layers, these are the organisation's.
+        """
+        return self._build()
 
     @property
     def number(self) -> int:

@@ -18,23 +18,26 @@ from fabric_fl.learning.metrics import is_known
 from fabric_fl.learning.tff.model import describe_keras_model
 from fabric_fl.learning.tff.objects import Unwrapped, is_from, require_no_process, unwrapped
 from fabric_fl.learning.translating import loss_name, metric_names, optimizer_fields
+from fabric_fl.tasks.earlier import Fetch
 from fabric_fl.tasks.taskfields import FIELDS, RECOMMENDED_SCORING
 from fabric_fl.tasks.taskfile import TaskDraft, TaskFileError, read_task
+from fl_chaincode.specification import TrainingSpec
 from hlf.machine.strictyaml import loads_json
 
 _CALL = "create_task"
 _REMEDY = "Correct that argument. docs/tasks.md describes every field."
 _DIRECT = ("loss", "client_optimizer", "server_optimizer")
 _OF_TORCH = ("input", "trained", "lora", "classes")
-_INSIDE = dict.fromkeys(("optimizer", "learning_rate", "epochs", "batch_size"), "training")
+_INSIDE = dict.fromkeys(TrainingSpec.__annotations__, "training")
 
 
-def draft_of(model: Any, arguments: Mapping[str, Any]) -> TaskDraft:
+def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = None) -> TaskDraft:
     """Return the task that the arguments of `Participant.create_task` describe.
 
     Args:
         model: A model object, or the `model` field of a task file, or None.
         arguments: The other fields, and those of `loss`, the optimizers and a PyTorch module.
+        fetch: Fetches the model of an earlier task, for `{"from": TASK}`.
 
     Raises:
         TaskFileError: An argument is unknown or wrong. The message names it.
@@ -60,7 +63,7 @@ def draft_of(model: Any, arguments: Mapping[str, Any]) -> TaskDraft:
         raise _error(f"{unused[0]} is for a model that is a torch.nn.Module")
     written = json.dumps({name: _plain(name, value) for name, value in fields.items() if value is not None})
     try:
-        draft = read_task(loads_json(written, _CALL, TaskFileError), Path(_CALL), described, RECOMMENDED_SCORING)
+        draft = read_task(loads_json(written, _CALL, TaskFileError), Path(_CALL), described, RECOMMENDED_SCORING, fetch)
     except TaskFileError as error:
         if error.remedy != TaskFileError.remedy:
             raise

@@ -9,7 +9,7 @@ from typing import Any
 
 from fabric_fl.millionths import ERRORS
 from fabric_fl.tasks.drawing import drawn_validators
-from fl_chaincode.specification import CUMULATIVE, RULES, STEPS
+from fl_chaincode.specification import CUMULATIVE, FEDPROX, RULES, STEPS
 
 _TOGETHER = 8
 """How many trainers take part in each round, at most, if the file does not say it."""
@@ -109,6 +109,10 @@ FIELDS: Mapping[str, TaskField] = {
         "a whole number that decides the order of examples and the selection of trainers; never masks or noise",
         otherwise="the `id` decides them",
     ),
+    "own": TaskField(
+        'patterns of the weights that [stay with each organisation](models.md#uneven-organisations): `["head.*"]`',
+        otherwise="all weights are shared",
+    ),
     "server": TaskField("how the mean update changes the model, see below", {"step": "fedavg", "learning_rate": "1"}),
     "aggregation": TaskField("the rule against bad updates, see below", USUAL_RULE),
     "quantisation": TaskField(
@@ -149,7 +153,10 @@ _OF_STEPS = {
 def _training(given: Mapping[str, Any]) -> dict[str, Any]:
     usual: dict[str, Any] = FIELDS["training"].default
     adaptive = given.get("optimizer", "sgd") != "sgd"  # which need smaller steps
-    return usual | ({"learning_rate": "0.001"} if adaptive else {})
+    implied = ({"mu": "0.01"} if given.get("algorithm") == FEDPROX else {}) | (
+        {"decay_every": 1} if "decay" in given else {}
+    )
+    return usual | implied | ({"learning_rate": "0.001"} if adaptive else {})
 
 
 def _server(given: Mapping[str, Any]) -> dict[str, Any]:

@@ -28,15 +28,15 @@ from fabric_fl.learning.kinds import (
     kind_of,
     require_kind,
     require_loss,
-    require_optimizer,
 )
 from fabric_fl.learning.metrics import check_metrics
 from fabric_fl.learning.model import ModelDescription, ModelRequest
-from fabric_fl.learning.optimizers import settings_of
 from fabric_fl.statistics.errors import StudyError
 from fabric_fl.statistics.studies import new_study
+from fabric_fl.tasks.earlier import Fetch, earlier_model, names_earlier_model
 from fabric_fl.tasks.noise import read_privacy
 from fabric_fl.tasks.taskfields import FIELDS, HEAVIEST, RECOMMENDED_SCORING, with_defaults
+from fabric_fl.tasks.training import require_measured, require_own_layers, require_training
 from fl_chaincode.records import Task
 from fl_chaincode.specification import AggregationSpec, Decimal, Fraction, ServerSpec, TrainingSpec, fields_of
 from hlf.machine.strictyaml import Field, load, loads
@@ -108,7 +108,7 @@ class TaskDraft:
         return replace(self, spec={name: value for name, value in self.spec.items() if name != "masking"})
 
 
-def read_task_file(path: Path) -> TaskDraft:
+def read_task_file(path: Path, fetch: Fetch | None = None) -> TaskDraft:
     """Read and check the task file at `path`; the contract judges the values.
 
     The fields are those of the task's record on the ledger. Under `model`, `architecture` and `initial` name files,
@@ -122,14 +122,22 @@ def read_task_file(path: Path) -> TaskDraft:
     trainers have joined, unless the file says `start: at once`. All trainers are selected for a round, eight at most
     where updates are plain. What the kind of model fixes may be left out as well.
 
+    Args:
+        path: The file.
+        fetch: Fetches the model of an earlier task, for `model: {from: TASK}`.
+
     Raises:
         TaskFileError: It names file, line and field.
     """
-    return read_task(load(path, TaskFileError), path)
+    return read_task(load(path, TaskFileError), path, fetch=fetch)
 
 
 def read_task(
-    root: Field, path: Path, described: ModelDescription | None = None, scoring: Mapping[str, Any] | None = None
+    root: Field,
+    path: Path,
+    described: ModelDescription | None = None,
+    scoring: Mapping[str, Any] | None = None,
+    fetch: Fetch | None = None,
 ) -> TaskDraft:
     """Check the fields of a task, as `read_task_file` describes them.
 
@@ -138,6 +146,7 @@ def read_task(
         path: The file that has them. Other files are looked for beside it.
         described: The model, if a program brings it in place of the field `model`.
         scoring: The default for `scoring`, if it is not that of task files.
+        fetch: Fetches the model of an earlier task.
 
     Raises:
         TaskFileError: It names the field.
@@ -171,6 +180,10 @@ def read_task(
         terms = Terms(policy.schema, policy=policy)
         if not {"stop", "budget"} & set(fields):
             given.setdefault("scoring", {"rule": "none"})  # a loss does not say how good a rule is
+    if names_earlier_model(fields.get("model")):
+        if terms is not None:
+            raise fields.get("data", fields["model"]).error("leave out `data` and `policy`: the earlier task has them")
+        described, terms = earlier_model(fields["model"], fetch)
     usual = _MODEL if terms is None or terms.crossing is None else _CROSSED
     asked = fields.get("model") or loads(usual, str(path), TaskFileError)
     if "plan" in fields:
@@ -207,9 +220,14 @@ def read_task(
             unscaled = ", ".join(terms.schema.unscaled)
             notes = (*notes, fields["privacy"].remark(f"{exact}; {usual}: {unscaled}"))
     with _told_at(fields.get("training", root)):
-        training = spec["training"]
-        require_optimizer(model["kind"], str(training.get("optimizer")), noise="privacy" in fields)
-        settings_of(str(training["optimizer"]), [item for item in training.items() if item[0] in TrainingSpec.ABSENT])
+        require_training(spec)
+    if "own" in fields:
+        spec["own"] = [pattern.string(r"\S{1,200}", "a pattern such as head.*") for pattern in fields["own"].sequence()]
+        with _told_at(fields["own"]):
+            require_own_layers(spec, initial)
+    if isinstance(given.get("stop"), dict) and kind_of(model["kind"]).metrics:
+        with _told_at(fields["stop"]):
+            require_measured(model["loss"], str(spec["stop"]["metric"]))
     if "metrics" in fields and kind_of(model["kind"]).metrics:
         names = [name.string(r".+", "the name of a metric") for name in fields["metrics"].sequence()]
         with _told_at(fields["metrics"]):

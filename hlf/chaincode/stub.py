@@ -164,6 +164,11 @@ class Stub(Unsupported):
         request = chaincode_shim_pb2.GetQueryResult(query=query)
         return Results(self._transaction, self._ask(ChaincodeMessage.GET_QUERY_RESULT, request), KV.parse)
 
+    def get_query_result_with_pagination(self, query: str, page_size: int, bookmark: str = "") -> Page:
+        """Read a page of a rich query. Peers with LevelDB refuse it, and all do in a transaction that writes."""
+        request = chaincode_shim_pb2.GetQueryResult(query=query, metadata=_paging(page_size, bookmark))
+        return parse_page(self._ask(ChaincodeMessage.GET_QUERY_RESULT, request))
+
     def get_history_for_key(self, key: str) -> Results[KeyModification]:
         """Read every committed write to a key, newest first."""
         request = chaincode_shim_pb2.GetHistoryForKey(key=keys.check_key(key))
@@ -223,10 +228,14 @@ class Stub(Unsupported):
         return Results(self._transaction, self._ask(ChaincodeMessage.GET_STATE_BY_RANGE, request), KV.parse)
 
     def _page(self, start: str, end: str, page_size: int, bookmark: str) -> Page:
-        if page_size < 1:
-            raise InvalidArgumentError("a page holds at least one entry")
+        metadata = _paging(page_size, bookmark)
         if bookmark:
             keys.check_bookmark(bookmark, start, end)
-        metadata = chaincode_shim_pb2.QueryMetadata(pageSize=page_size, bookmark=bookmark).SerializeToString()
         request = chaincode_shim_pb2.GetStateByRange(startKey=start, endKey=end, metadata=metadata)
         return parse_page(self._ask(ChaincodeMessage.GET_STATE_BY_RANGE, request))
+
+
+def _paging(page_size: int, bookmark: str) -> bytes:
+    if page_size < 1:
+        raise InvalidArgumentError("a page holds at least one entry")
+    return bytes(chaincode_shim_pb2.QueryMetadata(pageSize=page_size, bookmark=bookmark).SerializeToString())

@@ -91,10 +91,10 @@ def _call(method: Callable[..., Any], request: Any, timeout: float, transaction_
     try:
         return method(request, timeout=timeout)
     except grpc.RpcError as error:
-        if error.code() is grpc.StatusCode.CANCELLED and time.monotonic() - began > timeout - _EARLY_S:
-            late = grpc.StatusCode.DEADLINE_EXCEEDED
-            message = f"{late.name}: no answer within {timeout:g} s"
-            raise error_class(message, transaction_id=transaction_id, grpc_code=late) from error
+        late = grpc.StatusCode.DEADLINE_EXCEEDED
+        if error.code() in (late, grpc.StatusCode.CANCELLED) and time.monotonic() - began > timeout - _EARLY_S:
+            message, remedy = f"{late.name}: no answer within {timeout:g} s", _remedy(error_class, late)
+            raise error_class(message, transaction_id=transaction_id, grpc_code=late, remedy=remedy) from error
         raise from_rpc(error, error_class, transaction_id) from error
 
 
@@ -106,4 +106,13 @@ def from_rpc(error: grpc.RpcError, error_class: type[E], transaction_id: str = "
         transaction_id=transaction_id,
         grpc_code=code,
         details=error_details(error),
+        remedy=_remedy(error_class, code),
     )
+
+
+def _remedy(error_class: type[GatewayError], code: grpc.StatusCode) -> str | None:
+    """Return how to allow a step more time, if it changed nothing. Later steps keep the remedy that protects them."""
+    step = {EvaluateError: "evaluate", EndorseError: "endorse"}.get(error_class)
+    if step is None or code is not grpc.StatusCode.DEADLINE_EXCEEDED:
+        return None
+    return f"Check that the peer runs. If the call needs longer, use `connect(…, timeouts=Timeouts({step}=60))`."

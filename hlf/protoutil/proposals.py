@@ -34,6 +34,12 @@ def create_chaincode_proposal(
     is_init: bool = False,
 ) -> tuple[proposal_pb2.Proposal, str]:
     """Return a proposal to call ``chaincode`` and its transaction id."""
+    for place, arg in enumerate(args):
+        if not isinstance(arg, str | bytes):
+            raise TypeError(
+                f"argument {place} of {args[0]!r} has the type {type(arg).__name__}, but Fabric takes only text or "
+                "bytes: pass str(number), or json.dumps(value) for a dict or a list"
+            )
     nonce = create_nonce() if nonce is None else nonce
     tx_id = compute_tx_id(nonce, creator)
     chaincode_input = chaincode_pb2.ChaincodeInput(

@@ -27,6 +27,10 @@ def test_pytorch():
     run_cases("torch_cases", *TORCH)
 
 
+def test_what_scripts_for_pytorch_bring():
+    run_cases("torch_script_cases", *TORCH)
+
+
 def test_a_masked_task_on_the_newest_python():
     run_cases("newest_python_cases", "torch", interpreter=other_python("3.13"))
 

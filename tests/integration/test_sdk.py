@@ -17,7 +17,8 @@ import waiting
 import fabric_fl as fl
 from fabric_fl.cli.session import open_session
 from fabric_fl.coordinator import create_task, read_task_file
-from fabric_fl.learning import DataError, NumpyTrainer, SavedModel, TrainerError, describe_mlp
+from fabric_fl.learning import DataError, NumpyTrainer, SavedModel, describe_mlp
+from fabric_fl.learning.errors import OptionError
 from fabric_fl.ledger import LedgerRefused
 from fabric_fl.network import NetworkError, leftovers
 from fabric_fl.network.home import Home
@@ -152,7 +153,7 @@ def test_one_organisation_trains_with_the_trainer_that_it_was_given(network, mon
         (DATA | {"West": DATA["East"]}, {}, KeyError, "no organisation 'West'"),
         (DATA["North"], {}, DataError, "whose data are whose"),
         (DATA, {"holdout": 20}, DataError, "share between 0 and 1, not 20"),
-        (DATA, {"epochs": 3}, TrainerError, "has no option epochs"),
+        (DATA, {"epochs": 3}, OptionError, "has no option epochs"),
     ],
 )
 def test_what_cannot_be_used_is_rejected(network, data, options, kind, says):

@@ -5,6 +5,7 @@ import signal
 import socket
 import subprocess
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -16,6 +17,7 @@ from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.learning import (
     DataError,
     ModelError,
+    NumpyTrainer,
     TFFTrainer,
     TrainingError,
     build_keras_model,
@@ -404,3 +406,42 @@ def test_a_trainer_works_on_after_tff_traced_a_model_of_its_own(description):
     TFFTrainer(data(), path="executor").train(task, description.initial, 7)
     assert digest_of(trainer.train(task, description.initial, 7)) == before
     assert trainer.evaluate(task, description.initial)["loss"] > 0
+
+
+@pytest.mark.parametrize(
+    ("algorithm", "path"), [("fedprox", "executor"), ("fedprox", "in-process"), ("scaffold", "executor")]
+)
+def test_fedprox_scaffold_and_a_decay_change_the_steps_as_they_do_with_numpy(algorithm, path):
+    x, y = data(16)
+    layers = libraries().tf.keras.layers
+    line = libraries().tf.keras.Sequential([layers.Dense(1, input_shape=(FEATURES,))])
+    keras, numpy = describe_keras_model(line, "mean_squared_error"), describe_mlp([FEATURES, 1], "mean_squared_error")
+    updates = []
+    for described, trainer in ((keras, TFFTrainer((x, y), path=path)), (numpy, NumpyTrainer((x, y)))):
+        model = ModelBlob(Tensors(dict(zip(described.initial.tensors.names, line.get_weights(), strict=True))))
+        correction = Tensors({name: np.full_like(array, 0.3) for name, array in model.tensors.items()})
+        task = task_of(described, epochs=4, batch_size=16, algorithm=algorithm, mu=2.0 * (algorithm == "fedprox"))
+        task = replace(task, decay="0.5")
+        rounds = (task.for_round(number, correction if algorithm == "scaffold" else None) for number in (1, 3))
+        updates.append([trainer.train(each, model, 1).delta.flat() for each in rounds])
+        trainer.close()
+
+    np.testing.assert_allclose(*updates, atol=1e-6)
+
+
+def test_logits_are_rejected_for_a_loss_that_needs_probabilities():
+    with pytest.raises(ModelError, match="needs probabilities") as error:
+        describe_keras_model(keras_model(outputs=3, activation=None), "sparse_categorical_crossentropy")
+    assert "sparse_categorical_crossentropy_from_logits" in error.value.remedy
+
+
+def test_an_adapted_normalization_travels_as_constants():
+    x, _ = data()
+    scaling = libraries().tf.keras.layers.Normalization()
+    scaling.adapt(x * 3 + 1)
+    model = keras_model(scaling)
+
+    described = describe_keras_model(model, "binary_crossentropy")
+
+    assert len(described.initial.tensors) == 2
+    np.testing.assert_allclose(build_keras_model(described.architecture, described.initial)(x), model(x), atol=1e-6)

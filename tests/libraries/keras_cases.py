@@ -170,3 +170,23 @@ def task_of_keras_2(name):
     return build_keras_3_model(
         architecture, decode_model((BY_TFF / name / "initial.safetensors").read_bytes())
     ), architecture
+
+
+@pytest.mark.parametrize("algorithm", ["fedprox", "scaffold"])
+def test_fedprox_and_scaffold_change_the_steps_as_they_do_with_numpy(algorithm):
+    x, y = np.random.default_rng(0).normal(size=(8, 3)).astype(np.float32), np.arange(8.0)
+    line = keras.Sequential([keras.Input((3,)), keras.layers.Dense(1)])
+    updates = []
+    for described, trainer in (
+        (describe_keras_model(line, "mean_squared_error"), KerasTrainer((x, y))),
+        (describe_mlp([3, 1], "mean_squared_error"), NumpyTrainer((x, y))),
+    ):
+        model = ModelBlob(Tensors(dict(zip(described.initial.tensors.names, line.get_weights(), strict=True))))
+        facts = (described.kind, described.architecture, described.loss, "sgd", "0.1", 4, 8, 100)
+        task = TrainingTask(*facts, algorithm=algorithm, mu=2.0 * (algorithm == "fedprox"), decay="0.5")
+        for number in (1, 2):
+            correction = Tensors({name: np.full_like(array, 0.3 * number) for name, array in model.tensors.items()})
+            this_round = task.for_round(number, correction if algorithm == "scaffold" else None)
+            updates.append(trainer.train(this_round, model, 1).delta.flat())
+
+    np.testing.assert_allclose(updates[:2], updates[2:], atol=1e-5)

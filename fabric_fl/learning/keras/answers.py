@@ -44,6 +44,11 @@ def with_answers(architecture: str, model: Any) -> str:
     return text if len(text) <= LIMIT else architecture
 
 
+def answers_in(architecture: str) -> Array:
+    """Return the answers that `with_answers` has written; none if it wrote none."""
+    return np.array(json.loads(architecture).get(_FIELD, {}).get("answers", ()))
+
+
 def require_same_answers(architecture: str, model: Any) -> None:
     """Refuse a library that computes a task's model differently than the sponsor's; a task without answers passes.
 

@@ -10,7 +10,7 @@ import threading
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
-from functools import cache
+from functools import cache, partial
 from importlib.metadata import PackageNotFoundError, version
 from typing import Any
 
@@ -108,6 +108,7 @@ class KerasTrainer(Holding):
     """
 
     adds_noise = True
+    corrects_drift = True
 
     def __init__(
         self,
@@ -210,13 +211,13 @@ class KerasTrainer(Holding):
 
     def _prepare(self, task: TrainingTask, model: ModelBlob) -> Any:
         """Return the task's model with these weights."""
-        if self._key != (task, model.layout):
+        if self._key != (task.setup, model.layout):
             require_kind(task, KIND)
             self._read(task)
             self._model = build_keras_3_model(task.architecture, model)
             require_same_answers(task.architecture, self._model)
             self._interface = Interface.of(self._model, task.loss)
-            self._key = task, model.layout
+            self._key = task.setup, model.layout
         self._model.set_weights(model.tensors.arrays())
         return self._model
 
@@ -233,8 +234,9 @@ class KerasTrainer(Holding):
         drawing = [variable for variable in network.variables if "seed_generator" in variable.path]
         for index, variable in enumerate(drawing):  # dropout and noise
             variable.assign(np.array([seed % (1 << 32), index], np.uint32))
-        for batch in batches_of(len(arrays[0]), task.batch_size, seed, task.epochs):
-            network.train_on_batch(*(part[batch] for part in arrays))
+        with nullcontext() if task.algorithm is None else _against_drift(network, task, model):
+            for batch in batches_of(len(arrays[0]), task.batch_size, seed, task.epochs):
+                network.train_on_batch(*(part[batch] for part in arrays))
 
     def _examples(self, max_examples: int | None) -> dict[str, tuple[Array, ...]]:
         """Return each local client's examples as the model takes them."""
@@ -281,6 +283,26 @@ def build_keras_3_model(architecture: str, weights: ModelBlob | None = None) -> 
     if weights is not None:
         model.set_weights(weights.tensors.arrays())
     return model
+
+
+@contextmanager
+def _against_drift(network: Any, task: TrainingTask, model: ModelBlob) -> Iterator[None]:
+    """Add FedProx's or SCAFFOLD's term to each weight's regularizer until the block ends, which all backends honour."""
+    ops = keras_3().ops
+
+    def term(own: Any, first: Array, correction: Any, now: Any) -> Any:
+        added = ops.sum(ops.square(ops.subtract(now, first)) * (task.mu / 2) - ops.multiply(now, correction))
+        return added if own is None else added + own(now)
+
+    before = [variable.regularizer for variable in network.weights]
+    corrections = [0.0] * len(before) if task.correction is None else task.correction.arrays()
+    for variable, *parts in zip(network.weights, before, model.tensors.arrays(), corrections, strict=True):
+        variable._regularizer = partial(term, *parts)  # The public setter takes only Keras's own class.
+    try:
+        yield
+    finally:
+        for variable, own in zip(network.weights, before, strict=True):
+            variable.regularizer = own
 
 
 def hard_sigmoid_2(x: Any) -> Any:

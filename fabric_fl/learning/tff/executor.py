@@ -55,6 +55,10 @@ class Executor:
         """Trace the training loop."""
         _ = self._computation
 
+    def begin(self, task: TrainingTask) -> None:
+        """Take the round's learning rate."""
+        self._options["learning_rate"] = np.float32(task.learning_rate)
+
     @cached_property
     def _computation(self) -> Any:
         return self._build(self._update, self._spec)

@@ -13,8 +13,9 @@ import numpy as np
 from fabric_fl.aggregation import BlobError, ModelBlob, Tensors
 from fabric_fl.learning.architecture import check_architecture
 from fabric_fl.learning.errors import ModelError
-from fabric_fl.learning.keras.answers import distance_between, with_answers
+from fabric_fl.learning.keras.answers import answers_in, distance_between, with_answers
 from fabric_fl.learning.keras.versions import as_keras_2, is_of_keras_3
+from fabric_fl.learning.metrics import require_probabilities
 from fabric_fl.learning.model import ModelDescription
 from fabric_fl.learning.optimizers import DEFAULTS, settings_of
 from fabric_fl.learning.probe import APART
@@ -68,14 +69,15 @@ def describe_keras_model(model: Any, loss: str) -> ModelDescription:
         ) from error
     check_architecture(architecture, own=True)
     _require_built(model)
+    architecture, constants = _with_constant_normalisations(architecture, model)
     named = []
-    for variable in model.weights:
+    for variable in (variable for variable in model.weights if id(variable) not in constants):
         values = variable.numpy()
         if values.dtype != np.float32:
             raise ModelError(
                 f"the weight {variable.name} holds {values.dtype} values, a model's weights are float32",
                 code="FL-MODEL-SHAPE",
-                remedy="For Normalization give mean and variance as arguments instead of calling adapt().",
+                remedy="Build the model with the dtype float32.",
             )
         named.append((_name(variable), values))
     built = _rebuilt(architecture, model)
@@ -96,7 +98,30 @@ def describe_keras_model(model: Any, loss: str) -> ModelDescription:
                 100 * apart,
             )
         architecture = with_answers(architecture, built)
+        require_probabilities(loss, answers_in(architecture))
     return ModelDescription(KIND, architecture, loss, initial)
+
+
+def _with_constant_normalisations(architecture: str, model: Any) -> tuple[str, set[int]]:
+    """Turn the mean and variance that `Normalization` layers hold as weights into settings: they are not trained.
+
+    Returns:
+        The architecture, and the `id` of each weight that it no longer has.
+    """
+    held = {
+        layer.name: layer
+        for layer in model._flatten_layers()
+        if type(layer).__name__ == "Normalization" and layer.weights
+    }
+
+    def changed(entry: dict[str, Any]) -> dict[str, Any]:
+        if entry.get("class_name") == "Normalization" and entry["config"]["name"] in held:
+            mean, variance, *_ = held[entry["config"]["name"]].get_weights()
+            entry["config"] |= {"mean": mean.tolist(), "variance": variance.tolist()}
+        return entry
+
+    constants = {id(variable) for layer in held.values() for variable in layer.weights}
+    return json.dumps(json.loads(architecture, object_hook=changed)) if held else architecture, constants
 
 
 def _rebuilt(architecture: str, model: Any) -> Any:

@@ -68,6 +68,10 @@ class PrivateWork:
         """Trace what each step computes."""
         _ = self._compiled
 
+    def begin(self, task: TrainingTask) -> None:
+        """Take the round's learning rate."""
+        self._rate = float(task.learning_rate)
+
     def train(self, weights: Sequence[Array], clients: Sequence[Client], seed: int) -> list[list[Array]]:
         """Return initial minus final weights of each client; nothing in them follows from the seed."""
         return [self._trained(weights, client.data) for client in clients]

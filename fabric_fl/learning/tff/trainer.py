@@ -30,6 +30,7 @@ from fabric_fl.learning.tff.stateful import require_batch_size, whole_batches, w
 from fabric_fl.learning.tff.work import Client, InProcess, Work
 from fabric_fl.learning.trainer import TrainingTask, TrainResult, require_kind
 from fabric_fl.learning.trainingfolder import clear_left_behind
+from fl_chaincode.specification import SCAFFOLD
 from hlf.machine.system import memory
 
 logger = logging.getLogger(__name__)
@@ -77,6 +78,7 @@ class TFFTrainer(Holding):
     """
 
     adds_noise = True
+    corrects_drift = True
 
     def __init__(
         self,
@@ -191,7 +193,7 @@ class TFFTrainer(Holding):
 
     def _prepare(self, task: TrainingTask, model: ModelBlob) -> _Prepared:
         """Check and make once for a task what every round uses: weights change between them, their shapes do not."""
-        if self._prepared is not None and self._key == (task, model.layout) and self._prepared.data is self._data:
+        if self._prepared is not None and self._key == (task.setup, model.layout) and self._prepared.data is self._data:
             return self._prepared
         require_kind(task, KIND)
         self._read(task)
@@ -214,20 +216,22 @@ class TFFTrainer(Holding):
             _require_whole_batches(fitting, task)
         # TFF's own model loses masks on the way to the loss, and would learn the padding.
         has_mask = mask_of(keras_model.outputs[0]) is not None
+        stays_here = in_process.draws or streamed or has_mask or stateless or task.algorithm == SCAFFOLD
         work: Work = in_process
         if task.privacy is not None:
             work = PrivateWork(task, keras_model, interface, weighted=weighted)
-        elif self._path == "executor" and not (in_process.draws or streamed or has_mask or stateless):
+        elif self._path == "executor" and not stays_here:
             work = Executor(task, keras_model, interface.spec(weighted=weighted), self._private)
         if self._prepared is not None:
             self._prepared.work.close()
-        self._key, self._fitted = (task, model.layout), None
+        self._key, self._fitted = (task.setup, model.layout), None
         self._prepared = _Prepared(interface, scoring, work, clients, self._data, streamed, stateless is not None)
         return self._prepared
 
     def _for_round(self, task: TrainingTask, model: ModelBlob, seed: int) -> _Prepared:
         """Return what `_prepare` does, with the examples that the datasets give for this seed."""
         prepared = self._prepare(task, model)
+        prepared.work.begin(task)
         if self._data.read_again(seed):
             fitting = self._data.fit(prepared.interface.input_shape, task.max_examples, self._private)
             clients = _as_tensors(fitting, prepared.interface, streamed=prepared.is_streamed)

@@ -17,6 +17,7 @@ from fabric_fl.learning.tff.interface import Streamed
 from fabric_fl.learning.tff.model import as_tff_model, make_loss, make_optimizer
 from fabric_fl.learning.tff.runtime import as_written, loop, tensorflow
 from fabric_fl.learning.trainer import TrainingTask
+from fl_chaincode.specification import SCAFFOLD
 
 # Within a loop's body TensorFlow rewrites a division by a square root into a product with its reciprocal, which rounds
 # otherwise; within a data set's function, where TFF's loop stands, it does not. Adagrad alone divides like that.
@@ -95,6 +96,11 @@ class ClientUpdate:
             method = getattr(type(self._tff_model), name).python_function
             setattr(self._tff_model, name, as_written(partial(method, self._tff_model)))
         self._in_place = like_tff is None and task.optimizer == "sgd"
+        self._mu = task.mu
+        # SCAFFOLD's correction of each trained weight, which the caller assigns before a round
+        self.corrections = [
+            tensorflow().Variable(tensorflow().zeros(v.shape)) for v in self.trained if task.algorithm == SCAFFOLD
+        ]
         self._reduce = task.optimizer in _DIVIDE_BY_A_ROOT
 
     def forward(self, examples: Sequence[Any], *, training: bool) -> tuple[Any, Any]:
@@ -144,6 +150,8 @@ class ClientUpdate:
                 else:
                     loss, _ = self.forward(examples, training=True)
             gradients = tuple(tape.gradient(loss, trained))
+            if self._mu or self.corrections:
+                gradients = self._corrected(gradients, initial)
             if self._in_place:
                 descend(trained, gradients, state["learning_rate"])
                 return state
@@ -166,6 +174,21 @@ class ClientUpdate:
             array - variable if id(variable) in learnt else tf.zeros_like(array)
             for variable, array in zip(self.variables, initial, strict=True)
         ]
+
+    def _corrected(self, gradients: Sequence[Any], initial: Sequence[Any]) -> tuple[Any, ...]:
+        """Return the gradients with FedProx's pull towards the initial weights, or less SCAFFOLD's correction."""
+        tf = tensorflow()
+        dense = [
+            tf.zeros_like(variable) if gradient is None else tf.convert_to_tensor(gradient)
+            for variable, gradient in zip(self.trained, gradients, strict=True)
+        ]
+        if self.corrections:
+            return tuple(gradient - correction for gradient, correction in zip(dense, self.corrections, strict=True))
+        first = {id(variable): array for variable, array in zip(self.variables, initial, strict=True)}
+        return tuple(
+            gradient + self._mu * (variable - first[id(variable)])
+            for variable, gradient in zip(self.trained, dense, strict=True)
+        )
 
 
 def descend(variables: Sequence[Any], gradients: Sequence[Any], learning_rate: Any) -> None:

@@ -34,6 +34,9 @@ class Work(Protocol):
     def compile(self) -> None:
         """Do what the first training would wait for."""
 
+    def begin(self, task: TrainingTask) -> None:
+        """Take what changes from round to round: the learning rate, and SCAFFOLD's correction."""
+
     def train(self, weights: Sequence[Array], clients: Sequence[Client], seed: int) -> list[list[Array]]:
         """Return initial minus final weights of each client, in the model's order, float32."""
 
@@ -100,6 +103,14 @@ class InProcess:
     def compile(self) -> None:
         """Trace the training loop."""
         _ = self._train
+
+    def begin(self, task: TrainingTask) -> None:
+        self._options["learning_rate"] = tensorflow().constant(np.float32(task.learning_rate))
+        given = (
+            {} if task.correction is None else dict(zip(map(id, self._weights), task.correction.arrays(), strict=True))
+        )
+        for variable, correction in zip(self._update.trained, self._update.corrections, strict=False):
+            correction.assign(given[id(variable)] if given else np.zeros(variable.shape, np.float32))
 
     def train(self, weights: Sequence[Array], clients: Sequence[Client], seed: int) -> list[list[Array]]:
         tf = tensorflow()

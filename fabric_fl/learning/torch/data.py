@@ -14,8 +14,10 @@ from fabric_fl.learning.data import Examples
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.holdout import Share
 from fabric_fl.learning.torch.runtime import pytorch
+from fabric_fl.learning.torch.sampling import sampled
 
 _MEND = "Mend it, or leave it out of the data set."
+_PAD = "For texts of different lengths, give a DataLoader with a `collate_fn` that pads them."
 _FORMS = "Give a pair (features, labels) of arrays, a torch Dataset with a length, or a DataLoader of one."
 
 
@@ -23,12 +25,14 @@ class TorchData:
     """Examples by their numbers.
 
     Args:
-        data: A pair (features, labels) of arrays; a `Dataset` with a length; or a `DataLoader` of one, of which how it
-            joins examples into batches is kept, and the order is not: the task says how examples are drawn.
+        data: A pair (features, labels) of arrays, or with weights a triple; a `Dataset` with a length; or a
+            `DataLoader` of one. The loader decides which examples are drawn and how they are joined into a batch; the
+            task decides their order and the batch size.
         workers: So many processes read examples; with a `DataLoader`, its own number unless this is more.
 
     Attributes:
         classes: Names of the classes, in the order of their numbers; empty where the data does not say.
+        has_repeats: Whether a sampler of an unknown kind repeats examples.
 
     Raises:
         DataError: It is nothing of these, or empty; arrays hold something that is not a finite number.
@@ -39,24 +43,36 @@ class TorchData:
         self._examples: Examples | None = None
         self.classes: tuple[str, ...] = ()
         self._workers = workers
+        self._reading: dict[str, Any] = {}
+        self._chances: Array | None = None
+        self._draws: int | None = None
+        self.has_repeats = False
         if isinstance(data, pytorch().utils.data.DataLoader):
             self._collate, self._workers = data.collate_fn, max(workers, data.num_workers)
-            data = data.dataset
-        if isinstance(data, Examples) or (isinstance(data, tuple | list) and len(data) == 2):
-            self._examples = Examples.held_out(data)
-            self._length = len(self._examples)
+            self._reading = {"pin_memory": data.pin_memory, "worker_init_fn": data.worker_init_fn}
+            if _is_indexed(data.dataset):
+                data, self._chances, self._draws, self.has_repeats = sampled(data)
+            else:
+                data = data.dataset
+        if isinstance(data, Examples) or _are_arrays(data):
+            self._examples = Examples.of(data)
             return
-        if isinstance(data, str | bytes | Mapping) or not (hasattr(data, "__len__") and hasattr(data, "__getitem__")):
+        if not _is_indexed(data):
             message = f"the data are a {type(data).__name__}, of which single examples cannot be asked for"
             raise DataError(message, code="FL-DATA-TYPE", remedy=_FORMS)
         self._dataset = data
-        self._length = len(data)
-        if not self._length:
+        if not len(data):
             raise DataError("there are no examples", code="FL-DATA-EMPTY")
         self.classes = _classes_of(data)
 
     def __len__(self) -> int:
-        return self._length
+        """Return how many examples there are now: a data set may grow between rounds."""
+        return len(self._dataset if self._examples is None else self._examples)
+
+    @property
+    def weights(self) -> Array | None:
+        """How much each example counts in training; None if all count the same."""
+        return None if self._examples is None else self._examples.weights
 
     def batches(self, chosen: Sequence[Array]) -> Iterator[Any]:
         """Yield a batch for each array of examples' numbers: (features, labels), or what the data set is made of.
@@ -77,6 +93,7 @@ class TorchData:
                 batch_sampler=[numbers.tolist() for numbers in chosen],
                 collate_fn=self._collate,
                 num_workers=self._workers if len(chosen) > 1 else 0,
+                **self._reading,
             )
         )
         for numbers in chosen:
@@ -106,7 +123,9 @@ class TorchData:
             return TorchData(self._examples.only(chosen), self._workers)
         some = copy(self)
         some._dataset = pytorch().utils.data.Subset(self._dataset, np.flatnonzero(chosen).tolist())
-        some._length = len(some._dataset)
+        if self._chances is not None:
+            some._chances = self._chances[chosen] / self._chances[chosen].sum()
+            some._draws = max(1, round((self._draws or len(self)) * chosen.mean()))
         return some
 
     def split(self, share: Share) -> tuple[TorchData | None, TorchData | None]:
@@ -114,8 +133,12 @@ class TorchData:
 
         In a data set the position of an example decides, because its content may be drawn anew at each reading.
         """
+        if self._examples is not None:
+            sides = self._examples.split(share)
+            trained, held_out = (None if side is None else TorchData(side, self._workers) for side in sides)
+            return trained, held_out
         positions = np.arange(len(self))
-        kept = share.chosen([(positions, positions)] if self._examples is None else self.parts())
+        kept = share.chosen([(positions, positions)])
         return None if kept.all() else self.only(~kept), self.only(kept) if kept.any() else None
 
     def read_all(self, size: int) -> None:
@@ -143,9 +166,13 @@ class TorchData:
         """
         batches: list[Array] = []
         for epoch in range(epochs):
-            order = np.random.default_rng((seed, epoch)).permutation(len(self))
-            cuts = list(range(size, len(self), size))
-            if size > 1 and cuts and len(self) - cuts[-1] == 1:
+            random = np.random.default_rng((seed, epoch))
+            if self._chances is None:
+                order = random.permutation(len(self))
+            else:
+                order = random.choice(len(self._chances), self._draws or len(self), p=self._chances)
+            cuts = list(range(size, len(order), size))
+            if size > 1 and cuts and len(order) - cuts[-1] == 1:
                 cuts.pop()
             batches += np.split(order, cuts)
         return batches
@@ -177,12 +204,25 @@ class TorchData:
         odd = next((number for number, shape in shapes.items() if shape != usual), None)
         if odd is None:
             said = f"examples {numbers[0]} to {numbers[-1]} make no batch: {type(error).__name__}: {error}"
-            return DataError(said, code="FL-DATA-EXAMPLE", remedy=_MEND)
+            return DataError(said, code="FL-DATA-EXAMPLE", remedy=f"{_MEND} {_PAD}")
         return DataError(
             f"example {odd} of the data set has the shape {shapes[odd]}, and others have {usual}",
             code="FL-DATA-EXAMPLE",
-            remedy="Let the data set make all alike, as `Resize` and `convert('RGB')` do for images, or leave it out.",
+            remedy="Let the data set make all alike, as `Resize` and `convert('RGB')` do for images, or leave it out. "
+            + _PAD,
         )
+
+
+def _is_indexed(data: Any) -> bool:
+    is_stream = isinstance(data, str | bytes | Mapping | pytorch().utils.data.IterableDataset)
+    return not is_stream and hasattr(data, "__len__") and hasattr(data, "__getitem__")
+
+
+def _are_arrays(data: Any) -> bool:
+    """Return whether it is (features, labels) or (features, labels, weights), and not a list of three examples."""
+    if not isinstance(data, tuple | list):
+        return False
+    return len(data) == 2 or (len(data) == 3 and all(hasattr(part, "shape") for part in data))
 
 
 def _classes_of(dataset: Any) -> tuple[str, ...]:
@@ -211,10 +251,14 @@ def tensors_in(batch: Any) -> Iterator[Any]:
 
 
 def moved(batch: Any, device: Any) -> Any:
-    """Return a batch with its tensors on a device."""
+    """Return a batch with its tensors on a device. A named tuple, and an object with `to`, keep their class."""
     if isinstance(batch, pytorch().Tensor):
         # Apple's GPUs have no float64
         return batch.to(device, pytorch().float32 if batch.dtype == pytorch().float64 else batch.dtype)
+    if callable(getattr(batch, "to", None)):  # such as transformers' BatchEncoding, or a batch of graphs
+        return batch.to(device)
+    if isinstance(batch, tuple) and hasattr(batch, "_fields"):
+        return type(batch)(*(moved(inner, device) for inner in batch))
     if isinstance(batch, Mapping):
         return {name: moved(inner, device) for name, inner in batch.items()}
     if isinstance(batch, list | tuple):

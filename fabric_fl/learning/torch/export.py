@@ -27,7 +27,7 @@ def save_state(place: Path, task: Task, _number: int, model: ModelBlob, _state: 
     require_package("safetensors", "safetensors")
     from safetensors.torch import save_file
 
-    state = plain_module(task.model.architecture, model).state_dict()
+    state = module_of(task.model.architecture, model).state_dict()
     # copies, because the format refuses tensors that share their memory, as the first and last layer of some models do
     save_file({name: part.clone().contiguous() for name, part in state.items()}, place)
     return place
@@ -43,7 +43,7 @@ def save_onnx(place: Path, task: Task, _number: int, model: ModelBlob, _state: S
     require_package("onnxscript", "ONNX", "onnx", "onnxscript")
     torch = pytorch()
     architecture = task.model.architecture
-    net, probe = _answering_with_a_tensor(plain_module(architecture, model)), Recipe.from_text(architecture).probe
+    net, probe = _answering_with_a_tensor(module_of(architecture, model)), Recipe.from_text(architecture).probe
     try:
         with _quiet():
             torch.onnx.export(
@@ -62,17 +62,6 @@ def save_onnx(place: Path, task: Task, _number: int, model: ModelBlob, _state: S
             remedy="Take its state: `fabric-fl models export TASK --as torch --out FILE`.",
         ) from error
     return place
-
-
-def plain_module(architecture: str, model: ModelBlob) -> Any:
-    """Return the factory's module with a committed model's weights, and adapters merged into their layers."""
-    net = module_of(architecture, model)
-    for prefix, layer in list(net.named_modules()):
-        if hasattr(layer, "merge") and hasattr(layer, "get_base_layer"):
-            layer.merge()
-            parent, _, name = prefix.rpartition(".")
-            setattr(net.get_submodule(parent), name, layer.get_base_layer())
-    return net
 
 
 def _answering_with_a_tensor(net: Any) -> Any:

@@ -22,9 +22,19 @@ class Loss:
     targets: Callable[[Any, Any], Any]
     mean: Callable[[Any, Any], Any]
 
-    def __call__(self, outputs: Any, labels: Any) -> Any:
-        return self.mean(outputs, self.targets(outputs, labels))
+    def __call__(self, outputs: Any, labels: Any, weights: Any = None) -> Any:
+        """Return the mean loss. With `weights` `[n]`, each example's loss is multiplied first, as in Keras."""
+        targets = self.targets(outputs, labels)
+        if not targets.is_floating_point() and bool((targets == IGNORED).all()):
+            return outputs.sum() * 0
+        if weights is None:
+            return self.mean(outputs, targets)
+        each = pytorch().func.vmap(self.mean)(outputs[:, None], targets[:, None])
+        return (each.nan_to_num(0.0, float("inf")) * weights).mean()  # NaN for an example without any label
 
+
+IGNORED = -100
+"""The label of a pixel or a token that counts neither in the loss nor in metrics, as in PyTorch."""
 
 _SMALL = 1e-7  # below which a probability does not count, as in Keras
 
@@ -44,10 +54,21 @@ def _classes(outputs: Any, labels: Any) -> Any:
         message = f"the model chooses classes in the shape {list(expected)}, and labels have {list(labels.shape)}"
         raise DataError(message, code="FL-DATA-SHAPE")
     numbers = labels.reshape(expected).long()
-    low, high = int(numbers.min()), int(numbers.max())
+    if labels.is_floating_point() and bool((numbers != labels.reshape(expected)).any()):
+        raise DataError(
+            "the labels hold fractions, but the loss takes the number of a class",
+            code="FL-DATA-LABELS",
+            remedy="Round them, or create a task with a loss that takes shares, such as "
+            "binary_crossentropy_from_logits.",
+        )
+    counted = numbers[numbers != IGNORED]
+    low, high = (int(counted.min()), int(counted.max())) if len(counted) else (0, 0)
     if low < 0 or high >= outputs.shape[1]:
-        message = f"the labels run from {low} to {high}, the model tells {outputs.shape[1]} classes apart"
-        raise DataError(message, code="FL-DATA-LABELS")
+        raise DataError(
+            f"the labels run from {low} to {high}, the model tells {outputs.shape[1]} classes apart",
+            code="FL-DATA-LABELS",
+            remedy=f"Number the classes from 0. The loss leaves out the label {IGNORED}: give it to what has no class.",
+        )
     return numbers
 
 

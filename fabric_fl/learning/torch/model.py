@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import copy
 import hashlib
+import logging
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from fnmatch import fnmatchcase
@@ -20,6 +21,7 @@ import numpy as np
 from fabric_fl.aggregation import BlobError, Layout, ModelBlob, Tensors
 from fabric_fl.learning.arrays import Array
 from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.metrics import require_probabilities
 from fabric_fl.learning.model import ModelDescription, ModelRequest
 from fabric_fl.learning.probe import Probe, fixed_numbers
 from fabric_fl.learning.starting_models import MOST_UNITS
@@ -29,6 +31,8 @@ from fabric_fl.learning.torch.runtime import adapters, pytorch
 from fabric_fl.learning.trainer import TrainingTask
 from fl_chaincode.records import Task
 from hlf.machine.strictyaml import Field
+
+logger = logging.getLogger(__name__)
 
 _STATISTICS = ("running_mean", "running_var")
 _PLAIN_MEAN = {"step": "fedavg", "learning_rate": "1"}
@@ -54,6 +58,12 @@ class TaskModule:
     def __init__(self, net: Any, recipe: Recipe) -> None:
         if not isinstance(net, pytorch().nn.Module):
             raise ModelError(f"the model is a {type(net).__name__}, not a torch.nn.Module", code="FL-MODEL-SHAPE")
+        if any(map(pytorch().nn.parameter.is_lazy, net.parameters())):
+            raise ModelError(
+                "the module has lazy layers, whose weights do not exist yet",
+                code="FL-MODEL-SHAPE",
+                remedy="Call the module once with a batch before you pass it.",
+            )
         self.called, net = net, _unwrapped(net)
         self.net = net
         self._takes_words = recipe.probe.high is not None
@@ -176,6 +186,12 @@ class TaskModule:
                 known[name].copy_(torch.from_numpy(_probing(name, tuple(known[name].shape), place + 1)))
             try:
                 return np.asarray(outputs_of(net(torch.from_numpy(probe.inputs()))).float().numpy())
+            except NotImplementedError as error:
+                raise ModelError(
+                    f"the module cannot be called: {error}",
+                    code="FL-MODEL-SHAPE",
+                    remedy="Give it a method `forward` that returns its outputs. A LightningModule needs one, too.",
+                ) from error
             except (RuntimeError, ValueError, TypeError, IndexError) as error:
                 raise ModelError(
                     f"the module does not take inputs of the shape {list(probe.shape)}: {error}",
@@ -209,13 +225,15 @@ class TaskModule:
 
 
 def _unwrapped(net: Any) -> Any:
-    """Return the module inside of what makes it faster, which gives its parameters other names."""
+    """Return the module inside a wrapper, which gives its parameters other names."""
     parallel = pytorch().nn.parallel
     while True:
         if isinstance(net, parallel.DataParallel | parallel.DistributedDataParallel):
             net = net.module
         elif isinstance(getattr(net, "_orig_mod", None), pytorch().nn.Module):  # of torch.compile
             net = net._orig_mod
+        elif type(net).__module__.startswith("peft.") and hasattr(net, "get_base_model"):  # of get_peft_model
+            net = net.get_base_model()
         else:
             return net
 
@@ -252,6 +270,8 @@ def made_module(recipe: Recipe, allow: Collection[str] = ()) -> Any:
 def module_of(architecture: str, model: ModelBlob, net: Any = None) -> Any:
     """Return a task's module with a committed model's weights: `net`, or one that its factory makes.
 
+    Adapters are merged into their layers.
+
     Raises:
         ModelError: Its factory is not allowed, or makes another module than the sponsor's.
     """
@@ -259,7 +279,18 @@ def module_of(architecture: str, model: ModelBlob, net: Any = None) -> Any:
     module = TaskModule(made_module(recipe) if net is None else net, recipe)
     module.require(recipe, model.layout)
     module.load(model)
-    return module.net.eval()
+    return with_merged_adapters(module.net).eval()
+
+
+def with_merged_adapters(net: Any) -> Any:
+    """Merge a module's adapters into their layers, so that it can be saved and loaded like the original."""
+    for prefix, layer in list(net.named_modules()):
+        if hasattr(layer, "merge") and hasattr(layer, "get_base_layer"):
+            layer.merge()
+            parent, _, name = prefix.rpartition(".")
+            setattr(net.get_submodule(parent), name, layer.get_base_layer())
+    vars(net).pop("peft_config", None)
+    return net
 
 
 def committed_module(task: Task, model: ModelBlob, net: Any = None) -> Any:
@@ -322,6 +353,11 @@ def describe_torch_model(  # noqa: D417 - the rest stands in Recipe
     answers = module.answers(probe)
     if not np.isfinite(answers).all():
         raise ModelError("the module answers with NaN or infinity", code="FL-MODEL-SHAPE")
+    require_probabilities(loss, answers)
+    if loss.endswith("categorical_crossentropy_from_logits") and _are_probabilities(answers):
+        logger.warning(
+            "the module ends in a softmax, and %s applies one again, which slows learning: remove the module's", loss
+        )
     if classes and (not loss.startswith("sparse_") or answers.shape[1] != len(classes)):
         raise ModelError(
             f"there are names of {len(classes)} classes, and the module has {answers.shape[1]} outputs for {loss}",
@@ -336,6 +372,10 @@ def describe_torch_model(  # noqa: D417 - the rest stands in Recipe
         raise ModelError(f"the weights cannot be sent: {error.message}", code="FL-MODEL-SHAPE") from error
     task = {"server": dict(_PLAIN_MEAN)} if module.has_statistics else {}
     return ModelDescription(KIND, described.to_text(), loss, initial, task)
+
+
+def _are_probabilities(outputs: Array) -> bool:
+    return outputs.ndim > 1 and outputs.min() >= 0 and bool(np.allclose(outputs.sum(axis=1), 1, atol=1e-4))
 
 
 def describe_requested(request: ModelRequest) -> ModelDescription:

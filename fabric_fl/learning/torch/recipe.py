@@ -31,8 +31,17 @@ FACTORY = r"[A-Za-z_]\w*(\.[A-Za-z_]\w*)*:[A-Za-z_]\w*"
 
 _WORD = re.compile(r"[A-Za-z0-9_-]{1,64}")
 _LAYERS = re.compile(r"[A-Za-z0-9_.-]{1,200}")
-_LORA: Mapping[str, type] = {"r": int, "lora_alpha": int, "lora_dropout": float, "target_modules": list}
-_ADAPTERS = "Whoever makes the task writes them as in `lora: {r: 8, target_modules: [q_proj]}`."
+_LORA: Mapping[str, tuple[type, ...]] = {
+    "r": (int,),
+    "target_modules": (list, tuple, str),
+    "lora_alpha": (int, float),
+    "lora_dropout": (int, float),
+    "use_rslora": (bool,),
+}
+_ADAPTERS = (
+    "Write them as in `lora: {r: 8, target_modules: [q_proj]}`. For PEFT's `modules_to_save`, name these layers in "
+    '`trained`, as in `trained: ["classifier.*"]`.'
+)
 
 
 @dataclass(frozen=True)
@@ -212,17 +221,17 @@ def _require_plain(value: Any) -> None:
 def _require_adapters(lora: Any) -> None:
     if not isinstance(lora, Mapping) or not {"r", "target_modules"} <= set(lora) <= set(_LORA):
         raise ModelError(
-            "adapters take r and target_modules, and may take lora_alpha and lora_dropout",
+            "adapters take r and target_modules, and may take lora_alpha, lora_dropout and use_rslora",
             code="FL-MODEL-OPTION",
             remedy=_ADAPTERS,
         )
     for name, value in lora.items():
-        wanted = (int, float) if _LORA[name] is float else (_LORA[name], tuple) if _LORA[name] is list else _LORA[name]
-        if not isinstance(value, wanted) or isinstance(value, bool):
+        if type(value) not in _LORA[name] or (isinstance(value, str) and value != "all-linear"):
             raise ModelError(
                 f"the adapters' {name} is not valid: {str(value)[:80]!r}", code="FL-MODEL-OPTION", remedy=_ADAPTERS
             )
-    if not all(isinstance(layer, str) and _LAYERS.fullmatch(layer) for layer in lora["target_modules"]):
+    layers = () if isinstance(lora["target_modules"], str) else lora["target_modules"]
+    if not all(isinstance(layer, str) and _LAYERS.fullmatch(layer) for layer in layers):
         raise ModelError("target_modules are names of layers, such as q_proj", code="FL-MODEL-OPTION", remedy=_ADAPTERS)
 
 

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import copy
 import logging
+import os
+import random
 import threading
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from contextlib import AbstractContextManager, contextmanager, nullcontext
-from dataclasses import dataclass, field
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from typing import Any, Literal
 
 import numpy as np
@@ -15,15 +16,17 @@ import numpy as np
 from fabric_fl.aggregation import Layout, ModelBlob, Tensors
 from fabric_fl.data import ReadingOptions
 from fabric_fl.learning.arrays import Array
-from fabric_fl.learning.data import require_number
-from fabric_fl.learning.errors import DataError, ModelError, TrainingError
+from fabric_fl.learning.data import class_weights, require_number
+from fabric_fl.learning.errors import DataError, ModelError, OptionError, TrainerError, TrainingError
 from fabric_fl.learning.holding import Holding
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.optimizers import settings_of
 from fabric_fl.learning.torch.data import TorchData, moved
-from fabric_fl.learning.torch.losses import LOSSES
-from fabric_fl.learning.torch.model import TaskModule, made_module
+from fabric_fl.learning.torch.losses import IGNORED, LOSSES
+from fabric_fl.learning.torch.model import TaskModule, made_module, with_merged_adapters
+from fabric_fl.learning.torch.ownloop import Job, OwnLoop
 from fabric_fl.learning.torch.private import learn_with_noise, require_without_statistics
+from fabric_fl.learning.torch.ranks import Team, team_for
 from fabric_fl.learning.torch.recipe import KIND, OWN, Recipe
 from fabric_fl.learning.torch.runtime import pytorch, require_torch
 from fabric_fl.learning.trainer import TrainingTask, TrainResult, require_kind
@@ -43,48 +46,34 @@ OPTIMIZERS: Mapping[str, tuple[str, Mapping[str, float]]] = {
 """PyTorch's classes by their names in tasks, with TensorFlow Federated's defaults for what no task can set."""
 
 
-@dataclass(frozen=True)
-class Job:
-    """What the task fixes for a training loop of one's own.
-
-    Attributes:
-        optimizer: By its name in the task, such as sgd.
-        seed: From which the same call draws the same numbers.
-        device: On which the module is.
-        settings: The optimizer's other settings by their names in the task, such as `momentum`.
-    """
-
-    epochs: int
-    learning_rate: float
-    batch_size: int
-    optimizer: str
-    seed: int
-    device: Any
-    settings: Mapping[str, float] = field(default_factory=dict)
-
-
 class TorchTrainer(Holding):
     """Train and evaluate a PyTorch module on one organisation's data.
 
     Args:
-        data: A pair (features, labels) of arrays; a `Dataset` with a length, which may read from disk; a `DataLoader`
-            of one. Where the task says what columns mean, also a table: a file, a DataFrame, or a database cursor.
+        data: A pair (features, labels) of arrays, or with weights a triple; a `Dataset` with a length, which may read
+            from disk; a `DataLoader` of one. If the task says what columns mean, also a table: a file, a DataFrame, or
+            a database cursor.
         holdout: Likewise, or a share of the data such as 0.2. Scored on, never trained on.
         model: The organisation's own module, which must be the task's; it is trained in place. Without it, the task's
             factory makes one.
         allow: Whole names of factories that may be imported, such as `torchvision.models:resnet18`. Nothing else is.
         loss: Called as `loss(net, batch)`, for tasks with the loss `own`; returns the batch's mean loss.
-        fit: Called as `fit(net, job)`, with a `Job`; trains the module in place, in the place of the built-in loop.
+        fit: Called as `fit(net, job)`, with a `Job`; replaces the built-in loop. It trains the module in place, or
+            returns a trained copy.
         device: Where it computes; left out, a GPU where there is one.
         autocast: `bfloat16` trains with half the memory, and less exactly.
         accumulate: In so many parts a batch is computed, where it does not fit into memory.
         workers: So many processes read a data set.
         reading: What a table leaves open.
+        class_weight: How much the examples of a class count in training, by its number.
 
     Raises:
         LearningUnavailableError: PyTorch is not installed.
         DataError: The data cannot be used.
+        OptionError: An option cannot be used.
     """
+
+    corrects_drift = True
 
     def __init__(
         self,
@@ -100,15 +89,21 @@ class TorchTrainer(Holding):
         accumulate: int = 1,
         workers: int = 0,
         reading: ReadingOptions | None = None,
+        class_weight: Mapping[int, float] | None = None,
     ) -> None:
         require_torch()
         if autocast not in (None, "bfloat16") or accumulate < 1:
-            raise ValueError("autocast is bfloat16 or None, and accumulate at least 1")
+            raise OptionError(
+                "autocast is bfloat16 or None, and accumulate at least 1",
+                remedy="For float16, which needs a GradScaler, train with a `fit` of your own.",
+            )
+        self._class_weight = class_weight or None
+        self._team: Team | None = None
         self._workers = workers
         super().__init__(data, holdout, reading)
         self._allow = allow
-        self._own, self._loss, self._fit = model, loss, fit
-        self._device = pytorch().device(device or _fastest())
+        self._own, self._loss, self._fit = model, loss, None if fit is None else OwnLoop(fit)
+        self._device = _device(device)
         self._autocast, self._accumulate = autocast, accumulate
         self._key: tuple[str, Layout] | None = None
         self._module: TaskModule | None = None
@@ -126,6 +121,7 @@ class TorchTrainer(Holding):
         """
         self._read(task)
         require_number(len(self._data), task.max_examples)
+        self._require_usable(task)
         if self._fit is None:
             require_optimizer(task.optimizer)
         module = self._prepared(task, model)
@@ -144,6 +140,8 @@ class TorchTrainer(Holding):
                 if task.loss.startswith("sparse_"):
                     _compare_classes(Recipe.from_text(task.architecture).classes, data.classes, outputs.shape[1])
                 data.read_all(task.batch_size)
+        if self._fit is None and task.loss != OWN:
+            self._warn_of_idle_weights(task, module)
 
     def num_examples(self, task: TrainingTask) -> int:
         """How many examples there are to train on, which a masked task asks before the first round."""
@@ -152,21 +150,30 @@ class TorchTrainer(Holding):
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
         """Train from these weights. On a processor, with as many threads, the same call gives the same bits."""
-        self._read(task)
-        module = self._prepared(task, model)
-        module.load(model)
-        with self._seeded(seed):
-            if task.privacy is not None:
-                learn_with_noise(task, module, self._data, self._device)
-            elif self._fit is None:
-                self._learn(task, module, seed)
-            else:
-                self._learn_as_they_do(task, module, seed)
-        arrays = module.weights()
+        if self._team is not None and task.privacy is None:  # Noise is drawn in one process.
+            self._team.ask(task, model, seed)
+        arrays = self._train(task, model, seed).weights()
         if not all(np.isfinite(array).all() for array in arrays):
             raise _not_finite(self._data, "training diverged: the weights are not finite any more")
         delta = (initial - array for initial, array in zip(model.tensors.arrays(), arrays, strict=True))
         return TrainResult(Tensors(dict(zip(model.tensors.names, delta, strict=True))), len(self._data))
+
+    @contextmanager
+    def together(self, name: str) -> Iterator[bool]:
+        """Train with all ranks that `torchrun` has started; yield whether this one speaks to the ledger."""
+        team = team_for(name) if self._team is None else None  # A task may take part in others on its way.
+        if team is None:
+            yield True
+            return
+        self._team = team
+        try:
+            if team.rank:
+                team.follow(self._train)
+            yield not team.rank
+            if not team.rank:
+                team.release()  # not after an error: the others may be waiting in a step, and torchrun ends them
+        finally:
+            self._team = None
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
         """Loss, where there are classes accuracy, and the task's metrics on the holdout; of an own loss, that alone."""
@@ -202,10 +209,10 @@ class TorchTrainer(Holding):
         return len(self._held_out())
 
     def module(self, task: TrainingTask, model: ModelBlob) -> Any:
-        """Return a `torch.nn.Module` of its own with these weights, in `eval()`, on the processor."""
+        """Return a separate `torch.nn.Module` with these weights and merged adapters, in `eval()`, on the processor."""
         module = self._prepared(task, model)
         module.load(model)
-        return copy.deepcopy(module.net).to("cpu").eval()
+        return with_merged_adapters(copy.deepcopy(module.net).to("cpu")).eval()
 
     def close(self) -> None:
         """Forget the module that the task's factory made."""
@@ -215,7 +222,10 @@ class TorchTrainer(Holding):
         return TorchData(data, self._workers)
 
     def _to_score_on(self, data: Any) -> TorchData:
-        return TorchData(data, self._workers)
+        held_out = TorchData(data, self._workers)
+        if held_out.weights is not None:
+            raise DataError("a holdout has no weights", code="FL-DATA-WEIGHTS")
+        return held_out
 
     def _prepared(self, task: TrainingTask, model: ModelBlob) -> TaskModule:
         """Return the task's module, compared with the sponsor's once."""
@@ -237,20 +247,43 @@ class TorchTrainer(Holding):
         self._key, self._module = (task.architecture, model.layout), module
         return module
 
+    def _train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TaskModule:
+        """Train the task's module from these weights, and return it."""
+        self._read(task)
+        module = self._prepared(task, model)
+        module.load(model)
+        with self._seeded(seed + (0 if self._team is None else self._team.rank)), _naming_memory():
+            if task.privacy is not None:
+                learn_with_noise(task, module, self._data, self._device)
+            elif self._fit is None:
+                self._learn(task, module, seed)
+            else:
+                self._learn_as_they_do(task, module, seed)
+        return module
+
     def _learn(self, task: TrainingTask, module: TaskModule, seed: int) -> None:
         module.train()
         learnt = [part for _, part in module.parts() if part.requires_grad]
         optimizer = make_optimizer(task.optimizer, float(task.learning_rate), learnt, task.settings)
+        penalty = _Penalty(task, module)
         batches = self._data.shuffled(task.batch_size, seed, task.epochs)
+        own = batches if self._team is None else [batch[self._team.rank :: self._team.size] for batch in batches]
         # a data set gives the parts one by one, so that no more than one lies in memory
         # and two in each at least, because normalisations cannot learn from one
-        parts = [np.array_split(batch, max(1, min(self._accumulate, len(batch) // 2))) for batch in batches]
+        parts = [
+            np.array_split(batch, max(1, min(self._accumulate, len(batch) // 2))) if len(batch) else [] for batch in own
+        ]
         read = self._data.batches([part for split in parts for part in split])
-        for split in parts:
+        for batch, split in zip(batches, parts, strict=True):
             optimizer.zero_grad()
             for part in split:
-                loss, _, _ = self._forward(task, module, moved(next(read), self._device))
-                (loss * (len(part) / sum(map(len, split)))).backward()
+                weights = None if self._data.weights is None else self._data.weights[part]
+                loss, _, _ = self._forward(task, module, moved(next(read), self._device), weights, is_training=True)
+                (loss * (len(part) / len(batch))).backward()
+            if self._team is not None:
+                self._team.add_gradients(learnt)
+            if task.algorithm is not None:
+                penalty().backward()
             optimizer.step()
 
     def _learn_as_they_do(self, task: TrainingTask, module: TaskModule, seed: int) -> None:
@@ -260,9 +293,14 @@ class TorchTrainer(Holding):
         frozen = [(name, part.detach().clone()) for name, part in module.frozen()]
         learnt = {name for name, part in module.net.named_parameters() if part.requires_grad}
         module.train()
-        settings = settings_of(task.optimizer, task.settings)
-        job = Job(task.epochs, float(task.learning_rate), task.batch_size, task.optimizer, seed, self._device, settings)
-        self._fit(module.called, job)
+        fixed = (task.epochs, float(task.learning_rate), task.batch_size, task.optimizer, seed, self._device)
+        penalty = _Penalty(task, module)
+        self._fit(module.called, Job(*fixed, settings_of(task.optimizer, task.settings), task.round, penalty))
+        if task.algorithm is not None and not penalty.is_used:
+            raise TrainerError(
+                f"the task trains with {task.algorithm}, but `fit` has not called `job.penalty()`",
+                remedy="Add `job.penalty()` to the loss of each step. Nothing was sent.",
+            )
         module.net.to(self._device)
         for name, part in module.net.named_parameters():
             part.requires_grad_(name in learnt)
@@ -271,13 +309,60 @@ class TorchTrainer(Holding):
             for name, part in frozen:
                 now[name].copy_(part)
 
-    def _forward(self, task: TrainingTask, module: TaskModule, batch: Any) -> tuple[Any, Any, Any]:
+    def _require_usable(self, task: TrainingTask) -> None:
+        """Reject what was given for the built-in loop or loss if the task would not use it."""
+        has_weights = self._data.weights is not None or self._class_weight is not None
+        if has_weights and (self._fit is not None or task.loss == OWN or task.privacy is not None):
+            raise DataError(
+                "weights of examples or classes count only with the built-in loop and loss, and without noise",
+                code="FL-DATA-WEIGHTS",
+                remedy="Leave out the weights, or apply them in your own `fit` or `loss`.",
+            )
+        if self._data.has_repeats and self._fit is None:
+            raise DataError(
+                "the DataLoader's sampler repeats examples in a way that the built-in loop cannot imitate",
+                code="FL-DATA-TYPE",
+                remedy="Use a WeightedRandomSampler or a Subset, or train with a `fit` of your own.",
+            )
+
+    def _warn_of_idle_weights(self, task: TrainingTask, module: TaskModule) -> None:
+        """Name the weights that the built-in loop would never change, such as those of a second head."""
+        module.train()
+        (batch,) = self._data.batches([np.arange(min(2, len(self._data)))])
+        learnt = [(name, part) for name, part in module.parts() if part.requires_grad]
+        with self._seeded(0), suppress(DataError):  # A normalisation cannot train on a single example.
+            loss, _, _ = self._forward(task, module, moved(batch, self._device))
+            slopes = pytorch().autograd.grad(loss, [part for _, part in learnt], allow_unused=True)
+            if idle := [name for (name, _), slope in zip(learnt, slopes, strict=True) if slope is None]:
+                _log.warning(
+                    "these weights did not affect the loss of two examples, and may never be trained: %s. The "
+                    "built-in loss uses only the module's first output; a task with the loss `own` can use all",
+                    ", ".join(idle[:6]) + (f" and {len(idle) - 6} more" if len(idle) > 6 else ""),
+                )
+
+    def _weights(self, labels: Any, weights: Array | None) -> Any:
+        """Return how much each example of a batch counts, by its own weight and its class; None if all count 1."""
+        if self._class_weight is not None:
+            if labels.numel() > len(labels) and not labels.is_floating_point():
+                message, remedy = "class_weight needs one class for each example", "Weight them in your own `loss`."
+                raise DataError(message, code="FL-DATA-WEIGHTS", remedy=remedy)
+            weights = (1 if weights is None else weights) * class_weights(labels.cpu().numpy(), self._class_weight)
+        return None if weights is None else pytorch().tensor(weights, dtype=pytorch().float32, device=self._device)
+
+    def _forward(
+        self,
+        task: TrainingTask,
+        module: TaskModule,
+        batch: Any,
+        weights: Array | None = None,
+        is_training: bool = False,
+    ) -> tuple[Any, Any, Any]:
         """Return a batch's mean loss, and outputs and labels where the task knows the loss."""
         if task.loss == OWN:
             assert self._loss is not None
             with self._precision():
                 return self._loss(module.called, batch), None, None
-        if not isinstance(batch, list) or len(batch) != 2:
+        if not isinstance(batch, list | tuple) or len(batch) != 2:
             raise DataError(
                 "the data set's elements are not pairs (features, labels)",
                 code="FL-DATA-SHAPE",
@@ -293,7 +378,11 @@ class TorchTrainer(Holding):
             shape = list(getattr(features, "shape", ()))
             message = f"the model does not take examples of the shape {shape[1:]}: {str(error).splitlines()[0]}"
             raise DataError(message, code="FL-DATA-SHAPE") from error
-        return LOSSES[task.loss](outputs, labels), outputs, labels
+        return (
+            LOSSES[task.loss](outputs, labels, self._weights(labels, weights) if is_training else None),
+            outputs,
+            labels,
+        )
 
     def _over_holdout(self, task: TrainingTask, model: ModelBlob) -> Iterator[tuple[Any, Any, Any, float]]:
         """Yield of each batch its mean loss, outputs, labels and share of the holdout."""
@@ -301,9 +390,12 @@ class TorchTrainer(Holding):
         held_out, module = self._held_out(), self._prepared(task, model)
         module.load(model)
         module.net.eval()
-        chosen = held_out.in_order(task.batch_size * 4)
-        for numbers, batch in zip(chosen, held_out.batches(chosen), strict=True):
-            yield *self._forward(task, module, moved(batch, self._device)), len(numbers) / len(held_out)
+        # Gradients take as much memory as in training. Without them, four times as many examples fit.
+        size = -(-task.batch_size // self._accumulate) * (1 if pytorch().is_grad_enabled() else 4)
+        chosen = held_out.in_order(size)
+        with _naming_memory():
+            for numbers, batch in zip(chosen, held_out.batches(chosen), strict=True):
+                yield *self._forward(task, module, moved(batch, self._device)), len(numbers) / len(held_out)
 
     def _measured(self, task: TrainingTask, model: ModelBlob) -> tuple[float, Array, Array]:
         """Return the holdout's mean loss, answers `[n, …, classes]` and labels, both empty for an own loss."""
@@ -316,7 +408,11 @@ class TorchTrainer(Holding):
                     labels.append(_labels_like(outputs, given.cpu().numpy(), task.loss))
         if len(answers) == 1:
             return total, answers[0], labels[0]
-        return total, np.concatenate(answers[1:]), np.concatenate(labels[1:])
+        said, true = np.concatenate(answers[1:]), np.concatenate(labels[1:])
+        if task.loss.startswith("sparse_") and (true == IGNORED).any():
+            counted = true.reshape(said.shape[:-1]) != IGNORED
+            return total, said[counted], true.reshape(counted.shape)[counted]
+        return total, said, true
 
     def _precision(self) -> AbstractContextManager[Any]:
         if self._autocast is None:
@@ -331,13 +427,68 @@ class TorchTrainer(Holding):
         kind = self._device.type
         devices, forked = ((), "cuda") if kind == "cpu" else (None, kind)
         with _drawing, torch.random.fork_rng(devices, device_type=forked):
+            before = random.getstate(), np.random.get_state()  # Data sets augment with these, too.
             torch.manual_seed(seed)
-            yield
+            random.seed(seed)
+            np.random.seed(seed % 2**32)
+            try:
+                yield
+            finally:
+                random.setstate(before[0])
+                np.random.set_state(before[1])
 
 
-def _fastest() -> Any:
-    accelerator = getattr(pytorch(), "accelerator", None)
-    return accelerator.current_accelerator() if accelerator is not None and accelerator.is_available() else "cpu"
+class _Penalty:
+    """The term whose gradient is FedProx's pull towards a module's present weights, or SCAFFOLD's correction.
+
+    Attributes:
+        is_used: Whether it was called.
+    """
+
+    def __init__(self, task: TrainingTask, module: TaskModule) -> None:
+        parts = [] if task.algorithm is None else [part for _, part in module.parts()]
+        corrections = [0.0] * len(parts) if task.correction is None else task.correction.arrays()
+        self._terms = [
+            (part, part.detach().clone(), part.new_tensor(correction))
+            for part, correction in zip(parts, corrections, strict=True)
+            if part.requires_grad
+        ]
+        self._mu = task.mu
+        self.is_used = False
+
+    def __call__(self) -> Any:
+        self.is_used = True
+        return sum(
+            ((now - first) * (self._mu / 2 * (now - first) - correction)).sum()
+            for now, first, correction in self._terms
+        )
+
+
+@contextmanager
+def _naming_memory() -> Iterator[None]:
+    try:
+        yield
+    except pytorch().OutOfMemoryError as error:
+        raise TrainingError(
+            f"the device is out of memory: {str(error).splitlines()[0]}",
+            code="FL-TRAIN-MEMORY",
+            remedy="Give the trainer a larger `accumulate`, which divides each batch in training and in scoring.",
+        ) from error
+
+
+def _device(given: Any) -> Any:
+    """Return the device that is named; by default a GPU if there is one, under `torchrun` that of this rank."""
+    torch = pytorch()
+    if given is None and (accelerator := getattr(torch, "accelerator", None)) and accelerator.is_available():
+        index = int(os.environ["LOCAL_RANK"]) if "LOCAL_RANK" in os.environ else None
+        return torch.device(accelerator.current_accelerator().type, index)
+    try:
+        return torch.device(given or "cpu")
+    except (RuntimeError, TypeError) as error:
+        raise OptionError(
+            f"{given!r} is not one device",
+            remedy='Name one, such as "cuda:0". For several GPUs, start the program with torchrun: see docs/models.md.',
+        ) from error
 
 
 def _classes_last(array: Array) -> Array:

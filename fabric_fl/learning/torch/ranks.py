@@ -1,0 +1,121 @@
+"""Several processes that train for one organisation, as `torchrun` starts them.
+
+Only rank 0 takes part in the task. It sends each round's work to the other ranks, and all train at the same time.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import os
+from collections import Counter
+from collections.abc import Callable, Iterable
+from dataclasses import fields, replace
+from datetime import timedelta
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.aggregation import ModelBlob, decode_model, encode
+from fabric_fl.learning.torch.runtime import pytorch
+from fabric_fl.learning.trainer import TrainingTask
+
+logger = logging.getLogger(__name__)
+
+_MEETING = timedelta(seconds=60)
+_BETWEEN_ROUNDS = timedelta(days=365)  # Other organisations may keep a task waiting for a long time.
+_meetings: Counter[str] = Counter()
+
+
+def rank() -> int:
+    """Return this process's rank; 0 if it is the only one."""
+    return int(os.environ.get("RANK", "0")) if world_size() > 1 else 0
+
+
+def world_size() -> int:
+    """Return how many processes were started together."""
+    return int(os.environ.get("WORLD_SIZE", "1")) if "MASTER_ADDR" in os.environ else 1
+
+
+class Team:
+    """All ranks, once they have met.
+
+    Attributes:
+        rank: This process's.
+        size: How many there are.
+    """
+
+    def __init__(self) -> None:
+        distributed = pytorch().distributed
+        if not distributed.is_initialized():
+            distributed.init_process_group("gloo")
+        self.rank, self.size = rank(), world_size()
+        self._group = distributed.new_group(backend="gloo", timeout=_BETWEEN_ROUNDS)
+
+    def ask(self, task: TrainingTask, model: ModelBlob, seed: int) -> None:
+        """Let the other ranks train this round, too. Rank 0 calls it."""
+        facts = {field.name: getattr(task, field.name) for field in fields(task) if field.name != "correction"}
+        self._broadcast(json.dumps([facts, seed]).encode())
+        self._broadcast(encode(model))
+        self._broadcast(b"" if task.correction is None else encode(ModelBlob(task.correction.astype(np.float32))))
+
+    def follow(self, train: Callable[[TrainingTask, ModelBlob, int], object]) -> None:
+        """Train whatever rank 0 asks for, until it releases this rank."""
+        while asked := self._broadcast():
+            facts, seed = json.loads(asked)
+            facts |= {"metrics": tuple(facts["metrics"]), "settings": tuple(map(tuple, facts["settings"]))}
+            model, correction = decode_model(self._broadcast()), self._broadcast()
+            task = replace(TrainingTask(**facts), correction=decode_model(correction).tensors if correction else None)
+            train(task, model, seed)
+
+    def release(self) -> None:
+        """Let the other ranks go on with their program. Rank 0 calls it."""
+        self._broadcast(b"")
+
+    def add_gradients(self, parameters: Iterable[Any]) -> None:
+        """Replace each rank's gradients by the sum of all. A rank without examples in a step adds zeros."""
+        torch = pytorch()
+        for parameter in parameters:
+            if parameter.grad is None:
+                parameter.grad = torch.zeros_like(parameter)
+            torch.distributed.all_reduce(parameter.grad)
+
+    def _broadcast(self, content: bytes = b"") -> bytes:
+        """Return the bytes that rank 0 gives, on every rank."""
+        torch = pytorch()
+        length = torch.tensor([len(content)])
+        torch.distributed.broadcast(length, 0, self._group)
+        if not int(length):
+            return b""
+        data = torch.frombuffer(bytearray(content if self.rank == 0 else int(length)), dtype=torch.uint8)
+        torch.distributed.broadcast(data, 0, self._group)
+        return bytes(data.numpy())
+
+
+def team_for(name: str) -> Team | None:
+    """Return the team of all ranks if each of them asks for it under this name within a minute; otherwise None.
+
+    Ranks do not meet if each is another organisation, or if a program coordinates them itself.
+    """
+    return Team() if world_size() > 1 and _have_met(name) else None
+
+
+def _have_met(name: str) -> bool:
+    distributed = pytorch().distributed
+    if distributed.is_initialized():
+        store = distributed.distributed_c10d._get_default_store()
+    else:
+        store, _, _ = next(distributed.rendezvous("env://", timeout=_MEETING))
+    _meetings[name] += 1
+    key = f"fabric-fl/{os.environ.get('TORCHELASTIC_RESTART_COUNT', '0')}/{name}/{_meetings[name]}"
+    store.set(f"{key}/{rank()}", "here")
+    try:
+        store.wait([f"{key}/{other}" for other in range(world_size())], _MEETING)
+        seen = "together"
+    except RuntimeError:  # The time is up.
+        seen = "apart"
+    # The first rank that knows decides for all.
+    if store.compare_set(key, "", seen) == b"together":
+        return True
+    logger.warning("not all %d ranks take part in %s, so rank %d trains without the others", world_size(), name, rank())
+    return False

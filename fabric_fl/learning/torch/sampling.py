@@ -1,0 +1,50 @@
+"""Which examples a `DataLoader` uses. Its sampler may separate training from validation, or favour rare classes."""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from fabric_fl.learning.arrays import Array
+from fabric_fl.learning.torch.runtime import pytorch
+
+
+class Sampled(NamedTuple):
+    """A loader's examples.
+
+    Attributes:
+        dataset: The examples that it can draw.
+        chances: Each one's probability of being drawn; None if an epoch has each example once.
+        draws: Number of draws in an epoch; None for the number of examples.
+        has_repeats: Whether an unknown sampler repeats examples, which the built-in loop cannot imitate.
+    """
+
+    dataset: Any
+    chances: Array | None = None
+    draws: int | None = None
+    has_repeats: bool = False
+
+
+def sampled(loader: Any) -> Sampled:
+    """Return the examples of a `DataLoader` whose data set has a length."""
+    data, dataset = pytorch().utils.data, loader.dataset
+    is_usual = loader.batch_sampler is None or type(loader.batch_sampler) is data.BatchSampler
+    sampler = loader.batch_sampler.sampler if is_usual and loader.batch_sampler is not None else loader.sampler
+    if is_usual and isinstance(sampler, data.SequentialSampler | data.DistributedSampler):
+        return Sampled(dataset)
+    if is_usual and isinstance(sampler, data.RandomSampler):
+        if not sampler.replacement and len(sampler) == len(dataset):
+            return Sampled(dataset)
+        return Sampled(dataset, np.full(len(dataset), 1 / len(dataset)), len(sampler))
+    if is_usual and isinstance(sampler, data.WeightedRandomSampler):
+        weights = np.asarray(sampler.weights, np.float64)
+        drawn = np.flatnonzero(weights)
+        return Sampled(_some(dataset, drawn), weights[drawn] / weights.sum(), len(sampler))
+    indices = list(sampler) if is_usual else [index for batch in loader.batch_sampler for index in batch]
+    drawn = np.unique([int(index) for index in indices])
+    return Sampled(_some(dataset, drawn), has_repeats=len(drawn) < len(indices))
+
+
+def _some(dataset: Any, indices: Array) -> Any:
+    return dataset if len(indices) == len(dataset) else pytorch().utils.data.Subset(dataset, indices.tolist())

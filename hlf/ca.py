@@ -1,4 +1,4 @@
-"""A client of Fabric CA, over fabric-sdk-py's ``hfc.fabric_ca`` (the extra ``[ca]``).
+"""A client of Fabric CA, over fabric-sdk-py's ``hfc.fabric_ca``.
 
 What that library (1.0.0) gets wrong is corrected here: it authenticates in a way that Fabric CA 1.4 gave up, sends
 no CA name with some requests, never gives up waiting, and reports failures as text.

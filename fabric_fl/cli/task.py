@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from fabric_fl.ledger import FLLedger
     from fabric_fl.ledger.status import TaskStatus
     from fabric_fl.ledger.waiting import Stopped
+    from fabric_fl.models import CommittedModel
     from fl_chaincode.records import Task
 
 _COMMAND = "  fabric-fl "
@@ -62,7 +63,7 @@ def create(file: Path, wait: bool, plain: bool, accept: bool, profile: Path, out
     Where the file names a schema, the participants first count their data in a task of its own: the same command again
     creates the task itself.
     """
-    from fabric_fl.coordinator import count_data, create_task, read_task_file
+    from fabric_fl.coordinator import count_data, create_task
     from fabric_fl.countingtask import counting_of
     from fabric_fl.explain.budgets import noise_told
     from fabric_fl.explain.duties import command_line
@@ -70,7 +71,7 @@ def create(file: Path, wait: bool, plain: bool, accept: bool, profile: Path, out
     from fabric_fl.ledger.maskedtasks import MaskedTasks
     from fabric_fl.tasks.creating import checked_draft
 
-    draft = _told(read_task_file(file), plain)
+    draft = _read(file, profile, plain)
     with open_session(profile) as session:
         draft, notes = checked_draft(session.ledger, session.msp_id, draft, accept=accept)
         _tell_notes(notes)
@@ -161,7 +162,7 @@ def replace(file: Path, plain: bool, accept: bool, profile: Path, out: Output) -
 
     After `cancer` comes `cancer-2`: a task never changes. Where FILE says nothing new, nothing happens.
     """
-    from fabric_fl.coordinator import read_task_file, replace_task
+    from fabric_fl.coordinator import replace_task
     from fabric_fl.explain.following import newest_of
     from fabric_fl.tasks.replacing import counted_again
     from fabric_fl.tasks.resolving import resolve
@@ -169,7 +170,7 @@ def replace(file: Path, plain: bool, accept: bool, profile: Path, out: Output) -
     def waits(old: str) -> None:
         click.echo(f"{old} ends with its round; its budget pays for the new task, which waits for it.", err=True)
 
-    draft = _told(read_task_file(file), plain)
+    draft = _read(file, profile, plain)
     with open_session(profile) as session:
         draft = resolve(session.ledger, draft, newest_of(session.ledger, draft.spec["id"]))
         ready = counted_again(session.ledger, session.store, session.reader, draft)
@@ -336,10 +337,17 @@ def elect(task: str, organisations: tuple[str, ...], q: int, profile: Path, out:
     out.text(done.said, done.record.to_json())
 
 
-def _told(draft: TaskDraft, plain: bool) -> TaskDraft:
-    """Print the notes on a task's file; leave out its masks where people want it plain."""
-    for note in draft.notes:
-        click.echo(f"note: {note}", err=True)
+def _read(file: Path, profile: Path, plain: bool) -> TaskDraft:
+    """Read a task file and print its notes; with `plain`, leave out its masks. Only `model: {from: …}` connects."""
+    from fabric_fl.coordinator import read_task_file
+    from fabric_fl.tasks.earlier import fetch_model
+
+    def fetch(earlier: str, number: int | None) -> CommittedModel:
+        with open_session(profile) as session:
+            return fetch_model(session.ledger, session.reader, earlier, number)
+
+    draft = read_task_file(file, fetch)
+    _tell_notes(draft.notes)
     return draft.plain() if plain else draft
 
 

@@ -5,9 +5,11 @@ import threading
 import numpy as np
 import pytest
 import waiting
+from click.testing import CliRunner
 
 import fabric_fl as fl
 from fabric_fl.aggregation import Tensors
+from fabric_fl.cli import main
 from fabric_fl.learning import ModelError, NumpyTrainer, TrainerError, TrainingTask, TrainResult, describe_mlp
 from fabric_fl.ledger import LedgerRefused
 from fabric_fl.tasks.taskfile import TaskFileError
@@ -123,7 +125,7 @@ def test_own_layers_stay_with_each_organisation_also_after_a_restart(network):
             assert said.item() == pytest.approx(bias[name], abs=1e-5)
 
 
-def test_a_task_starts_from_an_earlier_model(network):
+def test_a_task_starts_from_an_earlier_model(network, tmp_path):
     create(network, "before", rounds=2)
     history = network.train("before", DATA).history
 
@@ -134,6 +136,11 @@ def test_a_task_starts_from_an_earlier_model(network):
     np.testing.assert_allclose(network.train("after", DATA).committed.tensors.flat(), by_the_papers(), atol=1e-5)
     with pytest.raises(TaskFileError, match="model"):
         create(network, "never", model={"from": "before", "number": 3})
+
+    (file := tmp_path / "task.yaml").write_text("id: filed\ntrainers: [North]\nmodel: {from: before, number: 1}\n")
+    done = CliRunner().invoke(main, ["task", "create", str(file), "--profile", str(network["North"].profile)])
+    assert done.exit_code == 0, done.output
+    assert network["North"].ledger.task("filed").model.initial == history[0]["digest"]
 
 
 @pytest.mark.parametrize(

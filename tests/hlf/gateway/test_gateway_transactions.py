@@ -124,6 +124,13 @@ def test_a_step_that_takes_too_long_ends_at_its_own_time_limit(contract, server)
     with pytest.raises(EndorseError) as caught:
         contract.new_proposal("Put").endorse(timeout=0.1)
     assert caught.value.grpc_code is grpc.StatusCode.DEADLINE_EXCEEDED
+    assert "no answer within 0.1 s" in str(caught.value)
+    assert "Timeouts(endorse=60)" in caught.value.remedy
+
+
+def test_an_argument_that_is_no_text_is_named(contract):
+    with pytest.raises(TypeError, match="argument 2 of 'Put' has the type int"):
+        contract.submit("Put", "k", 7)
 
 
 @pytest.mark.parametrize(

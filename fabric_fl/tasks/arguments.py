@@ -108,18 +108,19 @@ def _described(brought: Unwrapped, fields: dict[str, Any]) -> ModelDescription:
         raise _error('the loss is missing; add for example loss="sparse_categorical_crossentropy"')
     if is_from(model, "keras", "tf_keras"):
         return describe_keras_model(model, loss_name(loss))
-    from fabric_fl.learning.torch.model import describe_torch_model
+    from fabric_fl.learning.torch.model import describe_torch_model, trained_patterns
 
     if "input" not in fields:
         raise _error("a PyTorch module needs the shape of one example; add for example input=(3, 32, 32)")
     given = fields.pop("input")
     shape, below = (given["shape"], given.get("below")) if isinstance(given, Mapping) else (given, None)
+    trained = () if "lora" in fields else trained_patterns(model)
     return describe_torch_model(
         deepcopy(model),  # Describing freezes layers and adds adapters.
         loss_name(loss),
         tuple(np.atleast_1d(shape).tolist()),
         below=below,
-        trained=tuple(np.atleast_1d(fields.pop("trained", [])).tolist()),
+        trained=tuple(np.atleast_1d(fields.pop("trained", trained)).tolist()),
         lora=fields.pop("lora", None),
         classes=tuple(fields.pop("classes", ())),
     )

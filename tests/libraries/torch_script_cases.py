@@ -1,10 +1,12 @@
 """What people's PyTorch scripts bring. `tests/integration/test_libraries.py` runs this where PyTorch is installed."""
 
 import copy
+import json
 import os
 import random
 import subprocess
 import sys
+from collections import OrderedDict
 from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
@@ -20,7 +22,7 @@ import fabric_fl as fl
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.learning import DataError, ModelError, NumpyTrainer, TorchTrainer, TrainerError, describe_mlp
 from fabric_fl.learning.alone import train_alone
-from fabric_fl.learning.torch.model import describe_torch_model
+from fabric_fl.learning.torch.model import describe_torch_model, trained_patterns
 from fabric_fl.tasks.arguments import draft_of
 
 X = torch.randn(48, 4, generator=torch.Generator().manual_seed(0))
@@ -210,6 +212,46 @@ def test_a_model_of_peft_is_taken_and_comes_back_with_merged_adapters():
 
     np.testing.assert_allclose(plain(X).detach(), trainer.holdout_answers(task, model)[0], atol=1e-5)
     assert not torch.allclose(plain(X), network()(X), atol=1e-3)
+
+
+def drafted_model(net):
+    return draft_of(net, {"id": "task", "trainers": ["Org1MSP"], "input": 4, "loss": LOSS})
+
+
+def test_a_task_trains_what_requires_gradients_in_the_module():
+    from peft import LoraConfig, get_peft_model
+
+    def network(head_seed):
+        torch.manual_seed(0)
+        body = nn.Linear(4, 8)
+        torch.manual_seed(head_seed)
+        return nn.Sequential(OrderedDict(body=body, head=nn.Linear(8, 2)))
+
+    def adapted(head_seed):
+        return get_peft_model(network(head_seed), LoraConfig(r=2, target_modules=["body"], modules_to_save=["head"]))
+
+    net = network(1)
+    net.body.requires_grad_(False)
+    assert json.loads(drafted_model(net).spec["model"]["architecture"])["trained"] == ["head.*"]
+
+    described = describe_torch_model(adapted(1), LOSS, (4,), trained=trained_patterns(adapted(1)))
+    trainer, task = TorchTrainer((X, Y), (X, Y), model=adapted(2)), task_of(described)
+    model = train_alone(trainer, task, "task", "Org1MSP", described.initial, 2)
+    plain = network(3)
+    plain.load_state_dict(trainer.module(task, model).state_dict())
+
+    np.testing.assert_allclose(plain(X).detach(), trainer.holdout_answers(task, model)[0], atol=1e-5)
+    assert not torch.allclose(plain.head.weight, network(1).head.weight, atol=1e-3)
+
+
+def test_a_module_in_double_precision_trains_like_one_in_single():
+    described = describe_torch_model(line().double(), LOSS, (4,))
+    trainer = TorchTrainer((X.double(), Y), model=line().double())
+    trainer.check(task_of(described), described.initial)
+
+    np.testing.assert_allclose(
+        trainer.train(task_of(described), described.initial, 1).delta.flat(), update(), atol=1e-6
+    )
 
 
 def test_pytorchs_losses_and_optimizers_become_the_fields_of_a_task():

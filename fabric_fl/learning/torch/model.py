@@ -136,9 +136,10 @@ class TaskModule:
 
     def taken(self, features: Any) -> Any:
         """Return features as the module takes them: pixels from 0 to 255 have to be numbers with a fraction."""
-        if self._takes_words or not isinstance(features, pytorch().Tensor) or features.is_floating_point():
+        if self._takes_words or not isinstance(features, pytorch().Tensor):
             return features
-        return features.float()
+        precision = _precision(self.net)
+        return features if features.is_floating_point() and precision == pytorch().float32 else features.to(precision)
 
     def train(self) -> None:
         """Let it learn: frozen normalisations stay as they are, because they would drift away from each other."""
@@ -161,11 +162,18 @@ class TaskModule:
             elif isinstance(part, pytorch().Tensor) and last != "num_batches_tracked" and f"{layer}." not in learning:
                 yield name, part
 
-    def digest(self) -> str:
-        """Return SHA-256 over what is frozen: for each `name dtype [shape]`, a line feed, and its bytes."""
+    def digest(self, with_replaced: bool = False) -> str:
+        """Return SHA-256 over what is frozen: for each `name dtype [shape]`, a line feed, and its bytes.
+
+        Args:
+            with_replaced: Include layers that peft has replaced by a trained copy, as earlier versions did. They
+                compute nothing, and a new head's are random.
+        """
         torch = pytorch()
         known = hashlib.sha256()
         for name, part in self.frozen():
+            if ".original_module." in name and not with_replaced:
+                continue
             known.update(f"{name} {str(part.dtype).removeprefix('torch.')} {list(part.shape)}\n".encode())
             known.update(memoryview(part.detach().cpu().contiguous().reshape(-1).view(torch.uint8).numpy()))
         return known.hexdigest()
@@ -173,19 +181,19 @@ class TaskModule:
     def answers(self, probe: Probe) -> Array:
         """Return what the module says of the probe's inputs, with fixed numbers in the place of what travels.
 
-        The module itself stays as it is: what answers is a copy in float32 on the processor.
+        The module itself stays as it is: what answers is a copy on the processor, in float32 or its own float64.
 
         Raises:
             ModelError: It does not take such inputs.
         """
         torch = pytorch()
-        net = copy.deepcopy(self.net).to("cpu").float().eval()
+        net = copy.deepcopy(self.net).to("cpu", _precision(self.net)).eval()
         known = {**dict(net.named_parameters()), **dict(net.named_buffers())}
         with torch.no_grad():
             for place, (name, _) in enumerate(self.parts()):
                 known[name].copy_(torch.from_numpy(_probing(name, tuple(known[name].shape), place + 1)))
             try:
-                return np.asarray(outputs_of(net(torch.from_numpy(probe.inputs()))).float().numpy())
+                return np.asarray(outputs_of(net(self.taken(torch.from_numpy(probe.inputs())))).float().numpy())
             except NotImplementedError as error:
                 raise ModelError(
                     f"the module cannot be called: {error}",
@@ -221,7 +229,31 @@ class TaskModule:
                 code="FL-MODEL-SHAPE",
                 remedy="Build it as the task's sponsor does: `fabric-fl task show TASK --all` has its architecture.",
             )
-        require_alike(recipe, self.digest(), self.answers(recipe.probe))
+        digest = self.digest()
+        require_alike(recipe, digest if digest == recipe.frozen else self.digest(True), self.answers(recipe.probe))
+
+
+def _precision(net: Any) -> Any:
+    """Return float64 for a module that is wholly of that type, and float32 for any other."""
+    torch = pytorch()
+    return torch.float64 if {part.dtype for part in net.parameters()} == {torch.float64} else torch.float32
+
+
+def trained_patterns(net: Any) -> tuple[str, ...]:
+    """Return the field `trained` for the parameters that require gradients; empty if that is the default."""
+    named = dict(_unwrapped(net).named_parameters())
+    plain = {_own_name(name): part.requires_grad for name, part in named.items() if "lora_" not in name}
+    frozen = [name for name, is_trained in plain.items() if not is_trained]
+    if not frozen and len(plain) == len(named):
+        return ()
+    if len(frozen) == len(named):  # A module that was only used for inference so far.
+        return ()
+    patterns = []
+    for name in (name for name, is_trained in plain.items() if is_trained):
+        prefixes = (name[: place + 1] for place, letter in enumerate(name) if letter == ".")
+        whole = (f"{prefix}*" for prefix in prefixes if not any(other.startswith(prefix) for other in frozen))
+        patterns.append(next(whole, name))
+    return tuple(dict.fromkeys(patterns))
 
 
 def _unwrapped(net: Any) -> Any:
@@ -287,8 +319,13 @@ def with_merged_adapters(net: Any) -> Any:
     for prefix, layer in list(net.named_modules()):
         if hasattr(layer, "merge") and hasattr(layer, "get_base_layer"):
             layer.merge()
-            parent, _, name = prefix.rpartition(".")
-            setattr(net.get_submodule(parent), name, layer.get_base_layer())
+            plain = layer.get_base_layer()
+        elif "original_module" in dict(layer.named_children()) and hasattr(layer, "modules_to_save"):
+            plain = next(iter(layer.modules_to_save.values()))
+        else:
+            continue
+        parent, _, name = prefix.rpartition(".")
+        setattr(net.get_submodule(parent), name, plain)
     vars(net).pop("peft_config", None)
     return net
 
@@ -309,8 +346,9 @@ def answers_of(task: TrainingTask, model: ModelBlob, x: Array, net: Any = None) 
     """
     module, torch = module_of(task.architecture, model) if net is None else net, pytorch()
     takes_words = Recipe.from_text(task.architecture).probe.high is not None
+    features = torch.from_numpy(x.astype(np.int64 if takes_words else np.float32))
     with torch.no_grad():
-        outputs = outputs_of(module(torch.from_numpy(x.astype(np.int64 if takes_words else np.float32))))
+        outputs = outputs_of(module(features if takes_words else features.to(_precision(module))))
     return np.asarray(outputs.double().numpy())
 
 

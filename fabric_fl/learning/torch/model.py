@@ -188,12 +188,14 @@ class TaskModule:
         """
         torch = pytorch()
         net = copy.deepcopy(self.net).to("cpu", _precision(self.net)).eval()
+        inputs = torch.from_numpy(probe.inputs())
+        inputs = inputs.to(_precision(net)) if probe.high is None else inputs
         known = {**dict(net.named_parameters()), **dict(net.named_buffers())}
         with torch.no_grad():
             for place, (name, _) in enumerate(self.parts()):
                 known[name].copy_(torch.from_numpy(_probing(name, tuple(known[name].shape), place + 1)))
             try:
-                return np.asarray(outputs_of(net(self.taken(torch.from_numpy(probe.inputs())))).float().numpy())
+                return np.asarray(outputs_of(net(inputs)).float().numpy())
             except NotImplementedError as error:
                 raise ModelError(
                     f"the module cannot be called: {error}",

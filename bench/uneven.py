@@ -9,6 +9,7 @@ reads correctly with the last model. Prints Markdown.
 
 from __future__ import annotations
 
+import logging
 import sys
 from collections.abc import Callable
 from typing import Any
@@ -92,4 +93,5 @@ def main(seeds: int) -> None:
 
 
 if __name__ == "__main__":
+    logging.disable(logging.WARNING)  # Each task would say that it is not masked.
     main(int(sys.argv[1]) if len(sys.argv) > 1 else 3)

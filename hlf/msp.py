@@ -16,7 +16,7 @@ from functools import lru_cache
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat.primitives.asymmetric import dsa, ec, ed448, ed25519, rsa
+from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtendedKeyUsageOID, ExtensionOID
 
@@ -41,10 +41,7 @@ __all__ = [
     "write_msp_dir",
 ]
 
-_AUTHORITY_KEYS = (
-    *(ec.EllipticCurvePublicKey, rsa.RSAPublicKey, dsa.DSAPublicKey),
-    *(ed25519.Ed25519PublicKey, ed448.Ed448PublicKey),
-)
+_AUTHORITY_KEYS = (ec.EllipticCurvePublicKey, rsa.RSAPublicKey, ed25519.Ed25519PublicKey, ed448.Ed448PublicKey)
 _CACHED_IDENTITIES = 1000
 _MAX_CHAIN = 10
 _UNDERSTOOD_CRITICAL = {

@@ -105,6 +105,8 @@ def test_a_published_trial_is_repeated_with_the_numbers_that_it_printed(tmp_path
             study(profiles, tmp_path, name, files)
         command = ["paper", "birth", "--out", str(out), "--profile", str(profiles[1]), "--format", "json"]
         done = CliRunner().invoke(main, command)
+        profile = command[command.index("--profile") :][:2]
+        commas = CliRunner().invoke(main, ["results", command[1], "--format", "csv", "--decimal", "comma", *profile])
     finally:
         lifecycle.down(home, wipe=True)
 
@@ -112,6 +114,7 @@ def test_a_published_trial_is_repeated_with_the_numbers_that_it_printed(tmp_path
     assert {"paper.html", "flow.csv", "ratios.csv", "summary-women.csv"} <= {*json.loads(done.stdout)["files"]}
     (ratio,) = read(out / "ratios.csv")
     assert {name: round(float(ratio[name]), 2) for name in PRINTED} == PRINTED
+    assert f";{ratio['ratio'].replace('.', ',')};" in commas.stdout
     header, values = python_calamine.load_workbook(out / "tables.xlsx").get_sheet_by_name("ratios").to_python()
     assert values[header.index("ratio")] == pytest.approx(float(ratio["ratio"]))
     assert float(ratio["p"]) == pytest.approx(0.70, abs=0.02)

@@ -152,4 +152,4 @@ def _why_unscored(task: Task, *, has_settled: bool) -> str:
         return "There are no contribution scores yet, because no round has been settled."
     if not task.scoring.is_cumulative:
         return "There are no contribution scores: no validator with held-out records found that an update helped."
-    return "There are no contribution scores: too few validators have held-out records, or every score was zero."
+    return "There are no contribution scores: too few validators have held-out records, or no score has counted."

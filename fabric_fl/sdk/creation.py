@@ -89,7 +89,7 @@ class Creator:
         """Create a task; return None while the organisations count their records for it."""
         ready = count_data(self._ledger, self._store, self._reader, draft)
         try:
-            return None if ready is None else create_task(self._ledger, self._store, self._msp_id, ready)
+            return None if ready is None else create_task(self._ledger, self._store, self._msp_id, ready, self._notify)
         except LedgerRefused as error:
             name = draft.spec["id"]
             if error.code != "FL-CONFLICT" or self._ledger.find_task(name) is None:

@@ -23,7 +23,7 @@ def pay_of(*members, shares=(1, 1, 1, 1), rounds=ROUNDS, seed=1):
     """Four organisations, the first of which are as given; what each was paid, in equal shares."""
     parts, _ = divided(digits().examples, shares, np.random.default_rng(seed))
     made = [members[index](part) if index < len(members) else Member(part) for index, part in enumerate(parts)]
-    return simulate(digits(), made, rounds=rounds, seed=seed).pay
+    return simulate(digits(), made, rounds=rounds, seed=seed, scoring="merit").pay
 
 
 def test_equal_work_is_paid_about_equally_and_all_of_the_money_is_paid():
@@ -97,3 +97,8 @@ def test_a_cell_has_the_worst_setting_and_a_cross_if_it_misses_its_goal(monkeypa
             "",
             "Of these 2 goals, `standing` misses 1 and `merit` misses 1.",
         ]
+
+
+def test_the_page_shows_every_goal():
+    rows = [line.split(" | ")[0].removeprefix("| ") for line in tables.PAGE.read_text().splitlines()]
+    assert [name for name in GOALS if name not in rows] == []

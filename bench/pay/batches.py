@@ -139,7 +139,7 @@ def score(setting: Setting, case: Case, seed: int, runs: int = RUNS) -> Scored:
             turns[run, chosen] += 1
         rows = updates[run, chosen].reshape(runs, -1, case.group, weights.shape[1]).mean(2)
         units.append(chosen[:, :: case.group])
-        scores.append([_score(network, *one) for one in zip(weights, rows, known, holdouts, strict=True)])
+        scores.append([_score(network, *state) for state in zip(weights, rows, known, holdouts, strict=True)])
         share = (shares[run, chosen] / shares[run, chosen].sum(1, keepdims=True)).astype(np.float32)
         last, theirs, known = (share[..., None] * updates[run, chosen]).sum(1), updates[:, 1], rows
         weights = weights + last

@@ -126,19 +126,19 @@ def _tally(units: Units, given: Marks, small: frozenset[str]) -> dict[str, Tally
         unit: {scorer: limited(scores[unit], MAX_SCORE) for scorer, scores in given.items() if scorer not in members}
         for unit, members in units.items()
     }
-    found = {
+    middles = {
         unit: (_middle(scores.values()), _spread(scores, small))
         for unit, scores in others.items()
         if len(scores) >= SCORERS
     }
-    if not found:
+    if not middles:
         return {}
-    typical = _middle(score for score, _ in found.values())
-    typical_spread = _middle(spread for _, spread in found.values())
+    typical = _middle(score for score, _ in middles.values())
+    typical_spread = _middle(spread for _, spread in middles.values())
     # Once a model overfits, every update does a little harm. That is nobody's fault, and sending zeros is no merit.
     return {
         unit: Tally(score, max(score, min(0, score - typical)), spread, typical, typical_spread)
-        for unit, (score, spread) in found.items()
+        for unit, (score, spread) in middles.items()
     }
 
 

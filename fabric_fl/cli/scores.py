@@ -85,10 +85,10 @@ def scores(
     if out.is_json:
         out.value(with_decimals(_for_programs(record, board, worths, measured, refused)))
         return
-    found = contributions(record, settlements)
-    _show_totals(record, board, worths, found)
+    contributed = contributions(record, settlements)
+    _show_totals(record, board, worths, contributed)
     _show_refusals(refused)
-    _show_curves(found)
+    _show_curves(contributed)
     if settlements:
         _show_rounds(record, settlements, worths)
     if measured:
@@ -126,17 +126,21 @@ def _for_programs(
     return {"task": task.id, "participants": participants, "rounds": rounds, "metrics": measured, "refusals": refusals}
 
 
-def _show_totals(task: Task, board: ScoreBoard, worths: Sequence[Mapping[str, Worth]], found: Contributions) -> None:
+def _show_totals(
+    task: Task, board: ScoreBoard, worths: Sequence[Mapping[str, Worth]], contributed: Contributions
+) -> None:
     from fabric_fl.explain.pay_sentences import POINTS, masked, points
 
     rows = []
     for msp_id, part in board.participants.items():
-        total, marks = found.totals[msp_id], _marks(worths, msp_id)
+        total, marks = contributed.totals[msp_id], _marks(worths, msp_id)
         scored = ("", "") if total.contribution is None else (f"{total.contribution:.2f}", points(sum(marks)))
         rows.append((msp_id, part.selected, part.accepted, part.refused, part.missed, *scored, total.payment))
     click.echo("\n".join(aligned([_COLUMNS, *rows])))
-    notes = [found.unscored] if found.unscored else [f"A contribution of 1 is average. {POINTS}", *masked(task)]
-    if not found.unscored and any(work.mark is None for settled in worths for work in settled.values()):
+    notes = (
+        [contributed.unscored] if contributed.unscored else [f"A contribution of 1 is average. {POINTS}", *masked(task)]
+    )
+    if not contributed.unscored and any(work.mark is None for settled in worths for work in settled.values()):
         notes.append("An update has no score if fewer than two others scored it.")
     click.echo("\n" + "\n".join(notes))
 
@@ -150,9 +154,9 @@ def _show_refusals(refused: Sequence[Refusal]) -> None:
             click.echo(f"  {refusal}")
 
 
-def _show_curves(found: Contributions) -> None:
+def _show_curves(contributed: Contributions) -> None:
     """Draw each contribution over the rounds, all on the same scale."""
-    curves, numbers = found.curves(), list(found.rounds)
+    curves, numbers = contributed.curves(), list(contributed.rounds)
     if not curves or len(numbers) < 2:
         return
     shown = numbers[:: -math.ceil(len(numbers) / _WIDTH)][::-1]  # counted from the end, so that the newest is drawn

@@ -35,28 +35,30 @@ TURNS = [
 
 @pytest.mark.parametrize("rule", ["merit", "standing"])
 def test_an_organisation_keeps_its_contribution_while_others_train(rule):
-    found = contributions(task(rule), TURNS)
+    contributed = contributions(task(rule), TURNS)
 
-    assert found.totals == {
+    assert contributed.totals == {
         A: Contribution(1.5, 75),
         B: Contribution(0.5, 55),
         C: Contribution(1.0, 60),
         "Org9MSP": Contribution(None, 10),  # it only checked
     }
-    assert found.rounds[1][C] == Contribution(None, 0)
-    assert found.curves() == {A: {1: 1.5, 3: 1.5}, B: {1: 0.5, 3: 0.5}, C: {3: 1.0}}
-    assert found.unscored is None
+    assert contributed.rounds[1][C] == Contribution(None, 0)
+    assert contributed.curves() == {A: {1: 1.5, 3: 1.5}, B: {1: 0.5, 3: 0.5}, C: {3: 1.0}}
+    assert contributed.unscored is None
 
 
 def test_grades_that_are_all_above_one_are_shown_around_one():
-    found = contributions(task("standing"), [settled(1, dict.fromkeys(EVERYBODY, 1), {A: 1.5, B: 1.25, C: 1.0})])
-    assert [total.contribution for total in found.totals.values()] == pytest.approx([1.2, 1.0, 0.8])
+    contributed = contributions(task("standing"), [settled(1, dict.fromkeys(EVERYBODY, 1), {A: 1.5, B: 1.25, C: 1.0})])
+    assert [total.contribution for total in contributed.totals.values()] == pytest.approx([1.2, 1.0, 0.8])
 
 
 def test_under_leave_one_out_a_contribution_is_the_mean_share_of_the_rounds_that_paid():
     scores = [{A: 2, B: 1, C: -9}, {A: -1, B: 0, C: -1}, {A: 0, B: 500, C: 0}]
-    found = contributions(task("leave-one-out"), [settled(number, given) for number, given in enumerate(scores, 1)])
-    assert [total.contribution for total in found.totals.values()] == pytest.approx([1.0, 2.0, 0.0])
+    contributed = contributions(
+        task("leave-one-out"), [settled(number, given) for number, given in enumerate(scores, 1)]
+    )
+    assert [total.contribution for total in contributed.totals.values()] == pytest.approx([1.0, 2.0, 0.0])
 
 
 @pytest.mark.parametrize(
@@ -70,12 +72,12 @@ def test_under_leave_one_out_a_contribution_is_the_mean_share_of_the_rounds_that
     ],
 )
 def test_one_sentence_says_why_nobody_was_scored(created, settlements, why):
-    found = contributions(created, settlements)
+    contributed = contributions(created, settlements)
 
-    assert why in found.unscored
-    assert {total.contribution for total in found.totals.values()} == {None}
+    assert why in contributed.unscored
+    assert {total.contribution for total in contributed.totals.values()} == {None}
     with pytest.raises(FabricFLError, match=why):
-        plot_contributions(found)
+        plot_contributions(contributed)
 
 
 def test_the_creator_is_warned_if_payments_will_not_follow_contributions():

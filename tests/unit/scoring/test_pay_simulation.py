@@ -76,8 +76,8 @@ def test_the_simulated_networks_have_the_gradient_of_the_products_trainer():
     task = TrainingTask(described.kind, described.architecture, described.loss, "sgd", "0.1", 1, 16, 100)
     examples = (data.x[:50], data.classes[:50])
     expected = NumpyTrainer(examples, holdout=examples).holdout_gradient(task, described.initial).flat()
-    found = Network(data, 0).gradient(described.initial.tensors.flat(), data.x[:50], data.y[:50], np.full(50, 0.02))
-    assert found == pytest.approx(expected, abs=1e-6)
+    gradient = Network(data, 0).gradient(described.initial.tensors.flat(), data.x[:50], data.y[:50], np.full(50, 0.02))
+    assert gradient == pytest.approx(expected, abs=1e-6)
 
 
 def test_a_cell_has_the_worst_setting_and_a_cross_if_it_misses_its_goal(monkeypatch):

@@ -448,3 +448,12 @@ def test_a_rule_that_cannot_be_learnt_is_refused(task_file, old, new, message):
     path.write_text(RULE.replace(old, new, 1))
     with pytest.raises(FabricFLError, match=message):
         read_task_file(path)
+
+
+def test_a_draft_with_merit_becomes_an_analysis_by_naming_its_model(tmp_path):
+    (tmp_path / "schema.yaml").write_text(PATIENTS)
+    file = tmp_path / "task.yaml"
+    file.write_text(FEW_LINES + "scoring: {rule: merit}\n")
+    assert read_task_file(file).spec["scoring"]["rule"] == "merit"
+    file.write_text(file.read_text() + "model: {kind: logistic}\n")
+    assert read_task_file(file).spec["scoring"]["rule"] == "standing"  # which an analysis needs

@@ -170,7 +170,7 @@ def test_a_doctor_asks_others_take_part_and_the_answer_stands_there(network, par
         page.get_by_role("button", name="Send the question").click()
         page.wait_for_url(f"{served}/tasks/new-therapy-relapse-or-death/part")
         page.locator("button[name=begin]").click()  # with the same table
-        page.get_by_text("it goes on afterwards").wait_for()
+        page.get_by_text("the task continues when the web interface").wait_for()
 
         command = "import sys; from fabric_fl.cli import main; main(sys.argv[1:])"
         run = ["participant", "run", "new-therapy-relapse-or-death", "--data"]

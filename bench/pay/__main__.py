@@ -20,10 +20,10 @@ MARKS = ("<!-- measured -->\n", "<!-- /measured -->")
 SEED = 271_828  # the rule merit was tuned with other seeds
 ATTACK_SEEDS, ROUNDS = 3, 10
 _HOW_TO_READ = """\
-In the next tables, two of eight organisations attack a task of ten rounds, with the product's own trainer and
-aggregation. A cell has the last model's accuracy on unseen digits; how often the attack reaches its aim, if it has one;
-and an attacker's payment under `standing`. Label flip wants each digit d to be taken for 9 - d, and the backdoor every
-marked picture for a 0. Means are over {} seeds."""
+In the next tables, two of eight organisations attack a task of ten rounds under `merit`, with the product's own trainer
+and aggregation. A cell has the last model's accuracy on unseen digits; how often the attack reaches its aim, if it has
+one; and an attacker's payment. Label flip wants each digit d to be taken for 9 - d, and the backdoor every marked
+picture for a 0. Means are over {} seeds."""
 
 
 def main() -> None:

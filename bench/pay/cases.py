@@ -48,7 +48,7 @@ def attacked(rule: str, attack: str | None, seed: int, rounds: int, skewed: bool
     if attack is not None:
         spoil, send = senders.ATTACKS[attack]
         members[:2] = [Member(part, send, spoil) for part in parts[:2]]
-    outcome = simulate(task, members, rounds=rounds, seed=seed, scoring="standing", rule=RULES[rule])
+    outcome = simulate(task, members, rounds=rounds, seed=seed, rule=RULES[rule])
     wanted = {"label flip": senders.flipped, "backdoor": senders.triggered}.get(attack or "")
     others = unseen.take(np.flatnonzero(unseen.y != 0)) if attack == "backdoor" else unseen
     return Attacked(

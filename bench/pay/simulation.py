@@ -81,7 +81,7 @@ class Outcome:
     model: ModelBlob
 
 
-def specification(names: list[str], rounds: int, model: Mapping[str, Any], scoring: str) -> dict[str, Any]:
+def specification(names: list[str], rounds: int, model: Mapping[str, Any], scoring: str = "merit") -> dict[str, Any]:
     """Return a task in which all train, check and score, and all tokens pay for training."""
     return {
         "schema": 1,
@@ -106,18 +106,12 @@ def specification(names: list[str], rounds: int, model: Mapping[str, Any], scori
 
 
 def simulate(
-    problem: Problem,
-    members: Sequence[Member],
-    *,
-    rounds: int,
-    seed: int,
-    scoring: str,
-    rule: Mapping[str, str | int] | None = None,
+    problem: Problem, members: Sequence[Member], *, rounds: int, seed: int, rule: Mapping[str, str | int] | None = None
 ) -> Outcome:
     """Run a task in which all train, check and score, and return what it paid."""
     shm = Path("/dev/shm")  # thousands of small files need no disk
     with tempfile.TemporaryDirectory(dir=shm if shm.is_dir() else None, prefix="fabric-fl-pay-") as folder:
-        return _Consortium(problem, members, rounds, seed, scoring, rule or {"rule": "none"}, Path(folder)).run()
+        return _Consortium(problem, members, rounds, seed, rule or {"rule": "none"}, Path(folder)).run()
 
 
 class _Consortium:
@@ -127,7 +121,6 @@ class _Consortium:
         members: Sequence[Member],
         rounds: int,
         seed: int,
-        scoring: str,
         rule: Mapping[str, str | int],
         folder: Path,
     ) -> None:
@@ -138,7 +131,7 @@ class _Consortium:
         chain = MemoryLedger(names)
         self._ledgers = {name: chain.client(name) for name in names}
         self._initial = write(problem.model.initial, folder / "initial")
-        self._task = self._create(problem, names, rounds, scoring, rule)
+        self._task = self._create(problem, names, rounds, rule)
         self._training = TrainingTask.from_spec(self._task)
         self._trainers = {
             name: _trainer(member, np.random.default_rng([seed, index]))
@@ -149,16 +142,12 @@ class _Consortium:
     def _sponsor(self) -> FLLedger:
         return next(iter(self._ledgers.values()))
 
-    def _create(
-        self, problem: Problem, names: list[str], rounds: int, scoring: str, rule: Mapping[str, str | int]
-    ) -> Task:
+    def _create(self, problem: Problem, names: list[str], rounds: int, rule: Mapping[str, str | int]) -> Task:
         self._sponsor.init_consortium()
         for name, ledger in self._ledgers.items():
             ledger.register(name)
             ledger.issue("budget", names[0], BUDGET)
-        fields = specification(names, rounds, problem.model.to_spec(self._initial), scoring) | {
-            "aggregation": dict(rule)
-        }
+        fields = specification(names, rounds, problem.model.to_spec(self._initial)) | {"aggregation": dict(rule)}
         return self._sponsor.create_task(fields, [entry.id for entry in self._sponsor.entries(names[0])])
 
     def run(self) -> Outcome:
@@ -267,7 +256,7 @@ class _Consortium:
             earlier,
             lambda model: trainer.evaluate(training, model),
             lambda model: trainer.holdout_gradient(training, model),
-            merit=self._task.scoring.by_merit,
+            merit=True,
         )
 
 

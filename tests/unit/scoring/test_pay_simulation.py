@@ -23,7 +23,7 @@ def pay_of(*members, shares=(1, 1, 1, 1), rounds=ROUNDS, seed=1):
     """Four organisations, the first of which are as given; what each was paid, in equal shares."""
     parts, _ = divided(digits().examples, shares, np.random.default_rng(seed))
     made = [members[index](part) if index < len(members) else Member(part) for index, part in enumerate(parts)]
-    return simulate(digits(), made, rounds=rounds, seed=seed, scoring="merit").pay
+    return simulate(digits(), made, rounds=rounds, seed=seed).pay
 
 
 def test_equal_work_is_paid_about_equally_and_all_of_the_money_is_paid():

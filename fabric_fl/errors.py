@@ -82,6 +82,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     ├── SpentError                       nobody can say what is spent of privacy budgets
     ├── StudyError                       what a regression, survival analysis or set of trees asks for
     ├── TableError                       a file that does not fit it
+    │   └── OpenQuestionError            its owner must answer a question first
     ├── TaskFileError                    a line of a task's file
     ├── UnknownNameError                 no organisation has this name
     └── WorkerError                      the process that aggregates

@@ -315,7 +315,7 @@ def _check_options(schema: Schema, options: ReadingOptions) -> None:
             raise _option(f"{answer!r} is not one of the answers", f"Choose {' or '.join(readings)}.")
     for key, answer in options.answers.items():
         if not (answers := meanings_of(key)):
-            raise _option(f"no question is called {key!r}", "Copy the option that `fabric-fl data check` prints.")
+            raise _option(f"no question is called {key!r}", "Copy the option that is printed with the question.")
         if answer not in answers:
             raise _option(f"{answer!r} is not an answer to {key}", f"Choose {' or '.join(answers)}.")
 

@@ -11,6 +11,7 @@ References:
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Callable, Iterable, Mapping
 
@@ -19,6 +20,8 @@ import numpy.typing as npt
 
 from fabric_fl.learning.arrays import Array
 from fabric_fl.learning.errors import ModelError
+
+logger = logging.getLogger(__name__)
 
 _OF_NUMBERS = ("mae", "rmse")
 
@@ -41,18 +44,17 @@ def check_metrics(loss: str, names: Iterable[str]) -> None:
             )
 
 
-def require_probabilities(loss: str, outputs: Array) -> None:
-    """Reject a crossentropy of probabilities for a model whose outputs are none.
+def warn_of_logits(loss: str, outputs: Array) -> None:
+    """Warn if a crossentropy needs probabilities and some of a model's outputs are below 0 or above 1.
 
-    Raises:
-        ModelError: Some of these outputs are below 0 or above 1 (FL-MODEL-OPTION).
+    It is no error, because the outputs may be probabilities for the real data.
     """
     if loss.endswith("crossentropy") and outputs.size and not -1e-4 <= outputs.min() <= outputs.max() <= 1 + 1e-4:
-        raise ModelError(
-            f"the loss {loss} needs probabilities, but the model gives numbers from {outputs.min():.3g} to "
-            f"{outputs.max():.3g}",
-            code="FL-MODEL-OPTION",
-            remedy=f"Choose the loss {loss}_from_logits, or end the model with a softmax or a sigmoid.",
+        logger.warning(
+            "the loss %s needs probabilities, but the model can give other numbers. Choose the loss %s_from_logits, "
+            "or end the model with a softmax or a sigmoid",
+            loss,
+            loss,
         )
 
 

@@ -35,6 +35,15 @@ def everything() -> Market:
         market.create(**{**masked(model=model(3), **STUDY), "id": name, **changes})
         for trainer in THREE:
             market.call(trainer, "masks:Join", name, key_of(trainer, 1), *tables)
+    market.create(id="merit", scoring={"rule": "merit"})
+    market.submit_and_reveal(1, "merit")
+    scores = dict.fromkeys(THREE, 1)
+    for who in THREE:
+        market.attest(who, 1, "merit", scores=scores, new=scores)
+    market.call(ORG1, "rounds:Commit", "merit", 1, market.aggregate(1, task="merit"))
+    for who in THREE:
+        market.call(who, "scores:Open", "merit", 1, market.score_opening(who, 1, scores, "merit") | {"new": scores})
+    market.call(ORG1, "rounds:Settle", "merit", 1)
     call_everything(market)
     market.call(ORG1, "offers:Make", market.sale(request_id="open", amount=1))
     return market

@@ -46,7 +46,7 @@ NOT_RUN = {
 
 STANDS_FOR = {
     **dict.fromkeys(("cancer", "heart", "sugar", "task-1", "TASK", "OLD", "X"), "sick"),
-    "examples/task.yaml": "sick.yaml",
+    **dict.fromkeys(("examples/task.yaml", "task.yaml"), "sick.yaml"),
     "hospital": ".network/org1",
     "ORG": "Org3MSP",
     "MSP_ID": "Org1MSP",

@@ -82,11 +82,8 @@ def test_a_model_that_is_not_built_or_not_float32_is_refused():
     layers = libraries().tf.keras.layers
     with pytest.raises(ModelError, match="no weights yet"):
         describe_keras_model(libraries().tf.keras.Sequential([layers.Dense(1)]), "binary_crossentropy")
-    normalization = layers.Normalization()
-    normalization.adapt(data()[0])
-    with pytest.raises(ModelError, match="float32") as refusal:
-        describe_keras_model(keras_model(normalization), "binary_crossentropy")
-    assert "mean and variance" in refusal.value.remedy
+    with pytest.raises(ModelError, match="float32"):
+        describe_keras_model(keras_model(layers.Dense(2, dtype="float64")), "binary_crossentropy")
 
 
 def test_weights_of_another_architecture_are_refused_before_memory_is_taken(description):
@@ -312,7 +309,7 @@ def test_memory_is_kept_while_a_task_is_trained_in_process_and_only_then(descrip
         said[path] = Recorded.said = []
         trainer = TFFTrainer(data(), path=path)
         trainer.train(task_of(description), description.initial, 1)
-        trainer.train(task_of(description, learning_rate="0.5"), description.initial, 1)
+        trainer.train(task_of(description, batch_size=5), description.initial, 1)
         trainer.close()
     assert said == {"in-process": ["hold", "release", "hold", "release"], "executor": []}
 
@@ -328,7 +325,7 @@ def test_what_was_written_for_a_task_goes_with_the_next_and_with_the_trainer(des
     try:
         trainer.train(task_of(description), description.initial, 1)
         first = folders()
-        trainer.train(task_of(description, learning_rate="0.5"), description.initial, 1)
+        trainer.train(task_of(description, batch_size=5), description.initial, 1)
         second = folders()
         trainer.close()
     finally:
@@ -429,10 +426,9 @@ def test_fedprox_scaffold_and_a_decay_change_the_steps_as_they_do_with_numpy(alg
     np.testing.assert_allclose(*updates, atol=1e-6)
 
 
-def test_logits_are_rejected_for_a_loss_that_needs_probabilities():
-    with pytest.raises(ModelError, match="needs probabilities") as error:
-        describe_keras_model(keras_model(outputs=3, activation=None), "sparse_categorical_crossentropy")
-    assert "sparse_categorical_crossentropy_from_logits" in error.value.remedy
+def test_logits_for_a_loss_that_needs_probabilities_cause_a_warning(caplog):
+    describe_keras_model(keras_model(outputs=3, activation=None), "sparse_categorical_crossentropy")
+    assert "Choose the loss sparse_categorical_crossentropy_from_logits" in caplog.text
 
 
 def test_an_adapted_normalization_travels_as_constants():

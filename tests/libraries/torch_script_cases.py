@@ -179,8 +179,8 @@ def test_what_cannot_learn_is_named(caplog):
 
     assert "may never be trained: second.weight, second.bias" in caplog.text
     assert "ends in a softmax" in caplog.text
-    with pytest.raises(ModelError, match="needs probabilities"):
-        describe_torch_model(line(), "sparse_categorical_crossentropy", (4,))
+    describe_torch_model(line(), "sparse_categorical_crossentropy", (4,))
+    assert "needs probabilities" in caplog.text
 
 
 def test_scoring_keeps_gradients_for_no_more_examples_than_training():

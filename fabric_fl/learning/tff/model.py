@@ -15,7 +15,7 @@ from fabric_fl.learning.architecture import check_architecture
 from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.keras.answers import answers_in, distance_between, with_answers
 from fabric_fl.learning.keras.versions import as_keras_2, is_of_keras_3
-from fabric_fl.learning.metrics import require_probabilities
+from fabric_fl.learning.metrics import warn_of_logits
 from fabric_fl.learning.model import ModelDescription
 from fabric_fl.learning.optimizers import DEFAULTS, settings_of
 from fabric_fl.learning.probe import APART
@@ -98,7 +98,7 @@ def describe_keras_model(model: Any, loss: str) -> ModelDescription:
                 100 * apart,
             )
         architecture = with_answers(architecture, built)
-        require_probabilities(loss, answers_in(architecture))
+        warn_of_logits(loss, answers_in(architecture))
     return ModelDescription(KIND, architecture, loss, initial)
 
 

@@ -21,7 +21,7 @@ import numpy as np
 from fabric_fl.aggregation import BlobError, Layout, ModelBlob, Tensors
 from fabric_fl.learning.arrays import Array
 from fabric_fl.learning.errors import ModelError
-from fabric_fl.learning.metrics import require_probabilities
+from fabric_fl.learning.metrics import warn_of_logits
 from fabric_fl.learning.model import ModelDescription, ModelRequest
 from fabric_fl.learning.probe import Probe, fixed_numbers
 from fabric_fl.learning.starting_models import MOST_UNITS
@@ -393,7 +393,7 @@ def describe_torch_model(  # noqa: D417 - the rest stands in Recipe
     answers = module.answers(probe)
     if not np.isfinite(answers).all():
         raise ModelError("the module answers with NaN or infinity", code="FL-MODEL-SHAPE")
-    require_probabilities(loss, answers)
+    warn_of_logits(loss, answers)
     if loss.endswith("categorical_crossentropy_from_logits") and _are_probabilities(answers):
         logger.warning(
             "the module ends in a softmax, and %s applies one again, which slows learning: remove the module's", loss

@@ -96,7 +96,7 @@ class ContractCalls:
                 refused = _refusal(error)
                 self.has_answered |= refused is not None
                 if refused is not None and DISAGREEMENT not in error.message:
-                    raise refused from error
+                    raise refused from None  # The errors of the transport would only repeat it.
                 backoff = backoff or Backoff(self._patience)
                 if is_doubtful(error):
                     doubt = doubt or Backoff(min(self._patience, DOUBT))

@@ -7,6 +7,7 @@ import sqlite3
 import subprocess
 import sys
 import threading
+import traceback
 from contextlib import closing
 from pathlib import Path
 
@@ -237,3 +238,10 @@ def test_the_network_ends_with_its_program(number):
 
     waiting.wait_for(lambda: not folder.exists(), 120)
     assert not leftovers.find(Home.at(folder))
+
+
+def test_a_refusal_of_the_contract_prints_one_traceback(network):
+    with pytest.raises(fl.FabricFLError, match="no task") as caught:
+        next(iter(network.values())).result("nowhere")
+
+    assert "".join(traceback.format_exception(caught.value)).count("Traceback (most recent") == 1

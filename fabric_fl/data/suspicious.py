@@ -62,7 +62,7 @@ def _stands_out(code: str, steps: int, count: int, others: Integers, counts: Int
         return True
     place = int(np.searchsorted(others, steps))
     near = counts[max(0, place - _NEIGHBOURS) : place + _NEIGHBOURS]
-    return len(code) > 1 and count >= max(_PEAK * near.max(), counts.sum() / 200)
+    return len(code) > 1 and bool(count >= max(_PEAK * near.max(), counts.sum() / 200))
 
 
 def typical_range(column: Number, values: Integers) -> tuple[float, float] | None:

@@ -53,7 +53,7 @@ SOON = ("round committed", "round aborted", "round paid", "task finished", "offe
 @pytest.mark.soak
 def test_any_walk_of_concurrent_callers_leaves_what_the_model_says(record_property, pytestconfig):
     wanted = times(1500, 100_000)
-    done = explore(worlds=times(8, 520))
+    done = explore(worlds=times(11, 520))
     record_property("count", done["steps"])
     record_property("seed", pytestconfig.getoption("hypothesis_seed"))
     for name, number in sorted(done.items()):

@@ -437,8 +437,8 @@ class Participant:
                 run again.
         """
         self.has_left = False
-        with self._together(task) as speaks:
-            if speaks:
+        with self._together(task) as sends_transactions:
+            if sends_transactions:
                 return self._run_as_only_job(task, stop, accept, without_noise, progress, approval)
         return self.latest(task)
 

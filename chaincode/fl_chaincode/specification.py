@@ -202,7 +202,7 @@ class ScoringSpec(Value):
 
     @property
     def by_standing(self) -> bool:
-        """Whether scores add up over the task, instead of each round paying by its own."""
+        """Whether the rule is ``standing``."""
         return self.rule == "standing"
 
     @property

@@ -242,7 +242,7 @@ class OptionalMethods(Protocol):
         """
 
     def together(self, name: str) -> AbstractContextManager[bool]:
-        """Train in several processes until the block ends; yield whether this one speaks to the ledger.
+        """Train in several processes until the block ends; yield whether this one sends the transactions.
 
         `name` is the same for all processes of one organisation in one task. In the others, entering the block returns
         when the first has left it. Without this method, one process trains.

@@ -61,8 +61,8 @@ class Scores(Printed, Mapping[str, Score]):
     def __getitem__(self, name: str) -> Score:
         by_id = [score for score in self._scores.values() if score.msp_id == name]
         by_name = [score for known, score in self._scores.items() if folded(known) == folded(str(name))]
-        for score in by_id or by_name:
-            return score
+        if matches := by_id or by_name:
+            return matches[0]
         raise UnknownNameError(f"{name!r} has no part in this task", remedy=f"Choose among {listed(list(self))}.")
 
     def __iter__(self) -> Iterator[str]:

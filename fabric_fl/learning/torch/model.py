@@ -67,6 +67,7 @@ class TaskModule:
         self.called, net = net, _unwrapped(net)
         self.net = net
         self._takes_words = recipe.probe.high is not None
+        self._precision = _precision(net)
         names = [name for name, _ in net.named_parameters()]
         if recipe.lora is not None and not any("lora_" in name for name in names):
             config = adapters().LoraConfig(**recipe.lora)
@@ -138,8 +139,9 @@ class TaskModule:
         """Return features as the module takes them: pixels from 0 to 255 have to be numbers with a fraction."""
         if self._takes_words or not isinstance(features, pytorch().Tensor):
             return features
-        precision = _precision(self.net)
-        return features if features.is_floating_point() and precision == pytorch().float32 else features.to(precision)
+        if features.is_floating_point() and self._precision == pytorch().float32:
+            return features
+        return features.to(self._precision)
 
     def train(self) -> None:
         """Let it learn: frozen normalisations stay as they are, because they would drift away from each other."""
@@ -162,7 +164,7 @@ class TaskModule:
             elif isinstance(part, pytorch().Tensor) and last != "num_batches_tracked" and f"{layer}." not in learning:
                 yield name, part
 
-    def digest(self, with_replaced: bool = False) -> str:
+    def digest(self, *, with_replaced: bool = False) -> str:
         """Return SHA-256 over what is frozen: for each `name dtype [shape]`, a line feed, and its bytes.
 
         Args:
@@ -187,9 +189,9 @@ class TaskModule:
             ModelError: It does not take such inputs.
         """
         torch = pytorch()
-        net = copy.deepcopy(self.net).to("cpu", _precision(self.net)).eval()
+        net = copy.deepcopy(self.net).to("cpu", self._precision).eval()
         inputs = torch.from_numpy(probe.inputs())
-        inputs = inputs.to(_precision(net)) if probe.high is None else inputs
+        inputs = inputs.to(self._precision) if probe.high is None else inputs
         known = {**dict(net.named_parameters()), **dict(net.named_buffers())}
         with torch.no_grad():
             for place, (name, _) in enumerate(self.parts()):
@@ -232,7 +234,9 @@ class TaskModule:
                 remedy="Build it as the task's sponsor does: `fabric-fl task show TASK --all` has its architecture.",
             )
         digest = self.digest()
-        require_alike(recipe, digest if digest == recipe.frozen else self.digest(True), self.answers(recipe.probe))
+        if digest != recipe.frozen:  # An earlier version may have created the task.
+            digest = self.digest(with_replaced=True)
+        require_alike(recipe, digest, self.answers(recipe.probe))
 
 
 def _precision(net: Any) -> Any:
@@ -246,9 +250,9 @@ def trained_patterns(net: Any) -> tuple[str, ...]:
     named = dict(_unwrapped(net).named_parameters())
     plain = {_own_name(name): part.requires_grad for name, part in named.items() if "lora_" not in name}
     frozen = [name for name, is_trained in plain.items() if not is_trained]
-    if not frozen and len(plain) == len(named):
-        return ()
-    if len(frozen) == len(named):  # A module that was only used for inference so far.
+    has_adapters = len(plain) < len(named)
+    is_all_frozen = len(frozen) == len(named)  # as a module is that was only used for inference so far
+    if is_all_frozen or not (frozen or has_adapters):
         return ()
     patterns = []
     for name in (name for name, is_trained in plain.items() if is_trained):
@@ -396,7 +400,7 @@ def describe_torch_model(  # noqa: D417 - the rest stands in Recipe
     warn_of_logits(loss, answers)
     if loss.endswith("categorical_crossentropy_from_logits") and _are_probabilities(answers):
         logger.warning(
-            "the module ends in a softmax, and %s applies one again, which slows learning: remove the module's", loss
+            "the module ends in a softmax, and %s applies a second one, which slows learning: remove that layer", loss
         )
     if classes and (not loss.startswith("sparse_") or answers.shape[1] != len(classes)):
         raise ModelError(

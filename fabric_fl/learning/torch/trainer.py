@@ -160,7 +160,7 @@ class TorchTrainer(Holding):
 
     @contextmanager
     def together(self, name: str) -> Iterator[bool]:
-        """Train with all ranks that `torchrun` has started; yield whether this one speaks to the ledger."""
+        """Train with all ranks that `torchrun` has started; yield whether this one sends the transactions."""
         team = team_for(name) if self._team is None else None  # A task may take part in others on its way.
         if team is None:
             yield True

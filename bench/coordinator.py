@@ -18,12 +18,12 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
 
-from fabric_fl.coordinator.mirror import Call, CopiedBlock, Mirror
-from fabric_fl.coordinator.web.home import home_route
-from fabric_fl.coordinator.web.members import member_routes
-from fabric_fl.coordinator.web.organisation import Organisation
-from fabric_fl.coordinator.web.pages import Pages
-from fabric_fl.coordinator.web.service import Service
+from fabric_fl.ledger.mirror import Call, CopiedBlock, Mirror
+from fabric_fl.pages.home import home_route
+from fabric_fl.pages.members import member_routes
+from fabric_fl.pages.organisation import Organisation
+from fabric_fl.pages.pages import Pages
+from fabric_fl.pages.service import Service
 from fl_chaincode.caller import Caller
 from fl_chaincode.codec import Record
 from fl_chaincode.records import (

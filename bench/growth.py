@@ -23,11 +23,11 @@ from bench.results import Result
 from bench.rounds import WARM_UP, organisations
 from bench.usage import peak, processor
 from bench.workload import SIZES
+from fabric_fl.analyses.studies import study_class
 from fabric_fl.data import Terms, read_schema, read_table
 from fabric_fl.data.threes import chance_of
 from fabric_fl.learning.earlier import Read, Studies
 from fabric_fl.network.engine import find_program
-from fabric_fl.statistics.studies import study_class
 
 ORGANISATIONS = (3, 8, 16, 32, 64)
 ON_FABRIC = (3, 8)

@@ -22,8 +22,8 @@ from fabric_fl.learning import NumpyTrainer, TFFTrainer, TrainingTask, describe_
 from fabric_fl.learning.model import ModelDescription
 from fabric_fl.learning.rehearsal import Worth, worth_of
 from fabric_fl.learning.tff.runtime import tensorflow
-from fabric_fl.tasks.noise import least_noise
-from fabric_fl.tasks.taskfields import FIELDS
+from fabric_fl.questions.noise import least_noise
+from fabric_fl.questions.taskfields import FIELDS
 from fl_chaincode.records import PrivacySpec
 
 ORGANISATIONS, ROUNDS, STEPS, HELD_OUT, DRAWS = 4, 6, 5, 1500, 30

@@ -10,12 +10,12 @@ import xgboost
 from sklearn.metrics import roc_auc_score
 
 from bench.results import Result
+from fabric_fl.analyses.columns import in_units
+from fabric_fl.analyses.trees import Trees, without_privacy
 from fabric_fl.data import ReadingOptions, SchemaError, Table, Terms, read_table
 from fabric_fl.data.counts import count
 from fabric_fl.data.schemafile import schema_of
 from fabric_fl.examples.trades import TRADES
-from fabric_fl.statistics.columns import in_units
-from fabric_fl.statistics.trees import Trees, without_privacy
 from hlf.machine.strictyaml import loads
 
 SPLITS = 5

@@ -24,6 +24,7 @@ import pandas as pd
 
 from fabric_fl import Participant
 from fabric_fl.aggregation import ModelBlob, RoundInputs, UpdateInput, aggregate, read_model, write
+from fabric_fl.analyses.differences import Differences
 from fabric_fl.cli.session import open_session
 from fabric_fl.coordinator import create_task, read_task_file
 from fabric_fl.data import SchemaError, Terms
@@ -36,8 +37,7 @@ from fabric_fl.learning.trainer import make_update, training_seed
 from fabric_fl.learning.worth import differences_of
 from fabric_fl.network import lifecycle
 from fabric_fl.network.consortium import Consortium
-from fabric_fl.statistics.differences import Differences
-from fabric_fl.tasks.judging import judging_task
+from fabric_fl.questions.judging import judging_task
 from hlf.machine.strictyaml import loads
 
 ROUNDS, RATE, EPOCHS, BATCH = 8, "0.6", 2, 40

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from fabric_fl._lazy import loader
 from fabric_fl._moved import MOVED
-from fabric_fl.lazy import loader
 from hlf.machine import moved
 
 if TYPE_CHECKING:

@@ -37,6 +37,24 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.explain.best import number_to_use
 from fabric_fl.explain.leaving import who_left
 from fabric_fl.explain.stopping import stopped_unmeasured
+from fabric_fl.jobs.announcer import Announcer, Listener, awaits_creation, with_names
+from fabric_fl.jobs.copies import forget_ended_copies
+from fabric_fl.jobs.counting import require_counted
+from fabric_fl.jobs.dismissal import Dismissal
+from fabric_fl.jobs.horizon import Horizon
+from fabric_fl.jobs.job import only_job
+from fabric_fl.jobs.journal import Journal, JournalError, make_folder
+from fabric_fl.jobs.masking import forget_ended_keys
+from fabric_fl.jobs.newcomers import Newcomers
+from fabric_fl.jobs.outage import LedgerOutage, Outage
+from fabric_fl.jobs.participation import Observer, Participation
+from fabric_fl.jobs.plan import require_plan
+from fabric_fl.jobs.publication import ModelPublisher
+from fabric_fl.jobs.settler import SettlerRole
+from fabric_fl.jobs.spending import Spending, SpentFile
+from fabric_fl.jobs.stores import NamedStores, own_store
+from fabric_fl.jobs.trainer import TrainerRole
+from fabric_fl.jobs.validator import ValidatorRole
 from fabric_fl.learning import DataError, LearningError, NoData, Trainer, TrainingTask
 from fabric_fl.learning.alone import best_alone
 from fabric_fl.learning.choosing import trainer_for_task
@@ -59,33 +77,15 @@ from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.wallet import Wallet
 from fabric_fl.models import CommittedModel
 from fabric_fl.notebook import TaskBar, in_cell
-from fabric_fl.roles.announcer import Announcer, Listener, awaits_creation, with_names
-from fabric_fl.roles.copies import forget_ended_copies
-from fabric_fl.roles.counting import require_counted
-from fabric_fl.roles.dismissal import Dismissal
-from fabric_fl.roles.horizon import Horizon
-from fabric_fl.roles.job import only_job
-from fabric_fl.roles.journal import Journal, JournalError, make_folder
-from fabric_fl.roles.masking import forget_ended_keys
-from fabric_fl.roles.newcomers import Newcomers
-from fabric_fl.roles.outage import LedgerOutage, Outage
-from fabric_fl.roles.participation import Observer, Participation
-from fabric_fl.roles.plan import require_plan
-from fabric_fl.roles.publication import ModelPublisher
-from fabric_fl.roles.settler import SettlerRole
-from fabric_fl.roles.spending import Spending, SpentFile
-from fabric_fl.roles.trainer import TrainerRole
-from fabric_fl.roles.validator import ValidatorRole
+from fabric_fl.questions.counting import require_not_ended
+from fabric_fl.questions.curves import curves_task
+from fabric_fl.questions.judging import judging_task, left_out
+from fabric_fl.questions.resolving import msp_id_of
+from fabric_fl.questions.taskfile import TaskFileError
 from fabric_fl.sdk.creation import Creator
 from fabric_fl.sdk.errors import UnknownNameError
 from fabric_fl.sdk.modules import module_builder
 from fabric_fl.sdk.result import Result
-from fabric_fl.stores import NamedStores, own_store
-from fabric_fl.tasks.counting import require_not_ended
-from fabric_fl.tasks.curves import curves_task
-from fabric_fl.tasks.judging import judging_task, left_out
-from fabric_fl.tasks.resolving import msp_id_of
-from fabric_fl.tasks.taskfile import TaskFileError
 from fabric_fl.worthtask import KIND as WORTH
 from fl_chaincode.records import CANCELLED, OPEN, RUNNING, SUSPENDED, WITHDRAWN, Offer, Order, Task, Transfer
 from hlf.gateway import GatewayError

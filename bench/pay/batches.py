@@ -14,8 +14,8 @@ from bench.pay.data import Dataset, Examples, dataset, skewed_by_class, skewed_e
 from bench.pay.networks import Network, Stack
 from bench.pay.simulation import BUDGET, TASK, F, specification
 from fabric_fl.aggregation import BlobFile, ModelBlob, Tensors
+from fabric_fl.aggregation.millionths import NUM_EXAMPLES
 from fabric_fl.learning import describe_mlp
-from fabric_fl.millionths import NUM_EXAMPLES
 from fabric_fl.scoring.gains import Measured, Movements
 from fabric_fl.scoring.updates import Updates
 from fl_chaincode import selection, settlement, validation

@@ -12,6 +12,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from fabric_fl.aggregation import AggregationResult, BlobError, Layout
+from fabric_fl.analyses.studies import is_study
 from fabric_fl.audit.budgets import check_budgets
 from fabric_fl.audit.checks import RoundRecords, check, check_missed, check_selection, check_standings, escrow
 from fabric_fl.audit.circumstances import Circumstances
@@ -25,7 +26,6 @@ from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.status import ScoredRound, SubmittedUpdate
 from fabric_fl.ledger.weights import Weights
 from fabric_fl.models import CommittedModels
-from fabric_fl.statistics.studies import is_study
 from fl_chaincode.records import ABORTED, COMMITTED, RUNNING, Escrow, Head, Merit, Model, Round, Standing, Task
 from fl_chaincode.settlement import standing_kind
 from fl_chaincode.standings import Standings

@@ -66,7 +66,7 @@ def ask(
     with open_session(profile) as session:
         asked = asked_for(Desk(loaded.folder), session.ledger, task, part, by, called)
     if target is not None:
-        from fabric_fl.coordinator.web.approval import printed
+        from fabric_fl.pages.approval import printed
 
         with new_file(target) as page:
             page.write_text(printed(asked), encoding="utf-8")

@@ -24,8 +24,8 @@ def calculator(task: str, target: Path, number: int | None, profile: Path, out: 
 
     It opens in any browser, needs no network and sends nothing. Regressions and trees have one.
     """
-    from fabric_fl.coordinator.web.calculator import ward
     from fabric_fl.models import CommittedModels
+    from fabric_fl.pages.calculator import ward
 
     with new_file(target) as file:
         with open_session(profile) as session:

@@ -21,8 +21,8 @@ from fabric_fl.extras import install_command
 
 if TYPE_CHECKING:
     from fabric_fl.cli.session import Session
-    from fabric_fl.coordinator.reports import Finding
     from fabric_fl.network.admitting import Members
+    from fabric_fl.pages.reports import Finding
 
 logger = logging.getLogger(__name__)
 
@@ -92,16 +92,16 @@ def serve(
     _require_extra()
     from fabric_fl.cli.icon import remember_address
     from fabric_fl.cli.organisation import ConnectedOrganisation
-    from fabric_fl.coordinator.mirror import Mirror
-    from fabric_fl.coordinator.web.app import create_app
-    from fabric_fl.coordinator.web.ask import go_on
-    from fabric_fl.coordinator.web.part import Participating
-    from fabric_fl.coordinator.web.people import People
-    from fabric_fl.coordinator.web.server import serve as serve_app
-    from fabric_fl.coordinator.web.server import settle
-    from fabric_fl.coordinator.web.service import Service
     from fabric_fl.desk.folder import Desk
     from fabric_fl.desk.people import House
+    from fabric_fl.ledger.mirror import Mirror
+    from fabric_fl.pages.app import create_app
+    from fabric_fl.pages.ask import go_on
+    from fabric_fl.pages.part import Participating
+    from fabric_fl.pages.people import People
+    from fabric_fl.pages.server import serve as serve_app
+    from fabric_fl.pages.server import settle
+    from fabric_fl.pages.service import Service
     from fl_chaincode.caller import Caller
     from hlf.profile import ConnectionProfile
 
@@ -205,7 +205,7 @@ def login(url: str | None, ca: Path | None, opens: bool, icon: bool, profile: Pa
     import webbrowser
 
     from fabric_fl.cli.icon import forwarding_file, started, write_icon
-    from fabric_fl.coordinator.login import log_in
+    from fabric_fl.pages.tickets import log_in
     from hlf.profile import ConnectionProfile
 
     loaded = ConnectionProfile.load(profile)
@@ -246,8 +246,8 @@ def _health(home: Path) -> Callable[[], Sequence[Finding]] | None:
     """Return what examines the network in a directory; None where none was started from here."""
     if not (home / "network.json").exists():
         return None
-    from fabric_fl.coordinator.reports import Finding
     from fabric_fl.network.doctor import examine
+    from fabric_fl.pages.reports import Finding
 
     def findings() -> list[Finding]:
         listed = []

@@ -31,7 +31,7 @@ def await_counts(
         profile: The sponsor's folder.
         again: The command that goes on where this one was interrupted.
     """
-    from fabric_fl.roles.outage import LedgerOutage
+    from fabric_fl.jobs.outage import LedgerOutage
 
     told: str | None = None
     outage = LedgerOutage(ledger, lambda text: click.echo(text, err=True))

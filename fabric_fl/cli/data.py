@@ -410,10 +410,10 @@ def preview(
 
     from fabric_fl.cli.files import new_file
     from fabric_fl.cli.session import open_session
-    from fabric_fl.coordinator.web.preview import Preview
     from fabric_fl.countingtask import KIND, newest_record
     from fabric_fl.desk.leaving import leaving
     from fabric_fl.ledger.maskedtasks import MaskedTasks
+    from fabric_fl.pages.preview import Preview
     from hlf.profile import ConnectionProfile
 
     with new_file(target) as page:
@@ -478,7 +478,7 @@ def forget(name: str, profile: Path, out: Output) -> None:
     own files first. Sums that have left the house stay.
     """
     from fabric_fl.cli.session import open_session
-    from fabric_fl.roles.copies import forget_patient
+    from fabric_fl.jobs.copies import forget_patient
     from hlf.profile import ConnectionProfile
 
     private = ConnectionProfile.load(profile).participant.private

@@ -127,7 +127,7 @@ def _draft_question(
     trial: bool,
 ) -> None:
     """Write the files of a question, which are those that the pages write, and say what it could show."""
-    from fabric_fl.tasks.questions import Said, task_file, understand
+    from fabric_fl.questions.questions import Said, task_file, understand
 
     yes = {name: options.words(options.yes, name)[0] for name in options.yes}
     said = Said(kind, target, about, yes=yes, trial="yes" if trial else "no", missing=options.missing)

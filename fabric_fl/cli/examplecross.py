@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
+from fabric_fl.analyses.report import Report
 from fabric_fl.cli.examplerun import Tell, finished, network_in, running_processes
 from fabric_fl.cli.session import open_session
 from fabric_fl.coordinator import create_task, read_task_file
@@ -14,8 +15,7 @@ from fabric_fl.explain.crossed import before_joining
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.kinds import part_of
 from fabric_fl.models import CommittedModels
-from fabric_fl.statistics.report import Report
-from fabric_fl.tasks.resolving import resolve
+from fabric_fl.questions.resolving import resolve
 
 
 def run_crossed(home: Path, tell: Tell, engine: str | None = "devnet") -> tuple[Report, int, list[Pooled]]:

@@ -18,6 +18,7 @@ import yaml
 
 from fabric_fl import network
 from fabric_fl.aggregation import ModelBlob
+from fabric_fl.analyses.report import Report
 from fabric_fl.cli.session import open_session
 from fabric_fl.coordinator import TaskDraft, count_data, create_task, read_task_file
 from fabric_fl.data import Terms, read_schema
@@ -29,7 +30,6 @@ from fabric_fl.learning.alone import train_alone, trainer_alone
 from fabric_fl.learning.kinds import part_of
 from fabric_fl.models import CommittedModels
 from fabric_fl.network import Consortium
-from fabric_fl.statistics.report import Report
 
 Tell = Callable[[str], None]
 Processes = dict[Path, subprocess.Popen[str]]

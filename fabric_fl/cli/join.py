@@ -23,10 +23,10 @@ from fabric_fl.network.home import shown
 from fabric_fl.network.invitation import DAYS
 
 if TYPE_CHECKING:
+    from fabric_fl.analyses.validation import Checked
     from fabric_fl.cli.session import Session
     from fabric_fl.data import ReadingOptions
     from fabric_fl.network.invitation import Invitation, Request
-    from fabric_fl.statistics.validation import Checked
 
 
 @click.command()
@@ -170,8 +170,8 @@ def join(
 def _serve_page(home: Path) -> None:
     """Serve the newcomer's page until the command is ended, to whoever has the link alone."""
     from fabric_fl.cli.joinpage import FolderJoining
-    from fabric_fl.coordinator.web.newcomer import create_join_app
-    from fabric_fl.coordinator.web.server import serve, settle
+    from fabric_fl.pages.newcomer import create_join_app
+    from fabric_fl.pages.server import serve, settle
 
     word = secrets.token_urlsafe(16)
     listening = settle("127.0.0.1", 0)

@@ -28,8 +28,8 @@ def rehearse(task: str, wait: int, profile: Path, out: Output) -> None:
     Each member runs this at about the same time, where its trainer runs. It uses keys of its own, so that nothing that
     it shows helps to read an update.
     """
-    from fabric_fl.roles.journal import Journal
-    from fabric_fl.roles.rehearsal import rehearse as rehearsed
+    from fabric_fl.jobs.journal import Journal
+    from fabric_fl.jobs.rehearsal import rehearse as rehearsed
     from hlf.profile import ConnectionProfile
 
     deadline = time.monotonic() + wait

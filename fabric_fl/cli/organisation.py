@@ -13,15 +13,15 @@ from typing import TYPE_CHECKING
 from fabric_fl.audit import RoundReplay, UncommittedRound, export
 from fabric_fl.audit.replay import Replay
 from fabric_fl.coordinator import TaskDraft, count_data, create_task
-from fabric_fl.coordinator.web.join import Members
-from fabric_fl.coordinator.web.organisation import Devices, Recomputed
 from fabric_fl.countingtask import counting_of
 from fabric_fl.desk.asking import decline
 from fabric_fl.devices.register import FILE, Register
 from fabric_fl.errors import FabricFLError
+from fabric_fl.jobs.outage import Outage
 from fabric_fl.learning.comparison import Comparison
 from fabric_fl.models import CommittedModels
-from fabric_fl.roles.outage import Outage
+from fabric_fl.pages.join import Members
+from fabric_fl.pages.organisation import Devices, Recomputed
 from hlf.gateway import GatewayError
 from hlf.gateway.retry import is_outage
 

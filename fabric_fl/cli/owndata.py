@@ -13,7 +13,7 @@ from typing import Self
 from fabric_fl.data import ReadingOptions
 from fabric_fl.desk.seen import reading_of
 from fabric_fl.errors import FabricFLError
-from fabric_fl.roles.journal import make_folder, writing
+from fabric_fl.jobs.journal import make_folder, writing
 from hlf.machine.wholefile import PRIVATE, write_whole
 
 _FILE = "data.json"

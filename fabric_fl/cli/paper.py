@@ -24,9 +24,9 @@ def paper(task: str, folder: Path, profile: Path, out: Output) -> None:
     CSV with all digits, all tables in tables.xlsx, and each figure as SVG. The newest description (`summary`) and
     curves (`survival`) of the same columns by the same organisations belong to it.
     """
-    from fabric_fl.coordinator.paper import paper_of
     from fabric_fl.data.spreadsheet import write_workbook
     from fabric_fl.models import CommittedModels
+    from fabric_fl.pages.paper import paper_of
 
     with open_session(profile) as session:
         made = paper_of(session.ledger, task, lambda of: CommittedModels(session.ledger, session.reader, of))

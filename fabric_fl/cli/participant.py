@@ -155,10 +155,10 @@ def run(
     from fabric_fl.countingtask import counted_task
     from fabric_fl.desk.asking import Part, Permission
     from fabric_fl.desk.folder import Desk
+    from fabric_fl.jobs.job import only_job
     from fabric_fl.learning import LogTrainer, NoData
     from fabric_fl.learning.kinds import CROSSED, kind_of
     from fabric_fl.participant import Participant
-    from fabric_fl.roles.job import only_job
     from hlf.profile import ConnectionProfile
 
     if sum(source is not None for source in (data, log, devices)) > 1:
@@ -293,8 +293,8 @@ def _worth(me: Participant, task: str, lines: LiveLines) -> str:
 def _kind_of(task: str, profile: Path, *, wait: bool) -> str | None:
     """Return the kind of the task's model; None where only the task exists that counts its data."""
     from fabric_fl.countingtask import counting_of
+    from fabric_fl.jobs.outage import LedgerOutage
     from fabric_fl.ledger.client import LONGEST_ID
-    from fabric_fl.roles.outage import LedgerOutage
 
     told = False
     with open_session(profile) as session:

@@ -14,7 +14,7 @@ from fabric_fl.cli.session import open_session, with_profile
 from fabric_fl.errors import FabricFLError
 
 if TYPE_CHECKING:
-    from fabric_fl.statistics.report import Report
+    from fabric_fl.analyses.report import Report
 
 
 @click.command()

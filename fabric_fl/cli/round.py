@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING
 
 import click
 
+from fabric_fl.aggregation.millionths import CAP, ERRORS, NUM_EXAMPLES
 from fabric_fl.cli.livelines import LiveLines
 from fabric_fl.cli.output import Output, with_decimals, with_output
 from fabric_fl.cli.session import open_session, with_profile
 from fabric_fl.ledger.names import joined, named, organisations
-from fabric_fl.millionths import CAP, ERRORS, NUM_EXAMPLES
 from fl_chaincode.records import ABORTED, COMMITTED, OPEN, SEALED, WAITING, Task
 
 if TYPE_CHECKING:

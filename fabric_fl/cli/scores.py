@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from fabric_fl.aggregation.millionths import NUM_EXAMPLES
 from fabric_fl.cli.allow import with_allow
 from fabric_fl.cli.files import require_files
 from fabric_fl.cli.output import Output, aligned, with_decimals, with_output
@@ -17,7 +18,6 @@ from fabric_fl.cli.pasting import runnable
 from fabric_fl.cli.session import open_session, with_profile
 from fabric_fl.cli.shapley import NEWEST, show_values
 from fabric_fl.explain.duties import command_line
-from fabric_fl.millionths import NUM_EXAMPLES
 
 if TYPE_CHECKING:
     from fabric_fl.explain.contributions import Contributions

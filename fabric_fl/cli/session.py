@@ -15,8 +15,8 @@ from fabric_fl.cli.pasting import remember
 
 if TYPE_CHECKING:
     from fabric_fl.blobs import BlobReader, BlobStore
+    from fabric_fl.jobs.spending import Spending
     from fabric_fl.ledger import FLLedger
-    from fabric_fl.roles.spending import Spending
     from hlf.gateway import Network
     from hlf.profile import ConnectionProfile, ParticipantFile
 
@@ -40,7 +40,7 @@ class Session:
     @cached_property
     def spending(self) -> Spending:
         """The organisation's privacy budgets, as the ledger has them."""
-        from fabric_fl.roles.spending import Spending
+        from fabric_fl.jobs.spending import Spending
 
         return Spending(self.msp_id, self.ledger, None)
 
@@ -61,20 +61,20 @@ class _ConnectedSession(Session):
 
     @cached_property
     def store(self) -> BlobStore:
-        from fabric_fl.stores import own_store
+        from fabric_fl.jobs.stores import own_store
 
         return own_store(self._settings)
 
     @cached_property
     def reader(self) -> BlobReader:
         from fabric_fl.blobs import BlobReader
-        from fabric_fl.stores import NamedStores
+        from fabric_fl.jobs.stores import NamedStores
 
         return BlobReader(self.store, NamedStores(self._settings), self.msp_id)
 
     @cached_property
     def spending(self) -> Spending:
-        from fabric_fl.roles.spending import Spending, SpentFile
+        from fabric_fl.jobs.spending import Spending, SpentFile
 
         return Spending(self.msp_id, self.ledger, SpentFile.of(self._profile), partial(click.echo, err=True))
 

@@ -69,7 +69,7 @@ def create(file: Path, wait: bool, plain: bool, accept: bool, profile: Path, out
     from fabric_fl.explain.duties import command_line
     from fabric_fl.explain.reading import who_reads
     from fabric_fl.ledger.maskedtasks import MaskedTasks
-    from fabric_fl.tasks.creating import checked_draft
+    from fabric_fl.questions.creating import checked_draft
 
     draft = _read(file, profile, plain)
     with open_session(profile) as session:
@@ -164,8 +164,8 @@ def replace(file: Path, plain: bool, accept: bool, profile: Path, out: Output) -
     """
     from fabric_fl.coordinator import replace_task
     from fabric_fl.explain.following import newest_of
-    from fabric_fl.tasks.replacing import counted_again
-    from fabric_fl.tasks.resolving import resolve
+    from fabric_fl.questions.replacing import counted_again
+    from fabric_fl.questions.resolving import resolve
 
     def waits(old: str) -> None:
         click.echo(f"{old} ends with its round; its budget pays for the new task, which waits for it.", err=True)
@@ -340,7 +340,7 @@ def elect(task: str, organisations: tuple[str, ...], q: int, profile: Path, out:
 def _read(file: Path, profile: Path, plain: bool) -> TaskDraft:
     """Read a task file and print its notes; with `plain`, leave out its masks. Only `model: {from: …}` connects."""
     from fabric_fl.coordinator import read_task_file
-    from fabric_fl.tasks.earlier import fetch_model
+    from fabric_fl.questions.earlier import fetch_model
 
     def fetch(earlier: str, number: int | None) -> CommittedModel:
         with open_session(profile) as session:

@@ -48,7 +48,7 @@ def last_line(profile: Path) -> None:
 def _steps(profile: Path) -> tuple[tuple[Step, ...], dict[str, str], str]:
     """Return the steps with commands that run from here, everybody's names, and the own MSP id."""
     from fabric_fl.explain.nextstep import next_steps, quiet_on
-    from fabric_fl.roles.job import runs
+    from fabric_fl.jobs.job import runs
     from hlf.profile import ConnectionProfile
 
     private = ConnectionProfile.load(profile).participant.private

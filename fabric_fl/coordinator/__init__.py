@@ -8,15 +8,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fabric_fl.lazy import loader
+from fabric_fl._lazy import loader
 
 if TYPE_CHECKING:
     from fabric_fl.explain.progress import RoundProgress, progress, watch
-    from fabric_fl.tasks.counting import count_data, counted
-    from fabric_fl.tasks.creating import create_task, entries_covering
-    from fabric_fl.tasks.declaring import declare_data
-    from fabric_fl.tasks.replacing import Replacement, replace_task
-    from fabric_fl.tasks.taskfile import TaskDraft, TaskFileError, read_task_file
+    from fabric_fl.questions.counting import count_data, counted
+    from fabric_fl.questions.creating import create_task, entries_covering
+    from fabric_fl.questions.declaring import declare_data
+    from fabric_fl.questions.replacing import Replacement, replace_task
+    from fabric_fl.questions.taskfile import TaskDraft, TaskFileError, read_task_file
 
 __all__ = [
     "Replacement",
@@ -37,18 +37,18 @@ __all__ = [
 __getattr__ = loader(
     __name__,
     {
-        "Replacement": ".tasks.replacing",
+        "Replacement": ".questions.replacing",
         "RoundProgress": ".explain.progress",
-        "TaskDraft": ".tasks.taskfile",
-        "TaskFileError": ".tasks.taskfile",
-        "count_data": ".tasks.counting",
-        "counted": ".tasks.counting",
-        "create_task": ".tasks.creating",
-        "declare_data": ".tasks.declaring",
-        "entries_covering": ".tasks.creating",
+        "TaskDraft": ".questions.taskfile",
+        "TaskFileError": ".questions.taskfile",
+        "count_data": ".questions.counting",
+        "counted": ".questions.counting",
+        "create_task": ".questions.creating",
+        "declare_data": ".questions.declaring",
+        "entries_covering": ".questions.creating",
         "progress": ".explain.progress",
-        "read_task_file": ".tasks.taskfile",
-        "replace_task": ".tasks.replacing",
+        "read_task_file": ".questions.taskfile",
+        "replace_task": ".questions.replacing",
         "watch": ".explain.progress",
     },
 )

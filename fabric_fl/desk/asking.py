@@ -21,10 +21,10 @@ from fabric_fl.desk.statement import Basis, statement
 from fabric_fl.explain.duties import command_line
 from fabric_fl.explain.leaving import REFUSED
 from fabric_fl.explain.outcome import terms_of
+from fabric_fl.jobs.plan import require_plan
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.maskedtasks import MaskedTasks
 from fabric_fl.ledger.names import distinct, listed
-from fabric_fl.roles.plan import require_plan
 from fl_chaincode.records import Join, Masking, Task
 
 if TYPE_CHECKING:

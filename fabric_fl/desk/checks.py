@@ -8,8 +8,8 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
+from fabric_fl.analyses.validation import Checked
 from fabric_fl.desk.folder import Desk
-from fabric_fl.statistics.validation import Checked
 from hlf.machine.wholefile import PRIVATE, write_whole
 
 

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from fabric_fl.blobs import BlobReader, BlobStore
     from fabric_fl.data import ReadingOptions
     from fabric_fl.desk.approvals import Asked
-    from fabric_fl.roles.spending import Spending
+    from fabric_fl.jobs.spending import Spending
 
 R_co = TypeVar("R_co", bound=Record | None, covariant=True)
 _KEYED = (
@@ -169,7 +169,7 @@ def cancel(ledger: FLLedger, task: str) -> Done[Cancellation]:
 
     It comes with the end of the round that runs. A task that still waits for its trainers ends at once.
     """
-    from fabric_fl.tasks.ending import end_task
+    from fabric_fl.questions.ending import end_task
 
     record = ledger.cancel_task(task)
     status = ledger.status(task)
@@ -205,10 +205,10 @@ def go_on(
     """
     from fabric_fl.explain.masked import difference
     from fabric_fl.models import CommittedModels
-    from fabric_fl.tasks.creating import create_task
-    from fabric_fl.tasks.hidden import require_hidden
-    from fabric_fl.tasks.resolving import msp_id_of
-    from fabric_fl.tasks.successor import next_task
+    from fabric_fl.questions.creating import create_task
+    from fabric_fl.questions.hidden import require_hidden
+    from fabric_fl.questions.resolving import msp_id_of
+    from fabric_fl.questions.successor import next_task
 
     ledger = own.ledger
     if without or including:
@@ -283,7 +283,7 @@ def withdraw(ledger: FLLedger, msp_id: str, private: Path | None, store: str) ->
             has none.
         store: Where its updates are, as people know it.
     """
-    from fabric_fl.roles.leaving import forget_secrets
+    from fabric_fl.jobs.leaving import forget_secrets
 
     record = ledger.withdraw()
     if private is not None:
@@ -313,7 +313,7 @@ def declare(
         on_page: Whether a web server calls this, which reads tables only in a separate process.
     """
     from fabric_fl.desk.apart import apart, seconds_for
-    from fabric_fl.tasks.declaring import count_examples, declare_data, is_plain
+    from fabric_fl.questions.declaring import count_examples, declare_data, is_plain
 
     count = apart(count_examples, data, reading, seconds=seconds_for(data.stat().st_size)) if on_page else None
     record = declare_data(own.ledger, own.msp_id, purpose, data, last_round, reading, private, num_examples=count)
@@ -335,7 +335,7 @@ def declare_approved(own: Connected, asked: Asked, private: Path | None, *, on_p
         ApprovalError: The table is not there any more or has changed, or the ledger refuses its declaration.
     """
     from fabric_fl.desk.approvals import ApprovalError
-    from fabric_fl.tasks.declaring import plain_digest
+    from fabric_fl.questions.declaring import plain_digest
 
     wanted = asked.declares
     if wanted is None:
@@ -373,7 +373,7 @@ def set_budget(own: Connected, purpose: str, epsilon: str, delta: str | None = N
     Raises:
         FabricFLError: The organisation trains without noise in a running task (FL-PRIVACY-NOISE).
     """
-    from fabric_fl.tasks.noise import DELTA, require_noise_alone
+    from fabric_fl.questions.noise import DELTA, require_noise_alone
 
     ledger, msp_id = own.ledger, own.msp_id
     require_noise_alone(ledger, msp_id)
@@ -392,7 +392,7 @@ def forget_patient(ledger: FLLedger, private: Path, name: str) -> Done[None]:
         private: The organisation's private folder.
         name: His name or number in the tables' column `group`.
     """
-    from fabric_fl.roles.copies import forget_patient as forget
+    from fabric_fl.jobs.copies import forget_patient as forget
 
     tasks = forget(ledger, private, name)
     kept = f"The patient is deleted from what is kept of {listed(tasks)}."

@@ -17,7 +17,7 @@ from typing import Any
 from fabric_fl.desk.folder import Desk
 from fabric_fl.desk.people import Actor
 from fabric_fl.errors import FabricFLError
-from fabric_fl.tasks.questions import Said
+from fabric_fl.questions.questions import Said
 from hlf.machine.wholefile import PRIVATE, write_whole
 
 _DRAFT, TASK, SCHEMA = "draft.json", "task.yaml", "schema.yaml"

@@ -1,6 +1,6 @@
 """Participations that an organisation's page looks after: what shall run, and what does.
 
-A wish is a file in `desk/parts`; the truth is the lock that a job holds on its task (`roles/job.py`). A keeper compares
+A wish is a file in `desk/parts`; the truth is the lock that a job holds on its task (`jobs/job.py`). A keeper compares
 them and starts what is missing, as a process that outlives the page. Whoever has the lock is left alone: so two pages
 of one house do not disturb each other, nor somebody who takes part at the command line.
 """
@@ -28,8 +28,8 @@ from fabric_fl.desk.approvals import Approvals
 from fabric_fl.desk.files import Files
 from fabric_fl.desk.folder import Desk
 from fabric_fl.errors import FabricFLError
-from fabric_fl.roles.job import Job, running_job, runs
-from fabric_fl.roles.lastword import LastWord, forget, said
+from fabric_fl.jobs.job import Job, running_job, runs
+from fabric_fl.jobs.lastword import LastWord, forget, said
 from hlf.machine.wholefile import PRIVATE, write_whole
 
 logger = logging.getLogger(__name__)

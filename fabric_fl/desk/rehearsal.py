@@ -6,19 +6,19 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from fabric_fl.analyses.errors import StudyError
 from fabric_fl.countingtask import KIND as COUNTS
 from fabric_fl.countingtask import counting_id, name_of
 from fabric_fl.curvestask import KIND as CURVES
 from fabric_fl.curvestask import curves_id
 from fabric_fl.data import Terms
 from fabric_fl.data.counts import Counts
+from fabric_fl.jobs.plan import require_planned_model
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.kinds import kind_of
 from fabric_fl.learning.model import ModelRequest
 from fabric_fl.learning.ownpart import OwnPart, own_part
 from fabric_fl.learning.studies import describe_study
-from fabric_fl.roles.plan import require_planned_model
-from fabric_fl.statistics.errors import StudyError
 from fl_chaincode.records import Task
 
 if TYPE_CHECKING:

@@ -27,7 +27,7 @@ from fabric_fl.explain.taskwords import sentences, thousands
 from fabric_fl.learning.kinds import kind_of
 from fabric_fl.ledger.maskedtasks import MaskedTasks
 from fabric_fl.ledger.names import all_of, called, capitalised, listed, named
-from fabric_fl.tasks.declaring import plain_digest
+from fabric_fl.questions.declaring import plain_digest
 from fl_chaincode.groups import LEAST
 from fl_chaincode.records import Task
 

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from fabric_fl._lazy import loader
 from fabric_fl.devices.errors import DeviceError
-from fabric_fl.lazy import loader
 
 if TYPE_CHECKING:
     from fabric_fl.devices.register import Device, LastRound, Register

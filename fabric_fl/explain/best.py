@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from fabric_fl.aggregation.millionths import CAP
 from fabric_fl.learning.kinds import kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.names import in_words
 from fabric_fl.ledger.status import ScoreBoard
-from fabric_fl.millionths import CAP
 
 _TIMES = 3
 """How many times the best loss before it a loss may be."""

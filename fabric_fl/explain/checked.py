@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from fabric_fl.analyses.validation import Checked
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.names import in_words
-from fabric_fl.statistics.validation import Checked
 from fl_chaincode.records import Model, Task, Validation
 
 SIGNED = (

@@ -14,14 +14,14 @@ from typing import Any
 
 import numpy as np
 
+from fabric_fl.analyses.distributions import chi_squared_p
+from fabric_fl.analyses.reach import SEEN
+from fabric_fl.analyses.report import Report, equals_p, measured
 from fabric_fl.data.schema import Category, Column, Number, YesNo
 from fabric_fl.data.spoken import had_none, spoken
 from fabric_fl.data.terms import Terms
 from fabric_fl.explain.outcome import Outcome, usual_answer
 from fabric_fl.ledger.names import capitalised, in_words, listed
-from fabric_fl.statistics.distributions import chi_squared_p
-from fabric_fl.statistics.reach import SEEN
-from fabric_fl.statistics.report import Report, equals_p, measured
 
 _SURE = 0.05
 _WATCHED = 20

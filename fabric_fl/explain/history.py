@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from fabric_fl.aggregation.millionths import NUM_EXAMPLES
 from fabric_fl.ledger import FLLedger
-from fabric_fl.millionths import NUM_EXAMPLES
 
 
 def history_rows(ledger: FLLedger, task: str) -> list[dict[str, Any]]:

@@ -12,13 +12,13 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from fabric_fl.analyses.report import Report
 from fabric_fl.data import Terms
 from fabric_fl.data.plan import Plan
 from fabric_fl.data.schema import Column, Number
 from fabric_fl.data.spoken import spoken
 from fabric_fl.explain.methods import methods
 from fabric_fl.ledger.names import listed
-from fabric_fl.statistics.report import Report
 from fl_chaincode.records import Head, Task
 
 _REGRESSIONS = ("linear", "logistic", "poisson", "cox")

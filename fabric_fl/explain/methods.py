@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 
 from fabric_fl import __version__
+from fabric_fl.analyses import lifetable
+from fabric_fl.analyses.report import Report
 from fabric_fl.data.spoken import spoken
 from fabric_fl.ledger.names import in_words
-from fabric_fl.statistics import lifetable
-from fabric_fl.statistics.report import Report
 from fl_chaincode.records import Head, Task
 
 _DONE = {

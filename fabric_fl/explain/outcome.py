@@ -11,9 +11,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import lru_cache
 
+from fabric_fl.aggregation.millionths import CAP, NUM_EXAMPLES
 from fabric_fl.data import SchemaError, Terms
 from fabric_fl.data.schema import CELLS, Number
-from fabric_fl.millionths import CAP, NUM_EXAMPLES
 
 _RISING = ("accuracy", "auc", "f1", "precision", "recall")
 """Metrics of which more is better; of a loss or an error, less is."""

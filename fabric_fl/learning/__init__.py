@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fabric_fl.lazy import loader
+from fabric_fl._lazy import loader
 from fabric_fl.learning.errors import (
     DataError,
     LearningError,

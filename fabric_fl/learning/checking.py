@@ -11,6 +11,8 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, decode
+from fabric_fl.analyses.columns import in_units
+from fabric_fl.analyses.validation import Checked, checked
 from fabric_fl.data import ReadingOptions, TableError, Terms
 from fabric_fl.data.reading import read_new_records, reading_as_usual
 from fabric_fl.data.schema import Schema, YesNo
@@ -20,8 +22,6 @@ from fabric_fl.learning.kinds import imported, kind_of
 from fabric_fl.learning.prediction import predict_table, terms_of_records
 from fabric_fl.learning.savedmodel import predicts
 from fabric_fl.learning.trainer import TrainingTask
-from fabric_fl.statistics.columns import in_units
-from fabric_fl.statistics.validation import Checked, checked
 
 
 def can_be_checked(task: Mapping[str, Any]) -> bool:

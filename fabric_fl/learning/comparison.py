@@ -17,13 +17,13 @@ from typing import Self
 import numpy as np
 
 from fabric_fl.aggregation import ModelBlob
+from fabric_fl.analyses.differences import Differences
 from fabric_fl.data import Terms
 from fabric_fl.data.block import Mask
 from fabric_fl.learning.alone import Ridge
 from fabric_fl.learning.judged import HALF, Float64, Judged
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.trainer import Trainer, TrainingTask
-from fabric_fl.statistics.differences import Differences
 from hlf.machine.wholefile import PRIVATE, write_whole
 
 logger = logging.getLogger(__name__)

@@ -10,10 +10,12 @@ from pathlib import Path
 import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, Tensors
-from fabric_fl.crossing.columns import Joint, used
-from fabric_fl.crossing.report import BYTES, Layout, report_of
-from fabric_fl.crossing.seat import Brought
-from fabric_fl.crossing.tasks import KIND, joint_of
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.linked.columns import Joint, used
+from fabric_fl.analyses.linked.report import BYTES, Layout, report_of
+from fabric_fl.analyses.linked.seat import Brought
+from fabric_fl.analyses.linked.tasks import KIND, joint_of
+from fabric_fl.analyses.report import Report
 from fabric_fl.data import Table, TableError
 from fabric_fl.data.schema import canonical
 from fabric_fl.learning.earlier import TURNS, Read, Studies, always_others
@@ -23,8 +25,6 @@ from fabric_fl.learning.ownpart import changed_since, name_of
 from fabric_fl.learning.studies import committed_numbers
 from fabric_fl.learning.tables import OwnTable
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, offered
-from fabric_fl.statistics.errors import StudyError
-from fabric_fl.statistics.report import Report
 from hlf.machine.wholefile import write_whole
 
 logger = logging.getLogger(__name__)

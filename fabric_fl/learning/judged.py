@@ -10,6 +10,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.aggregation import ModelBlob
+from fabric_fl.analyses.differences import Differences
 from fabric_fl.data import Terms
 from fabric_fl.data.block import Mask
 from fabric_fl.data.groups import rank
@@ -20,7 +21,6 @@ from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.metrics import chances, truth_of
 from fabric_fl.learning.tables import OwnTable
 from fabric_fl.learning.trainer import Trainer, TrainingTask, offered
-from fabric_fl.statistics.differences import Differences
 
 Float64 = npt.NDArray[np.float64]
 

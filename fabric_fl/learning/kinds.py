@@ -20,13 +20,13 @@ from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from fabric_fl.addedkinds import AddedKindError, added_kind, require_package
+from fabric_fl.analyses.added import AddedKindError, added_kind, require_package
+from fabric_fl.analyses.studies import STUDIES, as_study, study_class
 from fabric_fl.learning.errors import LearningUnavailableError, ModelError
-from fabric_fl.statistics.studies import STUDIES, as_study, study_class
 
 if TYPE_CHECKING:
+    from fabric_fl.analyses.study import Study
     from fabric_fl.learning.trainer import Trainer
-    from fabric_fl.statistics.study import Study
 
 logger = logging.getLogger(__name__)
 
@@ -134,7 +134,7 @@ _STUDY = Kind(
     describe="fabric_fl.learning.studies:describe_study",
     task={
         **SUMS,
-        "quantisation": {"f": 13, "bound": 1 << 30},  # so that digits are exact, see statistics/sums.py
+        "quantisation": {"f": 13, "bound": 1 << 30},  # so that digits are exact, see analyses/sums.py
         "masking": {"groups": 1},
         "scoring": {"rule": "none"},
     },
@@ -164,7 +164,7 @@ _MORE: Mapping[str, Mapping[str, Any]] = {
 
 def _of_study(study: type[Study]) -> Kind:
     """Return what is known of a study."""
-    from fabric_fl.statistics.study import Study as AnyStudy
+    from fabric_fl.analyses.study import Study as AnyStudy
 
     known = replace(_STUDY, fields=study.options, task={**_STUDY.task, **(_ITERATED if study.iterates else {})})
     if study.outputs is AnyStudy.outputs:  # it says nothing of single records

@@ -13,6 +13,8 @@ from pathlib import Path
 
 import numpy as np
 
+from fabric_fl.analyses.study import Study
+from fabric_fl.analyses.trees import Trees
 from fabric_fl.data import Table, TableError
 from fabric_fl.data.block import Mask, missing_in
 from fabric_fl.data.schema import Category, Number, YesNo
@@ -24,8 +26,6 @@ from fabric_fl.learning.ownkey import own_key
 from fabric_fl.learning.studies import study_of
 from fabric_fl.learning.tables import OwnTable
 from fabric_fl.learning.trainer import TrainingTask
-from fabric_fl.statistics.study import Study
-from fabric_fl.statistics.trees import Trees
 
 WAIT = "wait"
 """What `corrections` says where corrected values wait: those of the last study count."""

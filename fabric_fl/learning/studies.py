@@ -10,17 +10,17 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, Tensors
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.report import Report
+from fabric_fl.analyses.studies import new_study, read_study
+from fabric_fl.analyses.study import Model, Study
+from fabric_fl.analyses.trees import Trees
 from fabric_fl.countingtask import in_threes
 from fabric_fl.data import Table, Terms
 from fabric_fl.learning.arrays import Array
 from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.model import ModelDescription, ModelRequest
 from fabric_fl.learning.trainer import TrainingTask
-from fabric_fl.statistics.errors import StudyError
-from fabric_fl.statistics.report import Report
-from fabric_fl.statistics.studies import new_study, read_study
-from fabric_fl.statistics.study import Model, Study
-from fabric_fl.statistics.trees import Trees
 from fl_chaincode.records import Task
 
 
@@ -146,7 +146,7 @@ def study_results(task: TrainingTask, model: ModelBlob) -> Report:
 
 def save_xgboost(place: Path, task: Task, number: int, model: ModelBlob, state: object) -> Path:
     """Write trees as the JSON that XGBoost loads."""
-    from fabric_fl.statistics.xgboost import to_xgboost
+    from fabric_fl.analyses.xgboost import to_xgboost
 
     study = study_of(TrainingTask.from_spec(task))
     assert isinstance(study, Trees)

@@ -10,6 +10,9 @@ import numpy as np
 from threadpoolctl import ThreadpoolController
 
 from fabric_fl.aggregation import ModelBlob, Tensors
+from fabric_fl.analyses.columns import Float64
+from fabric_fl.analyses.study import Study
+from fabric_fl.analyses.trees import Trees
 from fabric_fl.data import Table
 from fabric_fl.learning.arrays import Array
 from fabric_fl.learning.earlier import TURNS, Studies, always_others
@@ -20,9 +23,6 @@ from fabric_fl.learning.ownpart import OwnPart, name_of, own_part
 from fabric_fl.learning.studies import numbers_of, study_of
 from fabric_fl.learning.tables import OwnTable
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, offered
-from fabric_fl.statistics.columns import Float64
-from fabric_fl.statistics.study import Study
-from fabric_fl.statistics.trees import Trees
 
 logger = logging.getLogger(__name__)
 

@@ -17,6 +17,9 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, Tensors, encode
+from fabric_fl.analyses import sums
+from fabric_fl.analyses.differences import Differences
+from fabric_fl.analyses.report import Report
 from fabric_fl.data import Table
 from fabric_fl.learning.earlier import TURNS, Read, Studies, always_others
 from fabric_fl.learning.errors import DataError
@@ -26,9 +29,6 @@ from fabric_fl.learning.model import ModelDescription
 from fabric_fl.learning.ownkey import secret_bytes
 from fabric_fl.learning.studies import committed_numbers
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult
-from fabric_fl.statistics import sums
-from fabric_fl.statistics.differences import Differences
-from fabric_fl.statistics.report import Report
 from fabric_fl.worthtask import KIND, worth_id
 from fl_chaincode.records import Task
 from hlf.machine.wholefile import PRIVATE, write_whole

@@ -1,6 +1,6 @@
 """What each update was worth, as a validator measures it on its private holdout."""
 
-from fabric_fl.millionths import CAP, millionths
+from fabric_fl.aggregation.millionths import CAP, millionths
 from fabric_fl.scoring.gains import gains, score_gains
 from fabric_fl.scoring.leave_one_out import Scores, leave_one_out, score_round
 from fabric_fl.scoring.shapley import shapley, shapley_round

@@ -25,8 +25,8 @@ from concurrent.futures import ThreadPoolExecutor
 import numpy as np
 
 from fabric_fl.aggregation import AggregationResult, ModelBlob, RoundInputs, Tensors
+from fabric_fl.aggregation.millionths import millionths
 from fabric_fl.aggregation.tensors import Array
-from fabric_fl.millionths import millionths
 from fabric_fl.scoring.leave_one_out import Scores
 from fabric_fl.scoring.updates import Float64, Held, Row, Updates
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from fabric_fl.aggregation import AggregationResult, AggregationWorker, BlobFile, ModelBlob, RoundInputs, read_model
-from fabric_fl.millionths import millionths
+from fabric_fl.aggregation.millionths import millionths
 
 
 @dataclass(frozen=True)

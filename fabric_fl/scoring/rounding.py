@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping
 
-from fabric_fl.millionths import ERRORS, NUM_EXAMPLES
+from fabric_fl.aggregation.millionths import ERRORS, NUM_EXAMPLES
 
 LEAST = 10
 """Examples below which no share of them is opened."""

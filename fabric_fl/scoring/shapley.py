@@ -20,9 +20,9 @@ from math import factorial
 from pathlib import Path
 
 from fabric_fl.aggregation import AggregationResult, BlobFile, Layout, ModelBlob, RoundInputs, UpdateInput, read_model
+from fabric_fl.aggregation.millionths import millionths
 from fabric_fl.aggregation.rules import combining
 from fabric_fl.errors import FabricFLError
-from fabric_fl.millionths import millionths
 
 MOST = 10
 """Updates, or groups: 1,024 models."""

@@ -11,11 +11,11 @@ from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.countingtask import newest_record
 from fabric_fl.learning.tff.objects import is_from
 from fabric_fl.ledger import FLLedger, LedgerRefused
-from fabric_fl.tasks.arguments import draft_of
-from fabric_fl.tasks.counting import count_data
-from fabric_fl.tasks.creating import checked_draft, create_task
-from fabric_fl.tasks.earlier import fetch_model
-from fabric_fl.tasks.taskfile import TaskDraft
+from fabric_fl.questions.arguments import draft_of
+from fabric_fl.questions.counting import count_data
+from fabric_fl.questions.creating import checked_draft, create_task
+from fabric_fl.questions.earlier import fetch_model
+from fabric_fl.questions.taskfile import TaskDraft
 from fl_chaincode.records import ACTIVE, Task
 
 

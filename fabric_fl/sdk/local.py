@@ -24,6 +24,7 @@ from fabric_fl import network
 from fabric_fl.countingtask import newest_record
 from fabric_fl.data.words import folded
 from fabric_fl.errors import FabricFLError
+from fabric_fl.jobs.announcer import Waiting
 from fabric_fl.learning import DataError
 from fabric_fl.learning.tff.data import is_client_data
 from fabric_fl.ledger.names import listed
@@ -32,7 +33,6 @@ from fabric_fl.network.home import Home
 from fabric_fl.network.plan import load_asked
 from fabric_fl.notebook import TaskBar, in_cell
 from fabric_fl.participant import Participant
-from fabric_fl.roles.announcer import Waiting
 from fabric_fl.sdk.errors import UnknownNameError
 from fabric_fl.sdk.result import Result
 from fl_chaincode.records import Task

@@ -12,10 +12,10 @@ from mirrored import RecordedLedger
 from served_pages import ATTRIBUTES, ServedPages
 
 from fabric_fl.aggregation import write
-from fabric_fl.coordinator.web.decisions import DECISIONS
 from fabric_fl.explain.duties import duty_of
 from fabric_fl.learning import describe_mlp
 from fabric_fl.ledger.status import Action
+from fabric_fl.pages.decisions import DECISIONS
 from fl_chaincode import choices, duties
 from hlf.devnet.identity import Organization
 

@@ -9,7 +9,7 @@ from market_scenario import Market
 from mirrored import RecordedLedger, copy
 
 from fabric_fl.cli import main
-from fabric_fl.coordinator import reports
+from fabric_fl.pages import reports
 from fl_chaincode.caller import Caller
 
 

@@ -11,7 +11,7 @@ from contract_scenario import ORG1, ORG2, ORG3, TASK, Scenario, examples
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fabric_fl.millionths import NUM_EXAMPLES
+from fabric_fl.aggregation.millionths import NUM_EXAMPLES
 from fl_chaincode.canonical import MAX_INTEGER
 from fl_chaincode.errors import FLError
 from fl_chaincode.merit import Assessment, assess

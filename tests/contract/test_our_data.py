@@ -11,14 +11,14 @@ from served_pages import ATTRIBUTES, ServedPages
 from test_choices_as_buttons import Visitor
 from test_contract_privacy import Private
 
-from fabric_fl.coordinator.mirror import mirrored_ledger
 from fabric_fl.data import ReadingOptions
 from fabric_fl.desk.approvals import Approvals, Declaring
 from fabric_fl.desk.files import Files
 from fabric_fl.desk.folder import Desk
 from fabric_fl.desk.statement import Basis
 from fabric_fl.explain.departed import SILENT, TELLING, departed, on_days
-from fabric_fl.tasks.declaring import plain_digest
+from fabric_fl.ledger.mirror import mirrored_ledger
+from fabric_fl.questions.declaring import plain_digest
 from fl_chaincode.caller import Caller
 from fl_chaincode.functions import FUNCTIONS, Write
 from hlf.devnet.identity import Organization

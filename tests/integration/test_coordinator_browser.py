@@ -18,10 +18,10 @@ from studies import lifelines, statsmodels
 
 from fabric_fl import Participant
 from fabric_fl.audit import verify
-from fabric_fl.coordinator.login import log_in
 from fabric_fl.desk.folder import Desk
 from fabric_fl.desk.parts import Parts
 from fabric_fl.learning import NumpyTrainer
+from fabric_fl.pages.tickets import log_in
 from fabric_fl.testing import Network
 from hlf.profile import ConnectionProfile
 

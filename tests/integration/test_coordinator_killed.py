@@ -13,9 +13,9 @@ from organisations import patients, task_specification
 from waiting import wait_for
 
 from fabric_fl import Participant
-from fabric_fl.coordinator.login import log_in
-from fabric_fl.coordinator.mirror import Mirror
 from fabric_fl.learning import NumpyTrainer
+from fabric_fl.ledger.mirror import Mirror
+from fabric_fl.pages.tickets import log_in
 from fabric_fl.testing import Network
 from hlf.profile import ConnectionProfile
 

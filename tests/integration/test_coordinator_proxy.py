@@ -15,10 +15,10 @@ import pytest
 from served_pages import ATTRIBUTES, ServedPages
 from waiting import wait_for
 
-from fabric_fl.coordinator.login import log_in
-from fabric_fl.coordinator.web.door import cookie_name
 from fabric_fl.desk.files import Files
 from fabric_fl.desk.folder import Desk
+from fabric_fl.pages.door import cookie_name
+from fabric_fl.pages.tickets import log_in
 from hlf.devnet.identity import Organization
 from hlf.machine.ports import free_ports, is_free
 

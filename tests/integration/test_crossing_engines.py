@@ -18,7 +18,7 @@ from fabric_fl.learning import NoData, NumpyTrainer, TrainingTask
 from fabric_fl.learning.kinds import part_of
 from fabric_fl.network import lifecycle
 from fabric_fl.network.consortium import Consortium
-from fabric_fl.tasks.resolving import resolve
+from fabric_fl.questions.resolving import resolve
 
 PEOPLE = 1100
 

@@ -17,9 +17,9 @@ from waiting import wait_for
 
 from fabric_fl.cli.session import open_session
 from fabric_fl.coordinator import count_data, create_task, read_task_file
-from fabric_fl.coordinator.login import log_in
 from fabric_fl.desk.folder import Desk
 from fabric_fl.desk.parts import DONE, RUNS, Parts
+from fabric_fl.pages.tickets import log_in
 from fabric_fl.testing import Network
 from hlf.profile import ConnectionProfile
 

@@ -8,9 +8,9 @@ from browser import browser, needs_chromium
 from served_pages import ATTRIBUTES, ServedPages
 
 from fabric_fl.cli.icon import forwarding_file
-from fabric_fl.coordinator.web.login import invitation_path
 from fabric_fl.desk.approvals import Approvals
 from fabric_fl.desk.folder import Desk
+from fabric_fl.pages.login import invitation_path
 from hlf.devnet.identity import Organization
 
 ORGANISATION = Organization.create("org1", "Org1MSP", client_attributes=ATTRIBUTES)

@@ -8,8 +8,8 @@ import fabric_fl as fl
 from fabric_fl.learning import ModelError
 from fabric_fl.learning.tff import service
 from fabric_fl.learning.tff.runtime import libraries
-from fabric_fl.tasks.arguments import draft_of
-from fabric_fl.tasks.taskfile import TaskFileError
+from fabric_fl.questions.arguments import draft_of
+from fabric_fl.questions.taskfile import TaskFileError
 
 pytestmark = [pytest.mark.tff, pytest.mark.filterwarnings("ignore")]  # TensorFlow Federated's own
 

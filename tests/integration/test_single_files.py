@@ -9,8 +9,8 @@ from scenes import Consortium
 from served_pages import ATTRIBUTES, ServedPages
 from studies import tables_of
 
+from fabric_fl.analyses.report import Report
 from fabric_fl.blobs import BlobStore
-from fabric_fl.statistics.report import Report
 from hlf.devnet.identity import Organization
 
 pytestmark = needs_chromium

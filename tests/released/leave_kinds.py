@@ -24,7 +24,7 @@ from fabric_fl.coordinator import count_data, create_task, read_task_file
 from fabric_fl.countingtask import counting_of
 from fabric_fl.learning import LogTrainer, NoData, NumpyTrainer, TrainingTask, allowing
 from fabric_fl.learning.kinds import kind_of, make_trainer, part_of
-from fabric_fl.tasks.resolving import resolve
+from fabric_fl.questions.resolving import resolve
 from fabric_fl.testing import Network
 
 NAMES = ("North", "South", "East", "West")

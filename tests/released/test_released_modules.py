@@ -36,21 +36,17 @@ def test_a_released_path_is_the_module_that_took_its_place(old):
     assert module.__name__ == module.__spec__.name == present(old)  # so it can be reloaded and pickled from
 
 
-def test_the_table_has_no_line_that_no_released_path_needs():
-    needed = {
-        max((line for line in MOVED if f"{old}.".startswith(f"{line}.")), key=len, default="")
-        for old in released_modules()
-    }
-
-    assert needed - {""} == set(MOVED)
+@pytest.mark.parametrize(("old", "new"), MOVED.items())
+def test_each_line_of_the_table_leads_to_a_module(old, new):
+    assert importlib.import_module(old).__name__ == new
 
 
 def test_an_old_path_works_first_and_leaves_the_new_one_as_it_is():
     program = """
 from fabric_fl.task_status import TaskStatus
 from fabric_fl import journal
-import fabric_fl.roles.journal, fabric_fl.ledger.status as new
-print(TaskStatus is new.TaskStatus, journal is fabric_fl.roles.journal, new.__spec__.name)
+import fabric_fl.jobs.journal, fabric_fl.ledger.status as new
+print(TaskStatus is new.TaskStatus, journal is fabric_fl.jobs.journal, new.__spec__.name)
 """
 
     printed = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout

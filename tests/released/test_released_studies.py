@@ -8,9 +8,9 @@ import numpy as np
 import pytest
 from studies import lifelines, run, settled, tables_of
 
+from fabric_fl.analyses.studies import read_study
 from fabric_fl.cli.results import printed
 from fabric_fl.data import Terms
-from fabric_fl.statistics.studies import read_study
 
 STUDIES = json.loads((Path(__file__).parent / "d8f2175" / "studies.json").read_text())
 

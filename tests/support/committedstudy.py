@@ -13,8 +13,8 @@ from specifications import specification
 from studies import counted, run, schema, tables_of, told_in_threes
 
 from fabric_fl.aggregation import ModelBlob, Tensors, encode
+from fabric_fl.analyses.studies import new_study
 from fabric_fl.blobs import BlobStore
-from fabric_fl.statistics.studies import new_study
 from fl_chaincode.caller import ROLES, ROLES_ATTRIBUTE, Caller
 from fl_chaincode.memory import MemoryLedger
 from fl_chaincode.records import FINISHED, Head, Model, Task
@@ -50,7 +50,7 @@ def study(kind: str, first: bool = False, text: str = SCHEMA, **fields: Any) -> 
     tables = tables_of([patients(site) for site in range(3)], schema(text))
     terms = counted(tables) if first or kind == "trees" else told_in_threes(tables)
     if first:
-        from fabric_fl.statistics.studies import study_class
+        from fabric_fl.analyses.studies import study_class
 
         made: Any = study_class(kind, first=True)(kind, {"organisations": 3, **fields}, terms)
     else:

@@ -24,9 +24,9 @@ from fabric_fl.aggregation import (
     read_model,
     write,
 )
+from fabric_fl.jobs.journal import Journal, UpdateEntry
+from fabric_fl.jobs.participation import Participation
 from fabric_fl.ledger import FLLedger, LedgerRefused
-from fabric_fl.roles.journal import Journal, UpdateEntry
-from fabric_fl.roles.participation import Participation
 from fl_chaincode import hashes
 
 ZEROS, ONES = "0" * 64, "f" * 64

@@ -17,8 +17,8 @@ from fabric_fl.coordinator import count_data, create_task, read_task_file
 from fabric_fl.countingtask import counting_of
 from fabric_fl.learning import NumpyTrainer
 from fabric_fl.models import CommittedModels
-from fabric_fl.tasks.hidden import require_hidden
-from fabric_fl.tasks.successor import next_task
+from fabric_fl.questions.hidden import require_hidden
+from fabric_fl.questions.successor import next_task
 from fl_chaincode.records import Task
 
 HOSPITALS = {

@@ -3,7 +3,7 @@
 import hashlib
 import json
 
-from fabric_fl.coordinator.mirror import Call, CopiedBlock, Mirror
+from fabric_fl.ledger.mirror import Call, CopiedBlock, Mirror
 from fl_chaincode.caller import Caller
 from fl_chaincode.memory import MemoryLedger
 

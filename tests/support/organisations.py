@@ -19,10 +19,10 @@ from fabric_fl.aggregation import AggregationResult, AggregationWorker, RoundInp
 from fabric_fl.aggregation.codec import ModelBlob
 from fabric_fl.aggregation.tensors import Tensors
 from fabric_fl.blobs import BlobStore
+from fabric_fl.jobs.spending import SpentFile
 from fabric_fl.learning import NumpyTrainer, describe_mlp
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.memory import MemoryLedger
-from fabric_fl.roles.spending import SpentFile
 from fl_chaincode import hashes
 
 ORGANISATIONS = ("Org1MSP", "Org2MSP", "Org3MSP")

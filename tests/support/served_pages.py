@@ -13,17 +13,17 @@ from mirrored import RecordedLedger, copy
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.cli.organisation import ConnectedOrganisation
 from fabric_fl.cli.session import Session
-from fabric_fl.coordinator.login import log_in
-from fabric_fl.coordinator.mirror import Following
-from fabric_fl.coordinator.web.app import create_app
-from fabric_fl.coordinator.web.door import cookie_name
-from fabric_fl.coordinator.web.part import Participating
-from fabric_fl.coordinator.web.people import People
-from fabric_fl.coordinator.web.server import server, settle
-from fabric_fl.coordinator.web.service import Service
 from fabric_fl.desk.folder import Desk
 from fabric_fl.desk.people import House
 from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.ledger.mirror import Following
+from fabric_fl.pages.app import create_app
+from fabric_fl.pages.door import cookie_name
+from fabric_fl.pages.part import Participating
+from fabric_fl.pages.people import People
+from fabric_fl.pages.server import server, settle
+from fabric_fl.pages.service import Service
+from fabric_fl.pages.tickets import log_in
 from fl_chaincode.caller import ROLES, ROLES_ATTRIBUTE, Caller
 from fl_chaincode.errors import FLError
 from fl_chaincode.memory import MemoryContract

@@ -7,12 +7,12 @@ import pandas as pd
 from organisations import ORGANISATIONS, Consortium
 
 from fabric_fl import Participant
+from fabric_fl.analyses.report import Report
 from fabric_fl.blobs import BlobReader
 from fabric_fl.coordinator import counted, create_task, read_task_file
 from fabric_fl.countingtask import counting_of
 from fabric_fl.learning import NumpyTrainer, TrainingTask
 from fabric_fl.learning.kinds import part_of
-from fabric_fl.statistics.report import Report
 from fl_chaincode.records import Task
 
 ARRESTS = """

@@ -1,6 +1,6 @@
 """Dependencies point one way.
 
-cli → participant, coordinator, audit → desk → tasks → explain, roles → ledger, learning, scoring, aggregation → hlf.
+cli → participant, pages, audit → desk → questions → explain, jobs → ledger, learning, scoring, aggregation → hlf.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 # what stands at the left imports nothing of what stands at the right
-ABOVE = {"audit", "cli", "coordinator", "desk", "devices", "explain", "network", "participant", "roles", "tasks"}
+ABOVE = {"audit", "cli", "pages", "desk", "devices", "explain", "network", "participant", "jobs", "questions"}
 ABOVE |= {"sdk"}
 FORBIDDEN = {
     "blobs": ABOVE | {"learning", "ledger", "scoring"},
@@ -24,18 +24,17 @@ FORBIDDEN = {
     "ledger": ABOVE | {"aggregation", "blobs", "learning", "scoring"},
     "learning": ABOVE | {"blobs", "ledger", "scoring"},
     "scoring": ABOVE | {"blobs", "ledger"},
-    "roles": ABOVE - {"roles"},
+    "jobs": ABOVE - {"jobs"},
     "devices": (ABOVE - {"devices"}) | {"blobs", "ledger", "scoring"},
     "explain": ABOVE - {"explain"},
-    "tasks": ABOVE - {"explain", "tasks"},
-    "desk": {"audit", "cli", "coordinator", "network", "participant"},
-    "coordinator": {"audit", "cli", "network", "participant", "roles"},
+    "questions": ABOVE - {"explain", "questions"},
+    "desk": {"audit", "cli", "pages", "network", "participant"},
+    "pages": {"audit", "cli", "network", "participant", "jobs"},
     "audit": (ABOVE | {"learning"}) - {"audit"},
-    "statistics": ABOVE | {"aggregation", "blobs", "learning", "ledger", "scoring"},
+    "analyses": ABOVE | {"blobs", "learning", "ledger", "scoring"},
     "data": ABOVE | {"aggregation", "blobs", "learning", "ledger", "scoring"},
-    "crossing": ABOVE | {"blobs", "learning", "ledger", "scoring"},
 }
-WITHOUT_FABRIC = ("aggregation", "blobs", "crossing", "data", "explain", "learning", "scoring", "statistics", "tasks")
+WITHOUT_FABRIC = ("aggregation", "blobs", "data", "explain", "learning", "scoring", "analyses", "questions")
 
 
 def imported_names(path: Path) -> Iterator[str]:
@@ -153,6 +152,6 @@ def test_only_the_coordinators_own_command_loads_what_its_pages_need() -> None:
 
     loaded = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout.split()
 
-    assert "fabric_fl.tasks.creating" in loaded
-    extra = ("fastapi", "pydantic", "jinja2", "prometheus_client", "fabric_fl.coordinator.web")
+    assert "fabric_fl.questions.creating" in loaded
+    extra = ("fastapi", "pydantic", "jinja2", "prometheus_client", "fabric_fl.pages")
     assert [name for name in loaded if name.startswith(extra)] == []

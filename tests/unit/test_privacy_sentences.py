@@ -16,7 +16,7 @@ TABLE, _, AFTER = TABLE.partition("\n## ")
 CELLS = [[cell.strip() for cell in line.strip("| ").split(" | ")] for line in TABLE.splitlines() if line[:2] == "| "]
 ROWS = [cells for cells in CELLS[1:] if len(cells) == 3]
 LINK = re.compile(r"\[([^]]+)\]\(([^)#]+)[^)]*\)")
-PAGES = [DOCS.parent / "fabric_fl/coordinator/web/templates" / f"{name}.html" for name in ("preview", "purpose")]
+PAGES = [DOCS.parent / "fabric_fl/pages/templates" / f"{name}.html" for name in ("preview", "purpose")]
 SAID = [
     DOCS.parent / "fabric_fl" / "explain" / f"{name}.py"
     for name in ("reading", "crossed", "leaving", "proven", "departed")

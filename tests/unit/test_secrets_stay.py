@@ -20,15 +20,15 @@ from cryptography.hazmat.primitives import serialization
 import fabric_fl
 import hlf
 from fabric_fl.aggregation.masking.keys import MaskingKey
+from fabric_fl.analyses.linked import linking, moves
 from fabric_fl.blobs import BlobStore
-from fabric_fl.coordinator.login import Login
-from fabric_fl.coordinator.web.people import People
-from fabric_fl.coordinator.web.server import load_tls
-from fabric_fl.crossing import linking, moves
 from fabric_fl.data.threes import chance_of
 from fabric_fl.desk.approvals import Asked
 from fabric_fl.desk.statement import Basis
 from fabric_fl.devices.register import Register
+from fabric_fl.pages.people import People
+from fabric_fl.pages.server import load_tls
+from fabric_fl.pages.tickets import Login
 from hlf import clientfiles, profile
 from hlf.ca import CAClient
 from hlf.chaincode import TLSConfig

@@ -6,7 +6,7 @@ import os
 import pytest
 
 from fabric_fl.blobs import BlobReader, BlobStore, BlobUnavailableError
-from fabric_fl.stores import NamedStores
+from fabric_fl.jobs.stores import NamedStores
 from hlf.clientfiles import write_participant_file
 from hlf.profile import ParticipantFile
 

@@ -45,9 +45,9 @@ def problems_of(ledger: FLLedger, msp_id: str, folder: Path, private: Path) -> I
     """
     from fabric_fl.countingtask import is_beside, name_of
     from fabric_fl.explain.duties import command_line
+    from fabric_fl.jobs.job import runs
+    from fabric_fl.jobs.lastword import said
     from fabric_fl.ledger.waiting import declined, stopped, who_left
-    from fabric_fl.roles.job import runs
-    from fabric_fl.roles.lastword import said
     from fl_chaincode.records import RUNNING, Head
 
     if msp_id in who_left(ledger):

@@ -23,7 +23,7 @@ from fabric_fl.blobs import (
     StoreWaitError,
     objects,
 )
-from fabric_fl.stores import other_stores, own_store
+from fabric_fl.jobs.stores import other_stores, own_store
 from hlf.profile import ParticipantFile
 
 BLOB = b"a model"

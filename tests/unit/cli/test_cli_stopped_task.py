@@ -9,13 +9,13 @@ from organisations import task_specification
 from served_pages import ATTRIBUTES, ServedPages
 
 from fabric_fl.blobs import BlobStore
-from fabric_fl.coordinator.reports import Finding
 from fabric_fl.explain.following import next_name
+from fabric_fl.jobs import announcer
+from fabric_fl.jobs.announcer import Announcer
 from fabric_fl.ledger.memory import MemoryLedger
 from fabric_fl.ledger.waiting import NewPatients, stopped, waits
 from fabric_fl.network.doctor import jobs
-from fabric_fl.roles import announcer
-from fabric_fl.roles.announcer import Announcer
+from fabric_fl.pages.reports import Finding
 from hlf.devnet.identity import Organization
 
 FOUR = ("Org1MSP", "Org2MSP", "Org3MSP", "Org4MSP")

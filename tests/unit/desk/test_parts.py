@@ -15,15 +15,15 @@ from fabric_fl.desk.files import Files
 from fabric_fl.desk.folder import Desk
 from fabric_fl.desk.parts import DONE, NEEDS, RUNS, WAITS, Keeper, PartError, Parts, _outliving
 from fabric_fl.errors import FabricFLError
-from fabric_fl.roles.job import only_job
-from fabric_fl.roles.lastword import last_word, said
+from fabric_fl.jobs.job import only_job
+from fabric_fl.jobs.lastword import last_word, said
 
 # takes part until it is told by a file how to end, as `participant run` does with lock and last word
 PARTICIPANT = """
 import pathlib, sys, time
 from fabric_fl.errors import FabricFLError
-from fabric_fl.roles.job import only_job
-from fabric_fl.roles.lastword import last_word
+from fabric_fl.jobs.job import only_job
+from fabric_fl.jobs.lastword import last_word
 private, task = pathlib.Path(sys.argv[1]), sys.argv[2]
 with only_job(private, task), last_word(private, task):
     with (private / "starts").open("a") as file:

@@ -12,7 +12,6 @@ from studytask import Study
 
 from fabric_fl.blobs import BlobReader
 from fabric_fl.coordinator import counted, create_task, read_task_file
-from fabric_fl.coordinator.web.preview import Preview
 from fabric_fl.countingtask import newest_record
 from fabric_fl.data import Terms
 from fabric_fl.desk.asking import Part, ask, examine
@@ -20,6 +19,7 @@ from fabric_fl.desk.folder import Desk
 from fabric_fl.explain.crossed import ANY_TWO
 from fabric_fl.explain.departed import departed
 from fabric_fl.explain.reading import who_reads
+from fabric_fl.pages.preview import Preview
 from hlf.profile import ParticipantFile
 
 ME = "Org2MSP"

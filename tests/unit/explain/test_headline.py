@@ -10,11 +10,11 @@ import pytest
 import scenes
 from studies import lifelines, run, schema, settled, statsmodels, tables_of, told_in_threes
 
+from fabric_fl.analyses.report import Report
+from fabric_fl.analyses.studies import new_study
 from fabric_fl.data import Terms
 from fabric_fl.explain.headline import _time, headline
 from fabric_fl.explain.outcome import outcome
-from fabric_fl.statistics.report import Report
-from fabric_fl.statistics.studies import new_study
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # of the programs that are compared with
 

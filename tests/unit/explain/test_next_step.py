@@ -5,12 +5,12 @@ from contract.contract_scenario import Scenario, caller
 from mirrored import RecordedLedger, copy
 from specifications import specification
 
-from fabric_fl.coordinator.reports import duties, steps
 from fabric_fl.data import Terms
 from fabric_fl.data.schema import Number, Schema, YesNo
 from fabric_fl.explain.nextstep import next_steps, quiet_on
 from fabric_fl.ledger.memory import MemoryLedger
 from fabric_fl.ledger.names import all_of, called, joined, named
+from fabric_fl.pages.reports import duties, steps
 
 ORGANISATIONS = ("Org1MSP", "Org2MSP", "Org3MSP")
 TABLE = Terms(Schema((Number("age", "years", 0, 0, 120), YesNo("died")), "died")).to_text()

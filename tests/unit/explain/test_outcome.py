@@ -3,10 +3,10 @@
 import pytest
 from scenes import COUNTS, SCHEMA
 
+from fabric_fl.aggregation.millionths import CAP
 from fabric_fl.data import Terms
 from fabric_fl.data.schema import Number, Schema, YesNo
 from fabric_fl.explain.outcome import decimals, guesses, outcome
-from fabric_fl.millionths import CAP
 
 DATA = Terms(SCHEMA, COUNTS, "heart-data").to_text()  # 355 of 500 said no
 PATIENTS = 42

@@ -10,7 +10,6 @@ from fabric_fl import Participant
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.coordinator import create_task, read_task_file
-from fabric_fl.coordinator.reports.counted import question
 from fabric_fl.data import Terms
 from fabric_fl.data.policy import Policy
 from fabric_fl.errors import FabricFLError
@@ -21,7 +20,8 @@ from fabric_fl.learning.log import Log
 from fabric_fl.learning.policy import values
 from fabric_fl.learning.starting_models import describe_rule
 from fabric_fl.ledger.memory import MemoryLedger
-from fabric_fl.tasks.counting import count_data
+from fabric_fl.pages.reports.counted import question
+from fabric_fl.questions.counting import count_data
 
 STAY, GO = 0, 1
 FIRST, SECOND = [1, 0], [0, 1]

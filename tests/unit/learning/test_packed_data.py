@@ -12,6 +12,7 @@ import pytest
 from click.testing import CliRunner
 
 from fabric_fl.aggregation import ModelBlob, Tensors
+from fabric_fl.analyses.studies import study_class
 from fabric_fl.cli import main
 from fabric_fl.data import TableError, Terms, read_schema, read_table, textfile
 from fabric_fl.data.arrayfile import ArrayFile, ArrayWriter
@@ -21,7 +22,6 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.learning import DataError, NumpyTrainer, TrainingTask, describe_mlp
 from fabric_fl.learning.sums_trainer import SumsTrainer
 from fabric_fl.learning.tables import OwnTable
-from fabric_fl.statistics.studies import study_class
 
 SCHEMA = """\
 columns:

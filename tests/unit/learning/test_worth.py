@@ -8,12 +8,12 @@ import pytest
 from organisations import ORGANISATIONS
 from studytask import Study
 
+from fabric_fl.analyses.differences import Differences
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.judged import Judged
 from fabric_fl.learning.trainer import TrainingTask
 from fabric_fl.learning.worth import differences_of
-from fabric_fl.statistics.differences import Differences
-from fabric_fl.tasks.judging import judging_task
+from fabric_fl.questions.judging import judging_task
 
 SCHEMA = """
 columns:

@@ -16,6 +16,7 @@ from specifications import specification
 
 from fabric_fl.cli import main
 from fabric_fl.errors import FabricFLError
+from fabric_fl.jobs.job import only_job
 from fabric_fl.network import Address, Consortium, Plan
 from fabric_fl.network.doctor import certificates, disk, jobs, ledger, policy, programs, stores
 from fabric_fl.network.doctor.examination import taken
@@ -23,7 +24,6 @@ from fabric_fl.network.engine import FABRIC_PROGRAMS
 from fabric_fl.network.fabric.metrics import channel_metrics
 from fabric_fl.network.home import Home
 from fabric_fl.network.plan import keep, settle
-from fabric_fl.roles.job import only_job
 from hlf.clientfiles import write_participant_file
 from hlf.devnet.ca.authority import CertificateAuthority
 from hlf.profile import ParticipantFile

@@ -1,0 +1,194 @@
+"""Means, shares and correlations of columns, in which nobody is left out for being rare.
+
+The first round counts whom each column tells apart, the second one adds up those columns that tell of enough people.
+Where only a few lack a value, they count with the mean of their organisation, so that no two sums differ by them.
+"""
+
+from __future__ import annotations
+
+from copy import copy
+from dataclasses import dataclass, replace
+from functools import cached_property
+from itertools import combinations
+
+import numpy as np
+
+from fabric_fl.analyses import sums
+from fabric_fl.analyses.agreed import VERSION
+from fabric_fl.analyses.alike import BITS, Reader, Repeating
+from fabric_fl.analyses.apart import People, Told
+from fabric_fl.analyses.columns import Float64
+from fabric_fl.analyses.design import Design, Verdicts
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.likelihood import parts
+from fabric_fl.analyses.options import COLUMNS, Options
+from fabric_fl.analyses.report import Report
+from fabric_fl.analyses.study import Model, Study
+from fabric_fl.data.block import Mask
+from fabric_fl.data.table import Table
+from fabric_fl.data.threes import Chance
+
+
+@dataclass(frozen=True)
+class Counted:
+    """What the first round has opened.
+
+    Attributes:
+        records: How many there are.
+        verdicts: Which columns of numbers are added up.
+        lacking: How many lack a value, by column of the table, in threes; 0 only for nobody.
+        filled: Where so few lack it that they count with the mean, by column of the table.
+        together: Of which two columns of the table sums over the same people may tell, `[columns, columns]`.
+    """
+
+    records: int
+    verdicts: Verdicts
+    lacking: Float64
+    filled: Mask
+    together: Mask
+
+
+class Description(Repeating):
+    """A description of the data; `columns` says of which, all of the schema's otherwise."""
+
+    options = COLUMNS | {"by": "a column whose groups are described beside each other, as in a journal's Table 1"}
+    rounds = 2
+    _own: Chance | None = None
+
+    def _read(self, options: Options) -> None:
+        options.whole("v", VERSION, VERSION, VERSION)
+        self._names = options.names("columns")
+
+    def _prepare(self) -> None:
+        known = {column.name: column for column in self.terms.schema.columns}
+        names = self._names or list(known)
+        if unknown := [name for name in names if name not in known]:
+            raise StudyError(f"the schema has no column {', '.join(unknown)}; it has {', '.join(known)}")
+        if len(set(names)) < len(names):
+            raise StudyError("the columns name one twice")
+        self.columns = tuple(known[name] for name in names)
+        told = tuple(replace(column, flagged=False) for column in self.terms.schema.columns)  # gaps are counted anyway
+        schema = replace(self.terms.schema, columns=told)
+        self.design = Design(replace(self.terms, schema=schema), names, {}, ())
+        self.fields |= {"v": VERSION, "columns": names}
+
+    def check(self) -> None:
+        """Accept all that was counted."""
+
+    @property
+    def left_out(self) -> str:
+        """Return why an organisation's other records take no part."""
+        return f"an organisation takes part with {self.terms.schema.least} or more"
+
+    @cached_property
+    def _pairs(self) -> tuple[tuple[int, int], ...]:
+        return tuple(combinations(range(len(self.columns)), 2))
+
+    @cached_property
+    def _of(self) -> tuple[int, ...]:
+        """Return of which column of the table each column of numbers is made."""
+        names = [column.name for column in self.columns]
+        return tuple(names.index(term.factors[0].column.name) for term in self.design.terms.terms)
+
+    @property
+    def length(self) -> int:
+        """Return how many numbers everybody writes alike: what the first round has counted."""
+        return 1 + self.design.groups + len(self.columns) + 2 * len(self._pairs)
+
+    @property
+    def room(self) -> int:
+        """Return how many totals a round opens at most."""
+        count = len(self.design)
+        return max(self.length, count * (count + 1) + 2 * count * count)
+
+    def at_home(self, table: Table, chance: Chance) -> Study:
+        """Return the study with an organisation's own chance."""
+        own = copy(self)
+        own._own = chance
+        return own
+
+    def usable(self, table: Table) -> Table:
+        """Return all records, if there are enough of them."""
+        return table if len(table) >= self.terms.schema.least else table.take(np.zeros(len(table), np.bool_))
+
+    def totals(self, table: Table, before: Model | None = None) -> sums.Integers:
+        """Return what all write alike, and an organisation's own counts or sums."""
+        alike = self.expected(before)
+        return self.joint(alike, self._sums(table, self.counted(alike)) if before is not None else self._count(table))
+
+    def _count(self, table: Table) -> sums.Integers:
+        if self._own is None:
+            raise StudyError("a study counts in the name of an organisation: see Study.at_home")
+        people, known = People(table, self.terms.schema.least, self._own), self._known(table)
+        told = [len(table), *self.design.count(table, people, any_sums=True)]
+        names = [column.name for column in self.columns]
+        told += [
+            people.told(~given, f"{name} lacking", exactly_none=True) for name, given in zip(names, known, strict=True)
+        ]
+        for first, second in self._pairs:
+            for one, other in ((first, second), (second, first)):
+                label = f"{names[one]} known, {names[other]} lacking"
+                told.append(people.told(known[one] & ~known[other], label, exactly_none=True))
+        return np.array(told, object)
+
+    def _known(self, table: Table) -> list[Mask]:
+        return [table.given(column.name) for column in self.columns]
+
+    def counted(self, alike: Float64) -> Counted:
+        """Return what the counts say."""
+        reader, least = Reader(alike.astype(np.int64)), self.terms.schema.least
+        records = int(reader.take(1)[0])
+        verdicts = self.design.judge(reader.take(self.design.groups), least)
+        gaps = Told.of(reader.take(len(self.columns)))
+        filled = (gaps.sizes > 0) & (gaps.sizes < 2 * least)
+        fine = gaps.enough(least) | (gaps.sizes == 0)
+        cells = Told.of(reader.take(2 * len(self._pairs)))
+        cells_fine = iter((cells.enough(least) | (cells.sizes == 0)).tolist())
+        together = np.ones((len(self.columns), len(self.columns)), np.bool_)
+        for first, second in self._pairs:
+            for one, other in ((first, second), (second, first)):  # whom sums of the first have, and of both have not
+                cell = next(cells_fine)
+                if not (filled[other] or (fine[other] if filled[one] else cell)):
+                    together[first, second] = together[second, first] = False
+        return Counted(records, verdicts, gaps.sizes.astype(np.float64), filled, together)
+
+    def _sums(self, table: Table, counts: Counted) -> sums.Integers:
+        """Return the sums of those columns that are left, over the records that have a value in both of each two."""
+        count, of = len(self.design), list(self._of)
+        upper = np.triu_indices(count)
+        known, values, squares, products = (np.zeros((count, count)) for _ in range(4))
+        table = self.design.joined(table, counts.verdicts.why)
+        means = self._means(table)
+        for rows in parts(len(table)):
+            x = self.design.terms.matrix(table, rows)
+            given = np.column_stack([mask[rows] for mask in self._known(table)])[:, of]
+            x = np.where(given, x, means)
+            there = (given | counts.filled[of]).astype(np.float64)
+            x *= there
+            known += there.T @ there
+            values += x.T @ there
+            squares += (x * x).T @ there
+            products += x.T @ x
+        kept = counts.verdicts.kept
+        told = counts.together[np.ix_(of, of)] & kept & kept[:, np.newaxis]
+        for part in (known, values, squares, products):
+            part[~told] = 0.0
+        return sums.steps(
+            np.concatenate([known[upper], values.reshape(-1), squares.reshape(-1), products[upper]]), BITS
+        )
+
+    def _means(self, table: Table) -> Float64:
+        """Return the organisation's own mean of each column of numbers."""
+        total, number = np.zeros(len(self.design)), np.zeros(len(self.design))
+        for rows in parts(len(table)):
+            given = np.column_stack([mask[rows] for mask in self._known(table)])[:, list(self._of)]
+            total += np.where(given, self.design.terms.matrix(table, rows), 0.0).sum(axis=0)
+            number += given.sum(axis=0)
+        means: Float64 = total / np.maximum(number, 1)
+        return means
+
+    def report(self, model: Model) -> Report:
+        """Return the table of columns, with the correlation of each with each."""
+        from fabric_fl.analyses.described import described
+
+        return described(self, model)

@@ -1,0 +1,41 @@
+"""The four regressions by the names that task files have for them."""
+
+from __future__ import annotations
+
+from fabric_fl.analyses.options import COLUMNS
+from fabric_fl.analyses.rounds import Rounds
+
+_REGRESSION = COLUMNS | {
+    "reference": "by column, the level with which the others are compared",
+    "penalty": "draws coefficients to 0 where there are many columns or few records (ridge); 0 unless given",
+    "within": "a column for each of whose levels effects are told; it needs a product such as `treated:sex`",
+    "robust": "whether standard errors hold where the model's variance is wrong; unless given, those of poisson do",
+}
+_LEVEL = {"level": "`common` for one level for all organisations; each has its own unless given"}
+
+
+class Linear(Rounds):
+    """Differences of a number."""
+
+    options = _REGRESSION | _LEVEL
+
+
+class Logistic(Rounds):
+    """Odds ratios of yes and no."""
+
+    options = _REGRESSION | _LEVEL
+    iterates = True
+
+
+class Poisson(Rounds):
+    """Rate ratios of a count."""
+
+    options = _REGRESSION | _LEVEL | {"time": "the column with the time over which the events were counted"}
+    iterates = True
+
+
+class Cox(Rounds):
+    """Hazard ratios."""
+
+    options = _REGRESSION | {"time": "the column with the time until the event, or the end of observation"}
+    iterates = True

@@ -1,0 +1,276 @@
+"""Groups beside each other, as in a journal's Table 1: means, quartiles and shares, and whether they differ.
+
+The first round counts who is in each group and has a value. The second one adds up what tells of enough people, and
+tells in threes how many are in each of 64 cells of a number, which gives quartiles. In the third one each organisation
+reads the ranks of its own records from these cells, and opens their sums.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from copy import copy
+from dataclasses import dataclass
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.analyses import sums
+from fabric_fl.analyses.agreed import VERSION
+from fabric_fl.analyses.alike import BITS, Reader, Repeating
+from fabric_fl.analyses.apart import People, Told
+from fabric_fl.analyses.columns import Float64, in_units, levels
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.options import COLUMNS, Options
+from fabric_fl.analyses.report import Report
+from fabric_fl.analyses.study import Model, Study
+from fabric_fl.data.block import Mask
+from fabric_fl.data.schema import CELLS, Column, Number
+from fabric_fl.data.table import Table
+from fabric_fl.data.threes import Chance
+
+COUNTING, ADDING, RANKING = range(3)
+"""What a round opens."""
+
+
+@dataclass(frozen=True)
+class Found:
+    """What all rounds have opened.
+
+    Attributes:
+        there: Of which groups and values is told, `[groups, values]`: a number has one value, a category its levels.
+        moments: Of each number and group how many there are, Σx and Σx² of scaled values, `[numbers, groups, 3]`.
+        counts: How many of each group have each level, `[groups, values]`; 0 of numbers.
+        cells: How many of each number and group are in each cell, in threes, `[numbers, groups, cells]`.
+        ranks: Of each number Σ of ranks in each group, and Σ of their squares in all, `[numbers, groups + 1]`.
+    """
+
+    there: Mask
+    moments: Float64
+    counts: Float64
+    cells: Float64
+    ranks: Float64
+
+
+class Groups(Repeating):
+    """A description of the groups of a column; `columns` says of which others, all of the schema's otherwise."""
+
+    options = COLUMNS | {"by": "the column whose groups are described"}
+    rounds = 3
+    _own: Chance | None = None
+
+    def _read(self, options: Options) -> None:
+        options.whole("v", VERSION, VERSION, VERSION)
+        self._names, self._by = options.names("columns"), options.name("by")
+
+    def _prepare(self) -> None:
+        known = {column.name: column for column in self.terms.schema.columns}
+        by = known.get(self._by or "")
+        if by is None or not levels(by):
+            raise StudyError(f"by is {self._by!r}; expected a category or a yes-no column of the schema")
+        self.by: Column = by
+        names = self._names or [name for name in known if name != by.name]
+        if unknown := [name for name in names if name not in known or name == by.name]:
+            raise StudyError(f"the columns cannot have {', '.join(unknown)} beside the groups of {by.name}")
+        if len(set(names)) < len(names):
+            raise StudyError("the columns name one twice")
+        self.columns = tuple(known[name] for name in names)
+        self.numbers = tuple(column for column in self.columns if isinstance(column, Number))
+        self.values = tuple(
+            (column, level)
+            for column in self.columns
+            for level in ([None] if isinstance(column, Number) else range(levels(column)))
+        )
+        self.fields |= {"v": VERSION, "columns": names, "by": by.name}
+
+    def check(self) -> None:
+        """Accept all that was counted."""
+
+    @property
+    def columns_read(self) -> tuple[str, ...]:
+        """Return the columns of which its sums tell something."""
+        read = {self.by.name, *(column.name for column in self.columns)}
+        return tuple(column.name for column in self.terms.schema.columns if column.name in read)
+
+    @property
+    def left_out(self) -> str:
+        """Return why an organisation's other records take no part."""
+        return f"others have no value of {self.by.name}, or are of an organisation with fewer than {self._least}"
+
+    @property
+    def _least(self) -> int:
+        return self.terms.schema.least
+
+    @property
+    def _sizes(self) -> tuple[int, int, int]:
+        """Return how many totals each round opens."""
+        groups, numbers = levels(self.by), len(self.numbers)
+        counted = groups * (len(self.values) + 1)
+        return counted, groups * (3 * numbers + len(self.values)) + numbers * groups * CELLS, numbers * (groups + 1)
+
+    @property
+    def length(self) -> int:
+        """Return how many numbers everybody writes alike: the round, and what earlier ones have opened."""
+        return 1 + sum(self._sizes[:2])
+
+    @property
+    def room(self) -> int:
+        """Return how many totals a round opens at most."""
+        return max(self._sizes)
+
+    def expected(self, before: Model | None) -> Float64:
+        """Return what everybody writes alike after the model before."""
+        if before is None:
+            return np.zeros(self.length)
+        alike, opened = self.parts_of(before)
+        counted, added, _ = self._sizes
+        after, phase = alike.copy(), int(alike[0])
+        if phase == COUNTING:
+            after[1 : 1 + counted] = [float(total) for total in opened[:counted].tolist()]
+        elif phase == ADDING:
+            after[1 + counted :] = sums.from_steps(opened[:added], BITS)
+        after[0] = min(phase + 1, RANKING)
+        return after
+
+    def at_home(self, table: Table, chance: Chance) -> Study:
+        """Return the study with an organisation's own chance."""
+        own = copy(self)
+        own._own = chance
+        return own
+
+    def usable(self, table: Table) -> Table:
+        """Return the records whose group is known, if there are enough of them."""
+        known = table.given(self.by.name)
+        return table.take(known if np.count_nonzero(known) >= self._least else np.zeros_like(known))
+
+    def totals(self, table: Table, before: Model | None = None) -> sums.Integers:
+        """Return what all write alike, and an organisation's own counts, sums or ranks."""
+        alike = self.expected(before)
+        if alike[0] == COUNTING:
+            return self.joint(alike, self._count(table))
+        there = self._there(alike)
+        own = self._add(table, there) if alike[0] == ADDING else self._rank(table, there, self._cells(alike))
+        return self.joint(alike, sums.steps(own, BITS))
+
+    def _people(self, table: Table) -> People:
+        if self._own is None:
+            raise StudyError("a study counts in the name of an organisation: see Study.at_home")
+        return People(table, self._least, self._own)
+
+    def _groups(self, table: Table) -> list[Mask]:
+        return [np.asarray(table.values[self.by.name] == level) for level in range(levels(self.by))]
+
+    def _has(self, table: Table) -> list[tuple[str, Mask]]:
+        """Return who has each value: a number that is known, or a level."""
+        return [
+            (
+                f"{column.name} {level}",
+                table.given(column.name) if level is None else table.values[column.name] == level,
+            )
+            for column, level in self.values
+        ]
+
+    def _count(self, table: Table) -> sums.Integers:
+        people, told = self._people(table), list[int]()
+        for number, group in enumerate(self._groups(table)):
+            label = f"{self.by.name} {number}"
+            told.append(people.told(group, label))
+            told += [people.told(group & has, f"{label}|{value}") for value, has in self._has(table)]
+        return np.array(told, object)
+
+    def _there(self, alike: Float64) -> Mask:
+        """Return of which groups and values is told: whatever follows from it is of enough people, too."""
+        counted = alike[1 : 1 + self._sizes[0]].astype(np.int64)
+        told = Told.of(counted.astype(object))
+        enough, sizes = (part.reshape(levels(self.by), -1) for part in (told.enough(self._least), told.sizes))
+        there = enough[:, 1:] & enough[:, :1]
+        for column in self.columns:
+            places = [place for place, (other, _) in enumerate(self.values) if other is column]
+            if len(places) == 1:
+                continue
+            groups = np.flatnonzero(enough[:, 0])
+            left = [place for place in places if there[groups, place].all()]
+            while left and len(left) < len(places):  # what the others have together follows from the group's size
+                rest = [place for place in places if place not in left]
+                if (sizes[groups][:, [place + 1 for place in rest]].sum(axis=1) >= 2 * self._least).all():
+                    break
+                left.remove(min(left, key=lambda place: int(sizes[groups, place + 1].min())))
+            for place in places:
+                there[:, place] &= place in left
+        return np.asarray(there)
+
+    def _scaled(self, column: Number, table: Table) -> Float64:
+        center, scale = map(float, self.terms.scaling[column.name])
+        return (in_units(column, table.values[column.name]) - center) / scale
+
+    def _of_cell(self, column: Number, table: Table) -> npt.NDArray[np.int64]:
+        low, high = float(column.low), float(column.high)
+        share = (in_units(column, table.values[column.name]) - low) / ((high - low) or 1.0)
+        return np.clip((share * CELLS).astype(np.int64), 0, CELLS - 1)
+
+    def _add(self, table: Table, there: Mask) -> Float64:
+        people, groups, has = self._people(table), self._groups(table), dict(self._has(table))
+        moments = np.zeros((len(self.numbers), len(groups), 3))
+        cells = np.zeros((len(self.numbers), len(groups), CELLS))
+        counts = np.zeros((len(groups), len(self.values)))
+        for place, (column, level) in enumerate(self.values):
+            for number, group in enumerate(groups):
+                chosen = group & has[f"{column.name} {level}"]
+                if not there[number, place]:
+                    continue
+                if not isinstance(column, Number):
+                    counts[number, place] = np.count_nonzero(chosen)
+                    continue
+                index, x = self.numbers.index(column), self._scaled(column, table)[chosen]
+                moments[index, number] = len(x), x.sum(), (x * x).sum()
+                of_cell = self._of_cell(column, table)
+                for cell in np.unique(of_cell[chosen]).tolist():
+                    label = f"{self.by.name} {number}|{column.name} cell {cell}"
+                    cells[index, number, cell] = people.about(chosen & (of_cell == cell), label)
+        return np.concatenate([moments.reshape(-1), counts.reshape(-1), cells.reshape(-1)])
+
+    def _cells(self, alike: Float64) -> Float64:
+        count = len(self.numbers) * levels(self.by) * CELLS
+        return alike[len(alike) - count :].reshape(len(self.numbers), levels(self.by), CELLS)
+
+    def _rank(self, table: Table, there: Mask, cells: Float64) -> Float64:
+        """Return the sums of the ranks, from 0 to 1, that an organisation reads for its records from all cells."""
+        groups, told = self._groups(table), np.zeros((len(self.numbers), levels(self.by) + 1))
+        for place, (column, _) in enumerate(self.values):
+            if not isinstance(column, Number):
+                continue
+            index, known = self.numbers.index(column), table.given(column.name)
+            whole = np.concatenate([[0.0], np.cumsum(cells[index].sum(axis=0))])
+            if not whole[-1]:
+                continue
+            edges = np.linspace(float(column.low), float(column.high), CELLS + 1)
+            ranks = np.interp(in_units(column, table.values[column.name]), edges, whole / whole[-1])
+            for number, group in enumerate(groups):
+                if there[number, place]:
+                    chosen = ranks[group & known]
+                    told[index, number] = chosen.sum()
+                    told[index, -1] += (chosen * chosen).sum()
+        return told.reshape(-1)
+
+    def found(self, model: Model) -> Found | None:
+        """Return what the rounds have opened; None before the last one."""
+        alike, opened = self.parts_of(model)
+        if alike[0] != RANKING:
+            return None
+        groups, numbers = levels(self.by), len(self.numbers)
+        reader = Reader(alike[1 + self._sizes[0] :])
+        moments = reader.take(3 * numbers * groups).reshape(numbers, groups, 3)
+        counts = reader.take(groups * len(self.values)).reshape(groups, -1)
+        ranks = sums.from_steps(opened[: self._sizes[2]], BITS).reshape(numbers, groups + 1)
+        return Found(self._there(alike), moments, counts, self._cells(alike), ranks)
+
+    def sizes(self, model: Model) -> Iterator[int]:
+        """Yield about how many people each group has, in threes."""
+        alike, _ = self.parts_of(model)
+        counted = Told.of(alike[1 : 1 + self._sizes[0]].astype(np.int64).astype(object))
+        yield from counted.sizes.reshape(levels(self.by), -1)[:, 0].tolist()
+
+    def report(self, model: Model) -> Report:
+        """Return the table of groups."""
+        from fabric_fl.analyses.table1 import table1
+
+        return table1(self, model)

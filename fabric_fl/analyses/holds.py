@@ -1,0 +1,129 @@
+"""How well a regression holds between organisations, over time and for single people, by what its last round opened.
+
+References:
+    DeLong, DeLong and Clarke-Pearson 1988, for the error of an area under the ROC curve.
+    Wilson 1927, for the interval of a share.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+import numpy as np
+
+from fabric_fl.analyses.agreed import Agreed
+from fabric_fl.analyses.columns import Float64
+from fabric_fl.analyses.distributions import chi_squared_p, quantile
+from fabric_fl.analyses.examined import RANGES
+from fabric_fl.analyses.fitted import Fit
+
+_TENTHS = 10
+
+
+@dataclass(frozen=True)
+class Tenth:
+    """People of similar risk.
+
+    Attributes:
+        expected: Their mean risk, as the model has it.
+        observed: The share of them who answered yes.
+        low: The lower end of its 95 % interval.
+        high: The upper end.
+        people: How many they are.
+    """
+
+    expected: float
+    observed: float
+    low: float
+    high: float
+    people: int
+
+
+@dataclass(frozen=True)
+class Area:
+    """In which share of all pairs of one yes and one no the yes has the higher risk, with its 95 % interval."""
+
+    share: float
+    low: float
+    high: float
+
+
+def between_p(fit: Fit, row: int) -> float | None:
+    """Return how often chance alone lets organisations differ so much in a row; None where fewer than two tell it."""
+    if row >= len(fit.examined.able) or row in fit.why:
+        return None
+    able = round(float(fit.examined.able[row]))
+    return None if able < 2 else chi_squared_p(float(fit.examined.apart[row]), able - 1)
+
+
+def tested_columns(study: Agreed, fit: Fit) -> Iterator[tuple[str, list[int]]]:
+    """Yield the columns of a Cox model of which it is tested whether ratios change with time: each, and "" for all."""
+    if not study.tests_time(fit.course) or not fit.examined.second.any():
+        return
+    there = np.flatnonzero(fit.inverse.diagonal() > 0).tolist()
+    blocks: dict[str, list[int]] = {}
+    for index in there:
+        factors = study.design.terms.terms[index].factors
+        blocks.setdefault(":".join(dict.fromkeys(factor.column.name for factor in factors)), []).append(index)
+    yield from blocks.items()
+    yield "", there
+
+
+def time_tests(study: Agreed, fit: Fit) -> Iterator[tuple[str, float, int]]:
+    """Yield for each column of a Cox model chi-squared and its degrees of freedom for a ratio that changes with time.
+
+    The last one, under the name "", is for all columns together.
+    """
+    made = fit.examined
+    for name, places in tested_columns(study, fit):
+        cross = made.first[:, places]
+        variance = made.second[np.ix_(places, places)] - cross.T @ fit.inverse @ cross
+        slope = made.time[places]
+        yield name, float(slope @ np.linalg.pinv(variance, hermitian=True) @ slope), len(places)
+
+
+def area(ranges: Float64) -> Area | None:
+    """Return the area under the ROC curve of people whose risks are known by range; None where all answer alike."""
+    yes, no = ranges[:, 0], ranges[:, 1]
+    if not yes.sum() or not no.sum():
+        return None
+    below = np.cumsum(no) - no / 2  # of each yes: the no with a lower risk, and half of those with the same
+    above = yes.sum() - np.cumsum(yes) + yes / 2
+    of_yes, of_no = below / no.sum(), above / yes.sum()
+    share = float(yes @ of_yes / yes.sum())
+    spreads = [
+        float(count @ (part - share) ** 2) / max(1.0, float(count.sum()) - 1) / float(count.sum())
+        for count, part in ((yes, of_yes), (no, of_no))
+    ]
+    reach = quantile() * math.sqrt(sum(spreads))
+    return Area(share, max(0.0, share - reach), min(1.0, share + reach))
+
+
+def calibration(ranges: Float64) -> tuple[Tenth, ...]:
+    """Return people by risk in ten groups or fewer, of which each has about a tenth of them."""
+    people = ranges.sum(axis=1)
+    total = float(people.sum())
+    middles = (np.arange(len(ranges)) + 0.5) / RANGES
+    tenths, start, run = [], 0, 0.0
+    for place in range(len(ranges)):
+        run += float(people[place])
+        is_last = not people[place + 1 :].any()
+        if run and (run >= total / _TENTHS or is_last):
+            here = slice(start, place + 1)
+            yes = float(ranges[here, 0].sum())
+            low, high = _wilson(yes, run)
+            tenths.append(Tenth(float(people[here] @ middles[here]) / run, yes / run, low, high, round(run)))
+            start, run = place + 1, 0.0
+        if is_last:
+            break
+    return tuple(tenths)
+
+
+def _wilson(yes: float, people: float) -> tuple[float, float]:
+    z = quantile()
+    share, more = yes / people, z * z / people
+    middle = (share + more / 2) / (1 + more)
+    reach = z * math.sqrt(share * (1 - share) / people + more / people / 4) / (1 + more)
+    return max(0.0, middle - reach), min(1.0, middle + reach)

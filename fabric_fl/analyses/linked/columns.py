@@ -1,0 +1,195 @@
+"""Columns of different organisations as columns of numbers: what all know of them, and what each brings."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from fractions import Fraction
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.analyses.columns import Float64, Predictors, complete, in_units, predictors
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.linked.errors import CrossingError
+from fabric_fl.analyses.linked.linking import Key, alike
+from fabric_fl.analyses.linked.regressions import apart, singles_out
+from fabric_fl.analyses.linked.seat import Brought, Plan
+from fabric_fl.analyses.options import Options
+from fabric_fl.data.block import Integers, missing_in
+from fabric_fl.data.schema import Number, YesNo
+from fabric_fl.data.table import Table
+from fabric_fl.data.terms import Terms
+
+LINEAR, LOGISTIC = "linear", "logistic"
+_BITS = {LINEAR: 16, LOGISTIC: 13}
+_MOST_SQUARES = 2.0**61
+
+
+class Joint:
+    """The columns of one cross-industry regression.
+
+    Args:
+        kind: `linear` or `logistic`.
+        fields: The options of the task's model: `columns` and `reference`.
+        terms: Of the task, with its `crossing`.
+
+    Attributes:
+        fields: The options as the task's record is to have them.
+        whole: The schema with numbers as the tables have them.
+        owners: Whose each column of numbers is, in the order of `predictors` without the intercept; the target's last.
+
+    Raises:
+        StudyError: The options do not fit the schema.
+    """
+
+    def __init__(self, kind: str, fields: Mapping[str, Any], terms: Terms) -> None:
+        if terms.crossing is None:
+            raise StudyError("the task does not say whose each column is", code="FL-TASK-CROSSING")
+        options = Options(kind, fields)
+        names, reference = options.names("columns"), options.words("reference")
+        options.end()
+        self.kind, self.crossing = kind, terms.crossing
+        self.whole = terms.schema
+        self.terms = Terms(terms.crossing.levelled(terms.schema))
+        schema = self.terms.schema
+        self.target = schema.column(schema.target)
+        wanted = Number if kind == LINEAR else YesNo
+        if not isinstance(self.target, wanted):
+            noun = "a number without `cuts`" if kind == LINEAR else "yes or no"
+            raise StudyError(f"the target {schema.target} is not {noun}, which {kind} needs", code="FL-TASK-CROSSING")
+        names = names or [column.name for column in schema.features]
+        self.fields = {"columns": names} | ({"reference": reference} if reference else {})
+        self.predictors: Predictors = predictors(self.terms, names, reference, without=(schema.target,))
+        self.owners = (*map(self._owner, self.predictors.terms[1:]), self.crossing.owners[schema.target])
+
+    def _owner(self, term: Any) -> str:
+        owners = dict.fromkeys(self.crossing.owners[factor.column.name] for factor in term.factors)
+        if len(owners) > 1:
+            raise StudyError(
+                f"{term.name} is a product of columns of {' and '.join(owners)}: only one organisation's own can be "
+                "multiplied",
+                code="FL-TASK-CROSSING",
+            )
+        return next(iter(owners))
+
+    @property
+    def bits(self) -> tuple[int, ...]:
+        """Return by how many bits each column is scaled up: those of 0 and 1 are not."""
+        scaled = [any(factor.kind == "number" for factor in term.factors) for term in self.predictors.terms[1:]]
+        return tuple(_BITS[self.kind] * is_scaled for is_scaled in (*scaled, self.kind == LINEAR))
+
+    @property
+    def plan(self) -> Plan:
+        """Return what all seats know."""
+        return Plan(
+            is_logistic=self.kind == LOGISTIC,
+            owners=self.owners,
+            bits=self.bits,
+            records={part.owner: part.records for part in self.crossing.parts},
+            rules=len(self.crossing.by),
+            least=self.whole.least,
+        )
+
+    def usable(self, table: Table) -> Table:
+        """Return the records of an organisation's table that have all values which it brings."""
+        own = [column for column in self.predictors.columns if column.name in table.values]
+        target = [self.target.name] if self.target.name in table.values else []
+        return table.take(complete(table, own, target))
+
+    def brought(self, owner: str, table: Table, people: Mapping[str, Sequence[str]]) -> Brought:
+        """Return what an organisation brings.
+
+        Args:
+            owner: Its MSP id.
+            table: Its usable records.
+            people: By word, what each of them has under its header.
+
+        Raises:
+            CrossingError: A column has extreme values (FL-CROSS-APART), or singles people out (FL-CROSS-GROUPS).
+        """
+        numbers = self._numbers(owner, self._levelled(table))
+        if (numbers.astype(np.float64) ** 2).sum(axis=1).max(initial=0.0) >= _MOST_SQUARES:
+            raise apart("a column has extreme values")
+        self._require_groups(owner, numbers)
+        return Brought(self._keys(people, len(table)), numbers.view(np.uint64))
+
+    def _numbers(self, owner: str, table: Table) -> np.ndarray[Any, np.dtype[np.int64]]:
+        places = [place for place, term in enumerate(self.predictors.terms) if place and self._owner(term) == owner]
+        mine = Predictors(tuple(self.predictors.terms[place] for place in places))
+        columns: list[Float64] = list(mine.matrix(table).T)
+        bits = [self.bits[place - 1] for place in places]
+        if self.owners[-1] == owner:
+            values = table.values[self.target.name]
+            answers = values.astype(np.float64)
+            if isinstance(self.target, Number):
+                center, scale = map(float, self.terms.scaling[self.target.name])
+                answers = (in_units(self.target, values) - center) / scale
+            columns.append(answers)
+            bits.append(self.bits[-1])
+        scaled = [np.rint(column * 2.0**power) for column, power in zip(columns, bits, strict=True)]
+        if any(np.abs(column).max(initial=0.0) >= 2.0**31 for column in scaled):
+            raise apart("a column has extreme values")
+        return np.asarray(np.stack(scaled), np.int64)
+
+    def _require_groups(self, owner: str, numbers: np.ndarray[Any, np.dtype[np.int64]]) -> None:
+        """Refuse here what the others would refuse later, and say which column it is."""
+        own = [place for place, known in enumerate(self.owners) if known == owner]
+        chosen = [row for row, place in enumerate(own) if not self.bits[place]]
+        table = np.concatenate([np.ones((1, numbers.shape[1]), np.int64), numbers[chosen]])
+        counts, least = table @ table.T, self.whole.least
+        if not singles_out(counts, least):
+            return
+        names = [*(term.name for term in self.predictors.terms[1:]), self.target.name]
+        few = [
+            names[own[row]]
+            for row, yes in zip(chosen, counts[0, 1:].tolist(), strict=True)
+            if not least <= yes <= numbers.shape[1] - least
+        ]
+        which = (
+            f"{', '.join(few)}: fewer than {least} records have it, or lack it"
+            if few
+            else "Together they tell groups apart that have too few people"
+        )
+        raise CrossingError(
+            f"your columns would single people out. {which}",
+            code="FL-CROSS-GROUPS",
+            remedy="Have the sponsor join levels, cut numbers into fewer, or leave such a column or product out.",
+        )
+
+    def _levelled(self, table: Table) -> Table:
+        """Return the table with the levels of its numbers that are cut."""
+        values: dict[str, Integers] = {}
+        for name in table.values:
+            column = self.whole.column(name)
+            values[name] = table.values[name]
+            if name in self.crossing.cuts and isinstance(column, Number):
+                steps = [Fraction(cut) * 10**column.decimals for cut in self.crossing.cuts[name]]
+                bounds = np.array([-(-step.numerator // step.denominator) for step in steps], np.int64)
+                levels = np.searchsorted(bounds, table.values[name].astype(np.int64), side="right").astype(np.int16)
+                values[name] = np.where(table.given(name), levels, missing_in(levels)).astype(np.int16)
+        return replace(table, values=values)
+
+    def _keys(self, people: Mapping[str, Sequence[str]], records: int) -> list[list[Key]]:
+        """Return the words of each rule by which each person is known."""
+        words = self.crossing.words
+        known = {
+            word: list(texts) if words[word] == "date" else [alike(words[word], word, text) for text in texts]
+            for word, texts in people.items()
+        }
+        keys: list[list[Key]] = [[] for _ in range(records)]
+        for rule in self.crossing.by:
+            if any(word not in known for word in rule):
+                rows: Any = [()] * records
+            else:
+                rows = zip(*(known[word] for word in rule), strict=True)
+            for key, row in zip(keys, rows, strict=True):
+                key.append(tuple(row) if all(row) else ())
+        return keys
+
+
+def used(keys: Sequence[Sequence[Key]]) -> int:
+    """Return how many records have a key that no other of them has."""
+    times = Counter((rule, key) for record in keys for rule, key in enumerate(record) if key)
+    return sum(any(times[rule, key] == 1 for rule, key in enumerate(record)) for record in keys)

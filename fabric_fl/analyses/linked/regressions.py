@@ -1,0 +1,209 @@
+"""The steps of a regression over opened sums: alike at all seats, down to the last bit.
+
+Sums are whole numbers. What is made of them is elementwise float64 in a fixed order.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Generator, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.analyses.columns import Float64
+from fabric_fl.analyses.linked.curve import logarithm
+from fabric_fl.analyses.linked.errors import CrossingError
+from fabric_fl.analyses.linked.moves import UInt64
+from fabric_fl.analyses.regression import sweep
+
+Int64 = npt.NDArray[np.int64]
+
+LEAST_PEOPLE = 1000
+FOR_EACH_SUM = 50
+"""People in common for each sum over columns of one holder: with as many sums as people it could solve them."""
+STEPS = 30
+_NEAR, _SETTLED = 0.005, 0.05  # standard errors
+_APART = "Leave out the column that tells the answers apart, or has extreme values; or take its logarithm."
+
+
+def sums_of(columns: int) -> int:
+    """Return how many sums of products there are of one holder's columns and the constant."""
+    return (columns + 1) * (columns + 2) // 2
+
+
+def people_for(columns: int) -> int:
+    """Return how many people must be in common where one holder brings so many columns."""
+    return max(LEAST_PEOPLE, FOR_EACH_SUM * sums_of(columns))
+
+
+def columns_with(people: int) -> int:
+    """Return how many columns one holder may bring with so many people in common."""
+    columns = 0
+    while people_for(columns + 1) <= people:
+        columns += 1
+    return columns
+
+
+def singles_out(counts: Int64, least: int) -> bool:
+    """Return whether a holder's columns of 0 and 1 show a few people.
+
+    Args:
+        counts: Σ z·zᵀ of the constant 1 and these columns.
+        least: So many people must have each, and so many not.
+    """
+    people, yes = int(counts[0, 0]), counts[0, 1:]
+    if (yes < least).any() or (people - yes < least).any():
+        return True
+    matrix = counts.astype(np.float64)
+    inverse, _, _, kept = sweep(matrix, np.zeros(len(matrix)), 0.0)
+    # then in each combination of the columns one person has at most 1/least of the squares
+    return not kept.all() or float(np.abs(inverse).sum()) > 1 / least
+
+
+def signed(numbers: UInt64) -> Int64:
+    """Return opened sums as they are read."""
+    return numbers.view(np.int64)
+
+
+@dataclass(frozen=True)
+class Products:
+    """Σ x·xᵀ of all columns: the constant 1 first, the target last.
+
+    Attributes:
+        numbers: As they were opened, `[columns, columns]`.
+        bits: By how many bits each column is scaled up.
+    """
+
+    numbers: Int64
+    bits: tuple[int, ...]
+
+    @property
+    def people(self) -> int:
+        return int(self.numbers[0, 0])
+
+    @property
+    def real(self) -> Float64:
+        """Return them as sums of scaled columns."""
+        return self.numbers.astype(np.float64) / _powers(self.bits, self.bits)
+
+    @property
+    def points(self) -> tuple[int, int]:
+        """Return how many bits behind the point the curve and its slope have, so that no sum leaves 62 bits."""
+        largest = max(int(number) for number in self.numbers.diagonal()[:-1])
+        squares, people = _bits_of(largest), _bits_of(self.people)
+        return min(18, (62 - -(-(squares + people) // 2)) // 2), min(18, (63 - squares) // 2)
+
+
+class Wanted(NamedTuple):
+    """What a logistic regression asks for next.
+
+    Attributes:
+        beta: At which coefficients.
+        weighed: Whether the products weighed by the curve are wanted; else the slope.
+        step: Which step it is, from 1.
+    """
+
+    beta: Float64
+    weighed: bool
+    step: int
+
+
+Path = Generator[Wanted, Int64, Float64]
+
+
+def logistic(products: Products) -> Path:
+    """Yield what is to be opened, and take it up; return the coefficients at which the last of it was taken.
+
+    References:
+        Broyden 1970, Fletcher 1970, Goldfarb 1970 and Shanno 1970: how the inverse learns from slopes.
+
+    Raises:
+        CrossingError: It does not end (FL-CROSS-APART).
+    """
+    real, people = products.real, products.people
+    yes = int(products.numbers[0, -1])
+    if not 0 < yes < people:
+        raise apart("all answer alike")
+    mean = float(yes) / float(people)
+    spread = mean * (1.0 - mean)
+    inverse, fit, _, _ = sweep(real[:-1, :-1], real[:-1, -1], float(yes))
+    fit[0] -= mean
+    beta = fit / spread
+    beta[0] += logarithm(yes, people - yes)
+    inverse = inverse / spread
+    good: Float64 | None = None
+    before, step, fresh = beta, beta, True
+    for number in range(1, STEPS + 1):
+        slope = yield Wanted(beta, weighed=False, step=number)
+        g = slope_at(products, slope)
+        if good is not None:
+            moved = beta - good
+            if _dot(moved, g) < -0.5 * _dot(moved, before):  # too far
+                step = step * 0.5
+                beta = good + step
+                continue
+            d = before - g
+            change = _dot(moved, d)
+            if change > 0:
+                if fresh:
+                    inverse = inverse * max(1.0, change / _dot(d, _times(inverse, d)))
+                    fresh = False
+                v = _times(inverse, d)
+                grown = (1.0 + _dot(d, v) / change) * np.multiply.outer(moved, moved)
+                inverse = inverse + (grown - (np.multiply.outer(moved, v) + np.multiply.outer(v, moved))) / change
+        good, before = beta, g
+        step = _times(inverse, g)
+        if math.sqrt(max(0.0, _dot(g, step))) < _NEAR:
+            weight = yield Wanted(beta, weighed=True, step=number)
+            inverse, step, _, _ = sweep(weighed_at(products, weight), g, 0.0)
+            fresh = False
+            if math.sqrt(max(0.0, _dot(g, step))) < _SETTLED:
+                return beta
+        beta = good + step
+    raise apart(f"the regression has not come to an end after {STEPS} steps")
+
+
+def slope_at(products: Products, opened: Int64) -> Float64:
+    """Return the slope, Σ x·(y - μ), from the opened Σ x·(μ - ½)."""
+    real, (bits, _) = products.real, products.points
+    scale = _powers(products.bits[:-1], (2 * bits,))[:, 0]
+    half: Float64 = 0.5 * real[:-1, 0]
+    return np.asarray((real[:-1, -1] - half) - opened.astype(np.float64) / scale)
+
+
+def weighed_at(products: Products, opened: Int64) -> Float64:
+    """Return Σ w·x·xᵀ as it was opened, as sums of scaled columns."""
+    bits = products.bits[:-1]
+    return np.asarray(opened.astype(np.float64) / (_powers(bits, bits) * 4.0 ** products.points[1]))
+
+
+def apart(why: str) -> CrossingError:
+    """Return the error for columns of which nothing can be computed."""
+    return CrossingError(why, code="FL-CROSS-APART", remedy=_APART)
+
+
+def _powers(rows: Sequence[int], columns: Sequence[int]) -> Float64:
+    return np.asarray(2.0 ** np.add.outer(np.array(rows, np.float64), np.array(columns, np.float64)))
+
+
+def _bits_of(number: int) -> int:
+    """Return the smallest T with number <= 2^T."""
+    return max(0, number - 1).bit_length()
+
+
+def _dot(a: Float64, b: Float64) -> float:
+    """Return the sum of products from the first to the last: a library for matrices adds in an order of its own."""
+    total = 0.0
+    for product in (a * b).tolist():
+        total += product
+    return total
+
+
+def _times(matrix: Float64, vector: Float64) -> Float64:
+    total = np.zeros(len(matrix))
+    for column, factor in zip(matrix.T, vector, strict=True):
+        total = total + column * factor
+    return total

@@ -1,0 +1,230 @@
+"""The table of a cross-industry regression: what follows from the committed sums, and who brought which column."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
+from typing import Any
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.analyses.coefficients import cell, exponential
+from fabric_fl.analyses.columns import Factor, Float64
+from fabric_fl.analyses.distributions import f_p, normal_p, quantile, t_p
+from fabric_fl.analyses.linked.columns import LOGISTIC, Joint
+from fabric_fl.analyses.linked.regressions import Int64, Products, slope_at, weighed_at
+from fabric_fl.analyses.regression import FOLLOWS, sweep
+from fabric_fl.analyses.report import Report, counted, equals_p, measured, p_value, ratio
+from fabric_fl.data.schema import Number
+
+BYTES = 8
+"""Digits to the base 256 of each total in the model."""
+
+
+@dataclass(frozen=True)
+class Layout:
+    """Where the committed totals stand, in the order of their names.
+
+    Attributes:
+        shapes: Of each, by name.
+    """
+
+    shapes: Mapping[str, tuple[int, ...]]
+
+    @classmethod
+    def of(cls, joint: Joint) -> Layout:
+        """Return that of a regression."""
+        columns = len(joint.owners)  # the constant instead of the target
+        whole = {"sums": (columns + 1, columns + 1)}
+        if joint.kind != LOGISTIC:
+            return cls(whole)
+        return cls({"slope": (columns,), **whole, "weight": (columns, columns), "beta": (columns,)})
+
+    @property
+    def size(self) -> int:
+        """Return how many totals there are."""
+        return sum(math.prod(shape) for shape in self.shapes.values())
+
+    def read(self, model: npt.NDArray[Any]) -> dict[str, Int64]:
+        """Return the totals that a model's digits are."""
+        digits = model.astype(np.float64).astype(np.uint64).reshape(-1, BYTES)
+        powers = np.uint64(1) << np.arange(0, 8 * BYTES, 8, dtype=np.uint64)
+        totals = (digits * powers).sum(axis=1, dtype=np.uint64).view(np.int64)
+        messages, start = {}, 0
+        for name, shape in self.shapes.items():
+            messages[name] = totals[start : start + math.prod(shape)].reshape(shape)
+            start += math.prod(shape)
+        return messages
+
+
+@dataclass(frozen=True)
+class Fit:
+    """The coefficients of scaled columns.
+
+    Attributes:
+        people: How many the tables have in common.
+        total: The sum of the answers.
+        beta: Coefficients, the intercept first.
+        covariance: Of them.
+        kept: Which have one; the others follow from those before them.
+        residual: Of a linear regression, the sum of squares that is left; of scaled answers.
+        squares: The sum of squares about the mean, likewise.
+    """
+
+    people: int
+    total: float
+    beta: Float64
+    covariance: Float64
+    kept: npt.NDArray[np.bool_]
+    residual: float = math.nan
+    squares: float = math.nan
+
+
+def fitted(joint: Joint, model: npt.NDArray[Any]) -> Fit:
+    """Return what follows from a committed model."""
+    totals = Layout.of(joint).read(model)
+    products = Products(totals["sums"], (0, *joint.bits))
+    real = products.real
+    total = float(real[0, -1])
+    if joint.kind == LOGISTIC:
+        g, weighed = slope_at(products, totals["slope"]), weighed_at(products, totals["weight"])
+        covariance, step, _, kept = sweep(weighed, g, 0.0)
+        return Fit(products.people, total, totals["beta"].view(np.float64) + step, covariance, kept)
+    inverse, beta, residual, kept = sweep(real[:-1, :-1], real[:-1, -1], float(real[-1, -1]))
+    freedom = max(1, products.people - int(kept.sum()))
+    about_mean = float(real[-1, -1]) - total * total / products.people
+    return Fit(products.people, total, beta, inverse * (residual / freedom), kept, residual, about_mean)
+
+
+def report_of(joint: Joint, model: npt.NDArray[Any]) -> Report:
+    """Return the table for people and programs."""
+    fit = fitted(joint, model)
+    known = {part.owner: part.name or part.owner for part in joint.crossing.parts}
+    records = list(_records(joint, fit, known))
+    is_linear = joint.kind != LOGISTIC
+    unit = joint.target.unit if isinstance(joint.target, Number) else None
+    effect = f"difference, {unit}" if is_linear and unit else "difference" if is_linear else "odds ratio"
+    facts = dict(_facts(fit, is_linear=is_linear))
+    return Report(
+        title=_title(joint, fit),
+        header=("", effect, "95 % interval", "p", "from"),
+        lines=[_line(record, is_linear=is_linear) for record in records if is_linear or record["term"] != "intercept"],
+        records=records,
+        facts=facts,
+        notes=tuple(_notes(facts, fit)),
+        formula=_formula(joint, fit, known),
+        picture="differences" if is_linear else "ratios",
+    )
+
+
+def in_the_schemas_units(joint: Joint, fit: Fit) -> tuple[Float64, Float64]:
+    """Return coefficients and their covariance in the schema's units."""
+    matrix = joint.predictors.in_units()
+    if joint.kind == LOGISTIC:
+        return matrix @ fit.beta, matrix @ fit.covariance @ matrix.T
+    center, scale = map(float, joint.terms.scaling[joint.target.name])
+    matrix = matrix * scale
+    beta = matrix @ fit.beta
+    beta[0] += center
+    return beta, matrix @ fit.covariance @ matrix.T
+
+
+def _records(joint: Joint, fit: Fit, names: Mapping[str, str]) -> Iterator[dict[str, Any]]:
+    beta, covariance = in_the_schemas_units(joint, fit)
+    is_linear = joint.kind != LOGISTIC
+    freedom = float(max(1, fit.people - int(fit.kept.sum()))) if is_linear else None
+    reach = quantile(freedom)
+    for index, term in enumerate(joint.predictors.terms):
+        owner = joint.owners[index - 1] if index else ""
+        about = {"label": term.told, "from": names.get(owner, owner)}
+        record: dict[str, Any] = {"term": term.name, "per": float(term.per)}
+        if not fit.kept[index]:
+            nothing = dict.fromkeys(("coefficient", "standard_error", "ratio", "low", "high", "p"))
+            yield record | nothing | about | {"why": FOLLOWS}
+            continue
+        value = float(beta[index]) * term.per
+        error = math.sqrt(max(0.0, float(covariance[index, index]))) * term.per
+        low, high = value - reach * error, value + reach * error
+        p = None if error <= 0 else normal_p(value / error) if freedom is None else t_p(value / error, freedom)
+        yield record | {
+            "coefficient": value,
+            "standard_error": error,
+            "ratio": None if is_linear else exponential(value),
+            "low": low if is_linear else exponential(low),
+            "high": high if is_linear else exponential(high),
+            "p": p,
+            **about,
+            "why": None,
+        }
+
+
+def _line(record: Mapping[str, Any], *, is_linear: bool) -> tuple[str, ...]:
+    if record["why"] is not None:
+        return record["label"], "-", record["why"], "", record["from"]
+    if is_linear:
+        value, low, high = (measured(record[name], record["standard_error"]) for name in ("coefficient", "low", "high"))
+    else:
+        value, low, high = (ratio(record[name]) for name in ("ratio", "low", "high"))
+    return record["label"], value, f"{low} to {high}", p_value(record["p"]), record["from"]
+
+
+def _title(joint: Joint, fit: Fit) -> str:
+    text = f"{joint.target.name}: {fit.people:,} people that {counted(len(joint.crossing.parts), 'organisation')} know"
+    if joint.kind == LOGISTIC:
+        return f"{text}, {round(fit.total):,} yes"
+    center, scale = map(float, joint.terms.scaling[joint.target.name])
+    spread = math.sqrt(fit.squares / max(1, fit.people - 1)) * scale
+    unit = f" {joint.target.unit}" if isinstance(joint.target, Number) and joint.target.unit else ""
+    return f"{text}, mean {measured(fit.total / fit.people * scale + center, spread / 10)}{unit}"
+
+
+def _facts(fit: Fit, *, is_linear: bool) -> Iterator[tuple[str, float]]:
+    yield "people", fit.people
+    if not is_linear:
+        yield "yes", round(fit.total)
+        return
+    rank, freedom = int(fit.kept.sum()), fit.people - int(fit.kept.sum())
+    yield "r_squared", 1 - fit.residual / fit.squares
+    if freedom > 0 and rank > 1 and fit.residual > 0:
+        f = (fit.squares - fit.residual) / (rank - 1) / (fit.residual / freedom)
+        yield "f", f
+        yield "f_p", f_p(f, rank - 1, freedom)
+
+
+def _notes(facts: Mapping[str, float], fit: Fit) -> Iterator[str]:
+    if "f" in facts:
+        columns = int(fit.kept.sum()) - 1
+        text = f"F({columns}, {fit.people - columns - 1}) = {facts['f']:.2f}, {equals_p(facts['f_p'])}"
+        yield f"All columns together: {text}. R² = {facts['r_squared']:.3f}."
+    yield "Nobody saw anybody's columns. That each organisation's columns are true rests on its word."
+
+
+def _formula(joint: Joint, fit: Fit, names: Mapping[str, str]) -> str:
+    """Return a line for each holder: its points of a person, to be pasted beside its own table. They add up."""
+    beta, _ = in_the_schemas_units(joint, fit)
+    lines = []
+    for part in joint.crossing.parts:
+        points = [
+            "*".join([f"{float(beta[index]):+.12g}", *(_cell(joint, factor) for factor in term.factors)])
+            for index, term in enumerate(joint.predictors.terms)
+            if index and fit.kept[index] and joint.owners[index - 1] == part.owner
+        ]
+        if part.owner == joint.owners[-1]:
+            points.insert(0, f"{float(beta[0]):+.12g}")
+        lines.append(f"{names.get(part.owner, part.owner)}: ={''.join(points).removeprefix('+') or '0'}")
+    add = "the sum of all points" if joint.kind != LOGISTIC else "1/(1+EXP(-points)), with the sum of all points"
+    return "\n".join([*lines, f"{joint.target.name}: {add}"])
+
+
+def _cell(joint: Joint, factor: Factor) -> str:
+    """Return a factor as a spreadsheet computes it beside the holder's table, where numbers are not cut yet."""
+    column = factor.column
+    if factor.kind != "level" or column.name not in joint.crossing.cuts:
+        return cell(factor)
+    cuts, place = joint.crossing.cuts[column.name], cell(Factor(replace(column, flagged=False), "number"))
+    given = [f'({place}<>"")'] if column.flagged else []  # an empty cell counts as 0 there
+    low = [f"({place}>={cuts[factor.level - 1]})"] if factor.level else []
+    high = [f"({place}<{cuts[factor.level]})"] if factor.level < len(cuts) else []
+    return "*".join([*given, *low, *high])

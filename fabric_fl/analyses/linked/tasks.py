@@ -1,0 +1,49 @@
+"""Cross-industry tasks as the ledger has them: their columns, and what each seat publishes at the end."""
+
+from __future__ import annotations
+
+import json
+import math
+from collections.abc import Mapping
+from functools import lru_cache
+
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.linked.columns import Joint
+from fabric_fl.analyses.linked.moves import SEATS
+from fabric_fl.analyses.linked.report import Layout
+from fabric_fl.data.terms import Terms
+from fl_chaincode.exchanges import seats
+from fl_chaincode.records import Round, Task
+
+KIND = "crossed-"
+"""How the kind of such a model begins: `crossed-linear` and `crossed-logistic`."""
+
+
+@lru_cache(maxsize=8)
+def joint_of(kind: str, architecture: str, data: str | None) -> Joint:
+    """Return the regression that a task's record describes.
+
+    Raises:
+        StudyError: It describes none.
+    """
+    try:
+        return Joint(kind.removeprefix(KIND), json.loads(architecture), Terms.from_text(data or ""))
+    except (TypeError, ValueError, RecursionError) as error:
+        raise StudyError(f"the task's model describes no regression: {error}") from error
+
+
+def pieces_of(task: Task, round_: Round) -> Mapping[str, Mapping[str, int]]:
+    """Return how many numbers each organisation's update has, by name; nothing for any other task."""
+    if task.crossing is None or len(round_.selected) != len(SEATS):
+        return {}
+    joint = joint_of(task.model.kind, task.model.architecture, task.data)
+    shapes = {name: math.prod(shape) for name, shape in Layout.of(joint).shapes.items()}
+    return {who: dict(pieces_at(seat, shapes)) for seat, who in enumerate(seats(round_))}
+
+
+def pieces_at(seat: int, sizes: Mapping[str, int]) -> list[tuple[str, int]]:
+    """Return the names of what a seat publishes, in their order, with how many numbers each has."""
+    pairs = [f"{min(seat, other)}{max(seat, other)}" for other in SEATS if other != seat]
+    names = sorted(f"{name}.{pair}" for name in sizes for pair in pairs if name != "beta")
+    alone = [("beta", sizes["beta"])] if "beta" in sizes else []
+    return [*((name, sizes[name.partition(".")[0]]) for name in names), *alone]

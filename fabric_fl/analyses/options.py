@@ -1,0 +1,115 @@
+"""What a task's `model` says of a study, checked field by field."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from decimal import Decimal
+from typing import Any
+
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.sums import MOST_ORGANISATIONS
+from hlf.machine.strictyaml import Field
+
+COLUMNS = {"columns": "those to learn from, all of `data` unless given"}
+"""The line of help of an option that many studies have."""
+
+_WORD = r"[^\x00-\x1f\x7f]{1,400}"
+_COLUMN = "the name of a column"
+
+
+class Options:
+    """The fields of a study; each is asked for once, and none may be left over.
+
+    Args:
+        kind: For messages.
+        fields: By name: values as JSON has them, or fields of a task file, whose errors name file and line.
+    """
+
+    def __init__(self, kind: str, fields: Mapping[str, Any]) -> None:
+        self._kind = kind
+        self._fields = dict(fields)
+
+    def organisations(self) -> int:
+        """Return how many take part, who make up the sums."""
+        return self.whole("organisations", None, 1, MOST_ORGANISATIONS)
+
+    def whole(self, name: str, default: int | None, least: int, most: int) -> int:
+        """Return a whole number within these bounds."""
+        value = self._fields.pop(name, default)
+        if isinstance(value, Field):
+            return value.integer(least, most)
+        if type(value) is not int or not least <= value <= most:
+            raise self._error(name, f"a whole number from {least} to {most}", value)
+        return value
+
+    def number(self, name: str, default: float, least: float, most: float) -> float:
+        """Return a number within these bounds."""
+        given = value = self._fields.pop(name, default)
+        if isinstance(value, Field):
+            value = value.number()
+            value = int(value) if value == int(value) else float(value)
+        elif isinstance(value, Decimal):
+            value = float(value)
+        if isinstance(value, bool) or not isinstance(value, int | float) or not least <= value <= most:
+            expected = f"a number from {least:g} to {most:g}"
+            if isinstance(given, Field):
+                raise given.error(f"expected {expected}, found {value}")
+            raise self._error(name, expected, value)
+        return value
+
+    def flag(self, name: str) -> bool:
+        """Return yes or no; no where it is not given."""
+        value = self._fields.pop(name, False)
+        if isinstance(value, Field):
+            return value.boolean()
+        if not isinstance(value, bool):
+            raise self._error(name, "true or false", value)
+        return value
+
+    def choice(self, name: str) -> bool | None:
+        """Return yes or no; None where it is not given."""
+        return self.flag(name) if name in self._fields else None
+
+    def name(self, name: str) -> str | None:
+        """Return the name of a column."""
+        value = self._fields.pop(name, None)
+        if isinstance(value, Field):
+            return value.word(_WORD, _COLUMN)
+        if not isinstance(value, str | None):
+            raise self._error(name, "the name of a column", value)
+        return value
+
+    def names(self, name: str) -> list[str] | None:
+        """Return a list of names."""
+        value = self._fields.pop(name, None)
+        if value is None:
+            return None
+        if isinstance(value, Field):
+            return [column.word(_WORD, _COLUMN) for column in value.sequence()]
+        if (
+            not isinstance(value, Sequence)
+            or isinstance(value, str)
+            or not all(isinstance(part, str) for part in value)
+        ):
+            raise self._error(name, "a list of columns, such as [age, sex]", value)
+        if not value:
+            raise self._error(name, "at least one column", value)
+        return list(value)
+
+    def words(self, name: str) -> dict[str, str]:
+        """Return words by column."""
+        value = self._fields.pop(name, {})
+        if isinstance(value, Field):
+            return {column: level.word(_WORD, "a level") for column, level in value.named(_WORD, _COLUMN)}
+        if not isinstance(value, Mapping) or not all(isinstance(word, str) for pair in value.items() for word in pair):
+            raise self._error(name, "levels by column, such as {sex: male}", value)
+        return dict(value)
+
+    def end(self) -> None:
+        """Refuse what nobody has asked for."""
+        if self._fields:
+            raise StudyError(f"a model of the kind {self._kind} has no field {', '.join(map(str, self._fields))}")
+
+    def _error(self, name: str, expected: str, value: object) -> StudyError:
+        given = "is missing" if value is None else f"is {value!r}"
+        return StudyError(f"{name} {given}; expected {expected}")

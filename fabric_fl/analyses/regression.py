@@ -1,0 +1,439 @@
+"""Linear, logistic, Poisson and Cox regression from sums, equal to the analysis of pooled records.
+
+A round adds up every organisation's sums at the coefficients that follow from the model before. The model holds these
+sums and nothing else: the next coefficients, their errors and every test are computed from it, by anybody and with the
+same result.
+
+References:
+    Goodnight 1979, A Tutorial on the Sweep Operator.
+    Pregibon 1980, Goodness of Link Tests for Generalized Linear Models: the square of the prediction, as one more
+        column, must not add anything. It is sent along, and tested by its score.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import cached_property
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.analyses import sums
+from fabric_fl.analyses.columns import (
+    Factor,
+    Float64,
+    Predictors,
+    complete,
+    in_large_groups,
+    in_units,
+    levels,
+    predictors,
+)
+from fabric_fl.analyses.distributions import chi_squared_p
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.likelihood import COX, LINEAR, LOGISTIC, POISSON, Sums, generalised, partial, parts
+from fabric_fl.analyses.options import Options
+from fabric_fl.analyses.report import Report
+from fabric_fl.analyses.study import Model, Study, too_few
+from fabric_fl.data.counts import Counts
+from fabric_fl.data.schema import Column, Number, Schema, YesNo
+from fabric_fl.data.table import Table
+
+KINDS = (LINEAR, LOGISTIC, POISSON, COX)
+ROUNDS = 25
+"""At most. A study ends earlier when no coefficient moves by a hundred-thousandth of its standard error."""
+SETTLED = 1e-5
+STEP = "step"
+"""The metric of which the stop rule speaks."""
+
+_BITS = 40  # sums are sent in steps of 2^-40
+_DEPENDENT = 1e-12  # of its own square: what is left of a column that follows from the others
+_NOTHING = 1e-8  # what rounding can leave of it, however small its square is
+_BEYOND = 30.0  # standard errors of a scaled column; no data short of separation give such
+_STUCK = 300.0  # a coefficient that grows without end stays where its error is so large
+_SCALARS = 5  # records, log-likelihood, its constant, sums of answers and of their squares
+
+EMPTY, FOLLOWS, ALIKE = "too few in it", "follows from the others", "alike"
+
+
+@dataclass(frozen=True)
+class Fit:
+    """The coefficients of scaled columns.
+
+    Attributes:
+        records: How many went in.
+        total: The sum of the answers.
+        beta: Coefficients, `[columns]`; 0 where a column has none.
+        covariance: Of them.
+        why: By index, why a column has no coefficient.
+        rank: How many have one.
+        log_likelihood: At these coefficients; NaN where it is not known yet.
+        null: The same without any columns.
+        step: By how many standard errors the last round has moved the coefficients.
+        residual: Of a linear regression, the sum of squares that is left; of scaled answers.
+        squares: The sum of squares about the mean, likewise.
+        link: The p-value of the test whether the square of the prediction adds something; NaN where it is not known.
+    """
+
+    records: int
+    total: float
+    beta: Float64
+    covariance: Float64
+    why: Mapping[int, str]
+    rank: int
+    log_likelihood: float
+    null: float
+    step: float
+    residual: float
+    squares: float
+    link: float
+
+
+class Regression(Study):
+    """A linear, logistic, Poisson or Cox regression; `kind` is one of `KINDS`.
+
+    Its options are `columns`, `reference`, `penalty`, `robust`, and `time` of a Cox or Poisson regression; see
+    docs/statistics.md.
+    """
+
+    width = 12
+
+    def _read(self, options: Options) -> None:
+        self.time = options.name("time") if self.kind in (COX, POISSON) else None
+        self._names = options.names("columns")
+        self._reference = options.words("reference")
+        self.penalty = options.number("penalty", 0, 0, 1e6)
+        self.robust = options.flag("robust")
+
+    def _prepare(self) -> None:
+        schema = self.terms.schema
+        check_answer(self.kind, self.target, self.time, schema)
+        taken = (schema.target, *([self.time] if self.time else []))
+        names = self._names or [column.name for column in schema.features if column.name not in taken]
+        self.predictors: Predictors = predictors(
+            self.terms, names, self._reference, intercept=self.kind != COX, without=taken
+        )
+        self.rounds = ROUNDS if self.kind != LINEAR else 1 + self.robust  # its residuals are known after the first
+        given = {"reference": self._reference, "time": self.time, "penalty": self.penalty, "robust": self.robust}
+        self.fields |= {"columns": names} | {name: value for name, value in given.items() if value}
+
+    def usable(self, table: Table) -> Table:
+        """Return the records that take part: with all values, and in groups of which sums may tell."""
+        needed = [self.target.name, *([self.time] if self.time else [])]
+        kept = complete(table, self.predictors.columns, needed)
+        if self.time is not None and self.kind == POISSON:
+            kept &= table.values[self.time] > 0  # whoever was not observed cannot have been counted
+        return table.take(in_large_groups(table, self.predictors.columns, kept))
+
+    def totals(self, table: Table, before: Model | None = None) -> sums.Integers:
+        """Return an organisation's sums at the coefficients of the model before; None for the initial one."""
+        beta = None if before is None else self.fit(before).beta
+        total, answers = self._sums(table, beta)
+        columns = len(self.predictors)
+        information, slope = total.information, total.slope
+        if self.penalty:
+            share = self.penalty / self.organisations
+            chosen = np.array([bool(term.factors) for term in self.predictors.terms])
+            information[np.arange(columns), np.arange(columns)] += share * chosen
+            if beta is not None:
+                slope[:columns] -= share * chosen * beta
+        moved = slope[:columns].copy()
+        if beta is not None:
+            moved += information[:columns, :columns] @ beta
+        triangles = [information[np.triu_indices(len(information))], moved, slope]
+        if self.robust:
+            triangles.append(total.spread[np.triu_indices(columns)])
+        scalars = [len(table), total.log_likelihood, total.constant, answers.sum(), (answers * answers).sum()]
+        return sums.steps(np.concatenate([*triangles, scalars]), _BITS)
+
+    @property
+    def _linked(self) -> int:
+        """Return how many columns the sums have: one more for the square of the prediction."""
+        return len(self.predictors) + (self.kind != LINEAR)
+
+    @property
+    def count(self) -> int:
+        """Return how many totals an organisation sends."""
+        linked, columns = self._linked, len(self.predictors)
+        robust = columns * (columns + 1) // 2 if self.robust else 0
+        return linked * (linked + 1) // 2 + columns + linked + robust + _SCALARS
+
+    def _sums(self, table: Table, beta: Float64 | None) -> tuple[Sums, Float64]:
+        """Return the sums over all records, and the answers."""
+        values = table.values[self.target.name]
+        answers = in_units(self.target, values)
+        if self.kind == LINEAR:
+            answers = (answers - self._center) / self._scale
+        time = np.zeros(len(table))
+        if self.time is not None:
+            time = in_units(self.terms.schema.column(self.time), table.values[self.time])
+        if self.kind == COX:
+            x, predicted = self._predicted(table, slice(None), beta, np.zeros(len(table)))
+            return partial(x, time, values > 0, predicted) if len(table) else self._nothing, answers
+        offset = np.log(time) if self.time is not None else time
+        total = self._nothing
+        for rows in parts(len(table)):
+            x, predicted = self._predicted(table, rows, beta, offset[rows])
+            total += generalised(self.kind, x, answers[rows], predicted, offset[rows], first=beta is None)
+        return total, answers
+
+    @property
+    def _nothing(self) -> Sums:
+        square = np.zeros((self._linked, self._linked))
+        return Sums(square, np.zeros(self._linked), square)
+
+    def _predicted(self, table: Table, rows: slice, beta: Float64 | None, offset: Float64) -> tuple[Float64, Float64]:
+        """Return the columns, with the square of the prediction as the last, and the prediction."""
+        x = self.predictors.matrix(table, rows)
+        predicted = np.zeros(len(x)) if beta is None else x @ beta
+        if self._linked > len(self.predictors):
+            x = np.column_stack([x, predicted * predicted])
+        return x, predicted + offset
+
+    @cached_property
+    def _center(self) -> float:
+        return float(self.terms.scaling[self.target.name][0]) if self.kind == LINEAR else 0.0
+
+    @cached_property
+    def _scale(self) -> float:
+        return float(self.terms.scaling[self.target.name][1]) if self.kind == LINEAR else 1.0
+
+    def fit(self, model: Model) -> Fit:
+        """Return the coefficients that follow from a committed model.
+
+        Raises:
+            StudyError: It holds no sums, as the initial one.
+        """
+        numbers = sums.from_steps(sums.totals(model, self.organisations, self.width), _BITS)
+        columns, linked = len(self.predictors), self._linked
+        reader = _Reader(numbers)
+        whole = reader.triangle(linked)
+        moved, slope = reader.take(columns), reader.take(linked)
+        spread = reader.triangle(columns) if self.robust else None
+        count, likelihood, constant, total, squares = reader.take(_SCALARS).tolist()
+        records = round(count)
+        if not records:
+            raise too_few("no records are left")
+        information = whole[:columns, :columns]
+        inverse, beta, residual, kept = sweep(information, moved, squares)
+        why = {index: FOLLOWS if information[index, index] > 0 else EMPTY for index in np.flatnonzero(~kept).tolist()}
+        first = self.kind != LINEAR and likelihood == 0  # no coefficients were there to be judged
+        errors, free = np.sqrt(inverse.diagonal()), inverse
+        stuck = errors > _STUCK
+        if self.kind != LINEAR and stuck.any():  # else its records' weights vanish, and with them other columns
+            free, moves, _, _ = sweep(information, slope[:columns], 0.0, kept & ~stuck)
+            beta = beta - inverse @ slope[:columns] + moves
+        step = math.sqrt(max(0.0, float(slope[:columns] @ free @ slope[:columns])))
+        if self.kind != LINEAR:
+            why |= dict.fromkeys(np.flatnonzero(errors > _BEYOND).tolist(), ALIKE)
+        rank = int(np.count_nonzero(kept))
+        covariance = inverse
+        if spread is not None:
+            covariance = inverse @ spread @ inverse
+            if self.kind == LINEAR:
+                covariance = covariance * (records / max(1, records - rank))
+        elif self.kind == LINEAR:
+            covariance = inverse * (residual / max(1, records - rank))
+        if first:
+            likelihood = math.nan
+        elif self.kind == LINEAR:
+            likelihood = normal_likelihood(residual * self._scale**2, records)
+        else:
+            likelihood += step * step / 2  # from where the last round began to where it has led
+        about_mean = squares - total * total / records
+        return Fit(
+            records=records,
+            total=total,
+            beta=beta,
+            covariance=covariance,
+            why=why,
+            rank=rank,
+            log_likelihood=likelihood,
+            null=self._null(records, total, constant, about_mean),
+            step=step,
+            residual=residual,
+            squares=about_mean,
+            link=math.nan if first or self.kind == LINEAR or self.penalty else _link(whole, slope, inverse),
+        )
+
+    def _null(self, records: int, total: float, constant: float, squares: float) -> float:
+        """Return the log-likelihood without any columns."""
+        if self.kind == COX:
+            return constant
+        if self.kind == LINEAR:
+            return normal_likelihood(squares * self._scale**2, records)
+        if self.kind == POISSON:  # with a time it needs the sum of times, which nobody sends
+            return math.nan if self.time else constant + _times_log(total, total / records) - total
+        return _times_log(total, total / records) + _times_log(records - total, 1 - total / records)
+
+    def report(self, model: Model) -> Report:
+        """Return the table of coefficients."""
+        from fabric_fl.analyses.coefficients import coefficients
+
+        return coefficients(self, model)
+
+    def check(self) -> None:
+        """Refuse a regression with fewer than `least` records for each of its columns, too."""
+        super().check()
+        counts, least = self.terms.counts, self.terms.schema.least
+        if counts is None:
+            return
+        records = sum(counts[self.target.name][1:])
+        columns = sum(
+            all(factor.kind == "number" or how_many(counts, factor) for factor in term.factors)
+            for term in self.predictors.terms
+            if term.factors
+        )
+        if records < least * columns:
+            raise too_few(
+                f"{records:,} records were counted, and a regression of {columns} columns needs {least * columns:,}"
+            )
+
+    def evaluate(self, model: Model) -> dict[str, float]:
+        """Return by how much the last round has moved the coefficients, and the loss; no data are needed for it."""
+        fit = self.fit(model)
+        metrics = {STEP: fit.step}
+        if self.kind == LINEAR:
+            metrics["loss"] = fit.residual / fit.records
+        elif not math.isnan(fit.log_likelihood):
+            metrics["loss"] = -fit.log_likelihood / fit.records
+        return metrics
+
+    def in_units(self, fit: Fit) -> tuple[Float64, Float64]:
+        """Return coefficients and their covariance in the schema's units."""
+        matrix = self.predictors.in_units() * self._scale
+        beta = matrix @ fit.beta
+        if self.kind == LINEAR:
+            beta[0] += self._center
+        return beta, matrix @ fit.covariance @ matrix.T
+
+    def average(self, *, in_units: bool = False) -> Float64:
+        """Return the columns of the average patient by everybody's counts, scaled or in the schema's units."""
+        counts = self.terms.counts
+
+        def value(factor: Factor) -> float:
+            if factor.kind == "number":
+                return factor.center if in_units else 0.0
+            total = 0 if counts is None else sum(counts[factor.column.name])
+            return how_many(counts, factor) / total if counts is not None and total else 0.0
+
+        return np.array([math.prod(map(value, term.factors)) for term in self.predictors.terms])
+
+    @property
+    def needed(self) -> tuple[str, ...]:
+        """Return the columns without which the model says nothing of a record."""
+        columns = [column.name for column in self.predictors.columns if not column.flagged]
+        return (*columns, *([self.time] if self.time is not None and self.kind == POISSON else []))
+
+    def outputs(self, model: Model, table: Table) -> dict[str, Float64]:
+        """Return what the model says of each record: probabilities, a number in its unit, or a ratio of hazards."""
+        predicted = self.predictors.matrix(table) @ self.fit(model).beta
+        if self.kind == LINEAR:
+            return {self.target.name: predicted * self._scale + self._center}
+        if self.kind == COX:
+            return {"hazard ratio": np.exp(predicted - self.average() @ self.fit(model).beta)}
+        if self.kind == POISSON:
+            column = self.terms.schema.column(self.time or self.target.name)
+            time = in_units(column, table.values[column.name]) if self.time else 1.0
+            return {self.target.name: np.exp(predicted) * time}
+        yes = 0.5 * (1 + np.tanh(0.5 * predicted))
+        return {"yes": yes, "no": 1 - yes}
+
+
+def check_answer(kind: str, target: Column, time: str | None, schema: Schema) -> None:
+    """Refuse a target or a time that a kind of regression cannot have.
+
+    Raises:
+        StudyError: It says what the kind needs.
+    """
+    wanted = {LINEAR: Number, POISSON: Number}.get(kind, YesNo)
+    if not isinstance(target, wanted):
+        noun = "a number" if wanted is Number else "yes or no"
+        raise StudyError(f"the target {target.name} is of the kind {target.kind}; {kind} needs {noun}")
+    if kind == POISSON and isinstance(target, Number) and (target.decimals or float(target.low) < 0):
+        raise StudyError(f"the target {target.name} is not a count: poisson needs whole numbers from 0")
+    if kind == COX and time is None:
+        raise StudyError("cox needs `time`, the column with the time until the event or the end of observation")
+    known = {column.name: column for column in schema.features}
+    if time is not None and not isinstance(known.get(time), Number):
+        raise StudyError(f"time is {time!r}; expected a number among the schema's columns")
+
+
+def how_many(counts: Counts, factor: Factor) -> int:
+    """Return how many were counted who have a level, or lack a value."""
+    told = counts[factor.column.name]
+    return told[0] if factor.kind == "missing" else told[len(told) - levels(factor.column) + factor.level]
+
+
+class _Reader:
+    """Take one part of the numbers after the other."""
+
+    def __init__(self, numbers: Float64) -> None:
+        self._numbers = numbers
+        self._place = 0
+
+    def take(self, count: int) -> Float64:
+        numbers = self._numbers[self._place : self._place + count]
+        self._place += count
+        return numbers
+
+    def triangle(self, columns: int) -> Float64:
+        """Return the symmetric matrix whose upper triangle comes next, by rows."""
+        matrix = np.zeros((columns, columns))
+        upper = np.triu_indices(columns)
+        matrix[upper] = self.take(len(upper[0]))
+        return matrix + np.triu(matrix, 1).T
+
+
+def sweep(
+    information: Float64, moved: Float64, squares: float, wanted: npt.NDArray[np.bool_] | None = None
+) -> tuple[Float64, Float64, float, npt.NDArray[np.bool_]]:
+    """Solve A·β = b, without the columns that follow from those before them.
+
+    Each operation is elementwise float64, rounded by itself, so that every machine gets the same bytes.
+
+    Args:
+        information: A, `[columns, columns]`.
+        moved: b, `[columns]`.
+        squares: The sum of squared answers.
+        wanted: Which columns to use, `[columns]`; all if None.
+
+    Returns:
+        A⁻¹, β, the sum of squares that is left, and which columns were kept; the others have zeros.
+    """
+    columns = len(moved)
+    m = np.zeros((columns + 1, columns + 1))
+    m[:columns, :columns], m[:columns, -1], m[-1, :columns], m[-1, -1] = information, moved, moved, squares
+    kept = np.zeros(columns, np.bool_)
+    for j in range(columns):
+        d = m[j, j]
+        if d <= max(_NOTHING, _DEPENDENT * information[j, j]) or (wanted is not None and not wanted[j]):
+            continue
+        kept[j] = True
+        column, row = m[:, j].copy(), m[j] / d
+        m -= column[:, np.newaxis] * row
+        m[j] = row
+        m[:, j] = -column / d
+        m[j, j] = 1 / d
+    both = kept[:, np.newaxis] & kept
+    return np.where(both, m[:columns, :columns], 0.0), np.where(kept, m[:columns, -1], 0.0), float(m[-1, -1]), kept
+
+
+def _link(whole: Float64, slope: Float64, inverse: Float64) -> float:
+    """Return the p-value of the last column's score, given all others."""
+    others = inverse @ whole[:-1, -1]
+    variance = float(whole[-1, -1] - whole[:-1, -1] @ others)
+    if variance <= max(_NOTHING, _DEPENDENT * float(whole[-1, -1])):
+        return math.nan
+    return chi_squared_p(float(slope[-1] - slope[:-1] @ others) ** 2 / variance, 1)
+
+
+def normal_likelihood(squares: float, records: int) -> float:
+    """Return the log-likelihood of normal residuals with this sum of squares."""
+    return -records / 2 * (math.log(2 * math.pi * squares / records) + 1) if squares > 0 else math.inf
+
+
+def _times_log(count: float, share: float) -> float:
+    return count * math.log(share) if count > 0 else 0.0

@@ -1,0 +1,181 @@
+"""What every study has: options, the sums that an organisation sends, and what follows from everybody's."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Mapping
+from typing import Any, ClassVar
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.analyses import sums
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.options import Options
+from fabric_fl.analyses.report import Report
+from fabric_fl.data.schema import YesNo, canonical
+from fabric_fl.data.table import Table
+from fabric_fl.data.terms import Terms
+from fabric_fl.data.threes import Chance
+
+Model = npt.NDArray[Any]
+"""The numbers that a round has committed: everybody's digits, `[size]`."""
+Secret = npt.NDArray[np.uint8]
+
+
+class Study(ABC):
+    """One study, as a task's `model` describes it.
+
+    Args:
+        kind: The task's kind of model.
+        fields: Its options. `organisations` says how many take part.
+        terms: Of everybody's tables.
+
+    Attributes:
+        options: What may stand under `model` in a task file besides `kind`, each with a line of help.
+        iterates: Whether it ends when `step`, one of its metrics, is at most a hundred-thousandth.
+        fields: The options as the task's record is to have them, without those that say nothing.
+        width: Digits of each total.
+        rounds: How many it takes at most.
+
+    Raises:
+        StudyError: The options do not fit the schema.
+    """
+
+    options: ClassVar[Mapping[str, str]] = {}
+    iterates: ClassVar[bool] = False
+    width = 4
+    rounds = 1
+
+    def __init__(self, kind: str, fields: Mapping[str, Any], terms: Terms) -> None:
+        options = Options(kind, fields)
+        self.kind, self.terms = kind, terms
+        self.target = terms.schema.column(terms.schema.target)
+        self.organisations = options.organisations()
+        self.fields: dict[str, Any] = {"organisations": self.organisations}
+        self._read(options)
+        options.end()
+        self._prepare()
+
+    @abstractmethod
+    def _read(self, options: Options) -> None:
+        """Take the options."""
+
+    @abstractmethod
+    def _prepare(self) -> None:
+        """Refuse what does not fit the schema, and prepare what follows from the options."""
+
+    @property
+    def architecture(self) -> str:
+        """Return the options as the task's record has them."""
+        return canonical(self.fields)
+
+    @property
+    @abstractmethod
+    def count(self) -> int:
+        """Return how many totals an organisation sends."""
+
+    @property
+    def size(self) -> int:
+        """Return how many numbers the model has."""
+        return self.width * self.count
+
+    @property
+    def secrets(self) -> int:
+        """Return how many secret bytes hide what an organisation's digits are."""
+        return (self.width - 1) * self.count
+
+    def at_home(self, table: Table, chance: Chance) -> Study:
+        """Return the study as an organisation takes part in it.
+
+        Args:
+            table: All its records, also those that do not take part.
+            chance: Its own, which decides how counts are told.
+        """
+        return self
+
+    @property
+    def columns_read(self) -> tuple[str, ...]:
+        """Return the columns of the table of which its sums tell something, without the target and the time."""
+        known = [column.name for column in self.terms.schema.columns]
+        named = self.fields.get("columns")
+        if named is None:  # curves have groups at most, and trees learn from all
+            named = [self.fields.get("by")] if self.kind == "survival" else known
+        parts = [part for name in named if name for part in ([name] if name in known else name.split(":"))]
+        return tuple(name for name in dict.fromkeys(parts) if name not in (self.target.name, self.fields.get("time")))
+
+    @property
+    def left_out(self) -> str:
+        """Return why an organisation's other records take no part."""
+        return f"others lack a value, or are fewer than {self.terms.schema.least} of their group"
+
+    @abstractmethod
+    def usable(self, table: Table) -> Table:
+        """Return the records that take part: with all values, and in groups of which sums may tell."""
+
+    @abstractmethod
+    def totals(self, table: Table, before: Model | None = None) -> sums.Integers:
+        """Return an organisation's totals for a round, `[count]`.
+
+        Args:
+            table: Its usable records.
+            before: The model from which the round starts; None for the initial one.
+        """
+
+    def digits(self, totals: sums.Integers, secret: Secret | None) -> npt.NDArray[np.float64]:
+        """Return what the model is to hold of these totals; see `sums.digits`."""
+        return sums.digits(totals, self.width, None if secret is None else secret.reshape(len(totals), -1))
+
+    def added_up(self, model: Model) -> sums.Integers:
+        """Return the totals of all organisations together, `[count]`, which a committed model holds."""
+        return sums.totals(model, self.organisations, self.width)
+
+    def check(self) -> None:
+        """Refuse a study of which what was counted can tell nothing: with fewer than `least` yes or no in all.
+
+        Raises:
+            StudyError: FL-DATA-TOO-FEW.
+        """
+        if self.terms.counts is None or not isinstance(self.target, YesNo):
+            return
+        for word, number in zip(("no", "yes"), self.terms.counts[self.target.name][1:], strict=True):
+            if number < self.terms.schema.least:
+                raise too_few(
+                    f"{self.target.name}: {number} {word} were counted, and a study needs {self.terms.schema.least}"
+                )
+
+    def evaluate(self, model: Model) -> dict[str, float]:
+        """Return metrics that say how far the study has come. They need no data."""
+        return {}
+
+    def follows(self, before: Model | None, model: Model) -> bool:
+        """Return whether a model holds what all have to write alike, as it follows from the model before."""
+        return True
+
+    @property
+    def needed(self) -> tuple[str, ...]:
+        """Return the columns without which the model says nothing of a record."""
+        return ()
+
+    def outputs(self, model: Model, table: Table) -> dict[str, npt.NDArray[np.float64]]:
+        """Return what a model says of each record, by name.
+
+        Raises:
+            StudyError: The study says nothing of single records.
+        """
+        remedy = "`fabric-fl results TASK` shows what it has found."
+        raise StudyError(f"a {self.kind} study says nothing of single records", remedy=remedy)
+
+    @abstractmethod
+    def report(self, model: Model) -> Report:
+        """Return what a committed model says.
+
+        Raises:
+            StudyError: It holds no records.
+        """
+
+
+def too_few(message: str) -> StudyError:
+    """Return the error for a study that nothing can be told of."""
+    remedy = "Take fewer columns, or columns with larger groups; more organisations help, too."
+    return StudyError(message, code="FL-DATA-TOO-FEW", remedy=remedy)

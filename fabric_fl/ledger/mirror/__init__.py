@@ -1,0 +1,23 @@
+"""What the ledger holds, copied into SQLite so that many people can read it quickly.
+
+A follower reads the channel's blocks and writes what the contract wrote into one file. Whoever reads asks the
+contract's own queries over the copy, or SQL where a page shows thousands of records. The file may be deleted at any
+moment: it is made again from the ledger.
+"""
+
+from fabric_fl.ledger.mirror.blocks import Call, CopiedBlock, read_block
+from fabric_fl.ledger.mirror.contract import MirrorContract, mirrored_ledger
+from fabric_fl.ledger.mirror.database import Mirror, Reading
+from fabric_fl.ledger.mirror.follower import Follower, Following
+
+__all__ = [
+    "Call",
+    "CopiedBlock",
+    "Follower",
+    "Following",
+    "Mirror",
+    "MirrorContract",
+    "Reading",
+    "mirrored_ledger",
+    "read_block",
+]

@@ -1,0 +1,260 @@
+"""The SQLite file with the copy: the contract's records as they stand, the calls that wrote them, and sums for pages.
+
+Several processes may write one file. Each block is applied in one transaction, and only by whoever finds the copy at
+the block before it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import sqlite3
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from fabric_fl.explain.marks import worth
+from fabric_fl.ledger.mirror.blocks import Call, CopiedBlock
+from fl_chaincode.records import Settlement, Task
+
+SCHEMA = 2
+"""The version of the tables below. A file with another one is made again from the ledger."""
+
+_TABLES = """
+CREATE TABLE meta (name TEXT PRIMARY KEY, value) WITHOUT ROWID;
+CREATE TABLE record (key TEXT PRIMARY KEY, value BLOB NOT NULL) WITHOUT ROWID;
+CREATE TABLE call (block INTEGER, position INTEGER, id TEXT NOT NULL, function TEXT NOT NULL, msp_id TEXT NOT NULL,
+    name TEXT NOT NULL, endorsers TEXT NOT NULL, time_ms INTEGER NOT NULL, task TEXT, round INTEGER,
+    PRIMARY KEY (block, position)) WITHOUT ROWID;
+CREATE INDEX call_of_round ON call (task, round);
+CREATE INDEX call_that_creates ON call (block, position) WHERE function = 'tasks:Create';
+CREATE TABLE metric (task TEXT, name TEXT, msp_id TEXT, round INTEGER, value INTEGER NOT NULL,
+    PRIMARY KEY (task, name, msp_id, round)) WITHOUT ROWID;
+CREATE TABLE reward (task TEXT, msp_id TEXT, round INTEGER, score INTEGER, paid INTEGER NOT NULL,
+    PRIMARY KEY (task, msp_id, round)) WITHOUT ROWID;
+CREATE TABLE part (task TEXT, msp_id TEXT, selected INTEGER NOT NULL, accepted INTEGER NOT NULL,
+    refused INTEGER NOT NULL, missed INTEGER NOT NULL, PRIMARY KEY (task, msp_id)) WITHOUT ROWID;
+"""
+MEDIAN = ""
+"""Stands for an organisation where a metric is the median of all that opened one."""
+
+
+class Reading:
+    """One moment of the copy: all that is read through it fits together."""
+
+    def __init__(self, connection: sqlite3.Connection) -> None:
+        self._connection = connection
+        self.height = int(self.meta("height") or 0)
+
+    def rows(self, query: str, *values: Any) -> list[Any]:
+        return self._connection.execute(query, values).fetchall()
+
+    def meta(self, name: str) -> Any:
+        rows = self.rows("SELECT value FROM meta WHERE name = ?", name)
+        return rows[0][0] if rows else None
+
+    def get(self, key: str) -> bytes | None:
+        rows = self.rows("SELECT value FROM record WHERE key = ?", key)
+        return rows[0][0] if rows else None
+
+    def scan(self, start: str, end: str) -> Iterator[tuple[str, bytes]]:
+        """Yield keys and values with start <= key < end, in the order of the keys."""
+        yield from self._connection.execute(
+            "SELECT key, value FROM record WHERE key >= ? AND key < ? ORDER BY key", (start, end)
+        )
+
+    def newest(self, start: str, end: str, limit: int) -> list[Any]:
+        """Return the last records of a range, the last one first, as JSON."""
+        rows = self.rows(
+            "SELECT value FROM record WHERE key >= ? AND key < ? ORDER BY key DESC LIMIT ?", start, end, limit
+        )
+        return [json.loads(value) for (value,) in rows]
+
+
+class Mirror:
+    """The copy in one file.
+
+    Args:
+        path: The file; made, and made again, whenever it is not there.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+
+    def prepare(self) -> None:
+        """Make the tables where there are none of this schema."""
+        self.path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        try:
+            with self._writing() as connection:
+                if connection.execute("PRAGMA user_version").fetchone()[0] != SCHEMA:
+                    _rebuild(connection)
+        except sqlite3.DatabaseError as error:
+            if isinstance(error, sqlite3.OperationalError):
+                raise  # no room, no right: nothing that deleting the file would mend
+            self.delete()
+            with self._writing() as connection:
+                _rebuild(connection)
+
+    def delete(self) -> None:
+        """Remove the file; the next `prepare` begins anew."""
+        for suffix in ("", "-wal", "-shm"):
+            self.path.with_name(self.path.name + suffix).unlink(missing_ok=True)
+
+    def empty(self) -> None:
+        """Forget everything, for a channel that turns out to be another one."""
+        with self._writing() as connection:
+            _rebuild(connection)
+
+    @contextlib.contextmanager
+    def reading(self) -> Iterator[Reading]:
+        """Lend one moment of the copy.
+
+        Raises:
+            sqlite3.OperationalError: There is no copy at present.
+        """
+        uri = f"{self.path.absolute().as_uri()}?mode=ro"
+        connection = sqlite3.connect(uri, uri=True, isolation_level=None, timeout=10, check_same_thread=False)
+        try:
+            connection.execute("BEGIN")
+            yield Reading(connection)
+        finally:
+            connection.close()
+
+    @contextlib.contextmanager
+    def kept_open(self) -> Iterator[None]:
+        """Keep SQLite from putting its log away after each block, which takes longer than to write the block."""
+        connection = sqlite3.connect(self.path, isolation_level=None)
+        try:
+            connection.execute("SELECT count(*) FROM meta").fetchone()  # opens the log
+            yield
+        finally:
+            connection.close()
+
+    def height(self) -> int:
+        """Return how many blocks are copied."""
+        with self.reading() as reading:
+            return reading.height
+
+    def apply(self, block: CopiedBlock) -> bool:
+        """Copy the next block; return False, and change nothing, where it is not the next one.
+
+        Raises:
+            ForeignBlock: It follows another block than the one that was copied last.
+        """
+        with self._writing() as connection:
+            meta = dict(connection.execute("SELECT name, value FROM meta WHERE name IN ('height', 'tip')").fetchall())
+            if meta.get("height", 0) != block.number:
+                return False
+            if block.number and meta["tip"] != block.previous:
+                raise ForeignBlock(f"block {block.number} does not follow what was copied")
+            for position, call in enumerate(block.calls):
+                _apply(connection, block.number, position, call)
+            entries: dict[str, Any] = {"height": block.number + 1, "tip": block.hash}
+            if block.number == 0:
+                entries["genesis"] = block.hash
+            if block.configuration is not None:
+                entries |= {"configuration": block.configuration, "configured": block.number}
+            connection.executemany("INSERT OR REPLACE INTO meta VALUES (?, ?)", entries.items())
+        return True
+
+    @contextlib.contextmanager
+    def _writing(self) -> Iterator[sqlite3.Connection]:
+        connection = sqlite3.connect(self.path, isolation_level=None, timeout=30)
+        try:
+            connection.execute("PRAGMA journal_mode=WAL")
+            connection.execute("PRAGMA synchronous=NORMAL")  # the ledger has it all: a lost block is copied again
+            connection.execute("BEGIN IMMEDIATE")
+            yield connection
+            connection.execute("COMMIT")
+        finally:
+            connection.close()  # which takes back what was not committed
+
+
+class ForeignBlock(ValueError):  # noqa: N818 -- what it is
+    """A block of another chain than the one that was copied."""
+
+
+def _rebuild(connection: sqlite3.Connection) -> None:
+    tables = connection.execute("SELECT name FROM sqlite_master WHERE type = 'table'").fetchall()
+    for (name,) in tables:
+        connection.execute(f'DROP TABLE "{name}"')
+    for statement in _TABLES.split(";"):
+        connection.execute(statement)
+    connection.execute(f"PRAGMA user_version = {SCHEMA}")
+
+
+def _apply(connection: sqlite3.Connection, block: int, position: int, call: Call) -> None:
+    connection.execute(
+        "INSERT INTO call VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+        (
+            *(block, position, call.transaction, call.function, call.msp_id, call.name),
+            *(",".join(call.endorsers), call.time_ms, call.task, call.round),
+        ),
+    )
+    for key, value in call.writes.items():
+        if value is None:
+            connection.execute("DELETE FROM record WHERE key = ?", (key,))
+            continue
+        before = connection.execute("SELECT value FROM record WHERE key = ?", (key,)).fetchone()
+        connection.execute("INSERT OR REPLACE INTO record VALUES (?, ?)", (key, value))
+        summed = _SUMS.get(key.partition("/")[0])
+        if summed is not None:
+            summed(connection, json.loads(value), json.loads(before[0]) if before else None)
+
+
+def _opened(connection: sqlite3.Connection, opening: dict[str, Any], _: Any) -> None:
+    _metrics(connection, opening, opening["organisation"])
+
+
+def _settled(connection: sqlite3.Connection, settlement: dict[str, Any], _: Any) -> None:
+    _metrics(connection, settlement, MEDIAN)
+    (task,) = connection.execute(
+        "SELECT value FROM record WHERE key = ?", (Task.key_of(settlement["task"]),)
+    ).fetchone()
+    marks = {who: work.mark for who, work in worth(Task.decode(task), Settlement.from_json(settlement)).items()}
+    payments = settlement["payments"]
+    connection.executemany(
+        "INSERT OR REPLACE INTO reward VALUES (?, ?, ?, ?, ?)",
+        [
+            (settlement["task"], msp_id, settlement["round"], marks.get(msp_id), payments.get(msp_id, 0))
+            for msp_id in {**marks, **payments}
+        ],
+    )
+
+
+def _metrics(connection: sqlite3.Connection, record: dict[str, Any], msp_id: str) -> None:
+    connection.executemany(
+        "INSERT OR REPLACE INTO metric VALUES (?, ?, ?, ?, ?)",
+        [(record["task"], name, msp_id, record["round"], value) for name, value in record["metrics"].items()],
+    )
+
+
+def _ended(connection: sqlite3.Connection, round_: dict[str, Any], before: dict[str, Any] | None) -> None:
+    """Count who was selected and who was missed, once, when a round ends."""
+    if round_["status"] not in _FINAL or (before is not None and before["status"] in _FINAL):
+        return
+    missed = set(round_["missed"])
+    _count(
+        connection,
+        round_["task"],
+        {participant: (1, 0, 0, int(participant in missed)) for participant in round_["selected"]},
+    )
+
+
+def _committed(connection: sqlite3.Connection, model: dict[str, Any], before: Any) -> None:
+    if before is None and model["j"]:
+        parts = dict.fromkeys(model["included"], (0, 1, 0, 0)) | dict.fromkeys(model["refused"], (0, 0, 1, 0))
+        _count(connection, model["task"], parts)
+
+
+def _count(connection: sqlite3.Connection, task: str, parts: dict[str, tuple[int, int, int, int]]) -> None:
+    connection.executemany(
+        "INSERT INTO part VALUES (?, ?, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET selected = selected + excluded.selected,"
+        " accepted = accepted + excluded.accepted, refused = refused + excluded.refused,"
+        " missed = missed + excluded.missed",
+        [(task, msp_id, *counts) for msp_id, counts in parts.items()],
+    )
+
+
+_FINAL = ("committed", "aborted")
+_SUMS = {"opening": _opened, "settlement": _settled, "round": _ended, "model": _committed}

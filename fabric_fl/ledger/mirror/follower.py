@@ -1,0 +1,166 @@
+"""The one subscription to the ledger, which keeps the copy up to date."""
+
+from __future__ import annotations
+
+import logging
+import sqlite3
+import threading
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import Any, Protocol
+
+from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger.mirror.blocks import CopiedBlock, read_block
+from fabric_fl.ledger.mirror.database import ForeignBlock, Mirror
+from hlf.gateway.errors import BlockMissing
+from hlf.protoutil import MalformedMessage, block_header_hash
+
+_log = logging.getLogger(__name__)
+_PAUSE = 1.0  # seconds between two tries to reach the ledger
+_LOOK_S = 20.0  # seconds after which a ledger that sends no blocks is asked whether it is there
+
+
+class Blocks(Protocol):
+    """What is followed: a channel (`hlf.gateway.network.Network`)."""
+
+    def height(self) -> int: ...
+
+    def block_events(self, *, start_block: int | None = None) -> Any:
+        """Return blocks as they are committed; closeable from another thread."""
+        ...
+
+
+@dataclass(frozen=True)
+class Following:
+    """How far the copy has followed the ledger.
+
+    Attributes:
+        height: How many blocks are copied.
+        behind: How many the ledger had more when it was last asked; 0 for a copy that is complete.
+        problem: Why nothing comes at present; "" where all is well.
+        remedy: What to do about it; "" where nothing is known.
+        since: Since when it is so, in seconds since 1970.
+    """
+
+    height: int = 0
+    behind: int = 0
+    problem: str = "the ledger has not been read yet"
+    since: float = 0.0
+    remedy: str = ""
+
+
+class Follower:
+    """Copy block after block in a thread of its own, for as long as the process lives.
+
+    Args:
+        network: The channel.
+        chaincode: The contract's name.
+        mirror: Where the copy goes.
+        changed: Called, in that thread, after each block and whenever `following` has changed.
+    """
+
+    def __init__(
+        self, network: Blocks, chaincode: str, mirror: Mirror, changed: Callable[[Following], None] = lambda _: None
+    ) -> None:
+        self._network = network
+        self._chaincode = chaincode
+        self._mirror = mirror
+        self._changed = changed
+        self._closed = threading.Event()
+        self._blocks: Any = None
+        self._thread = threading.Thread(target=self._run, name="ledger", daemon=True)
+        self._watcher = threading.Thread(target=self._watch, name="ledger watch", daemon=True)
+        self.following = Following(since=time.time())
+
+    def start(self) -> None:
+        self._thread.start()
+        self._watcher.start()
+
+    def renew(self) -> None:
+        """Begin anew with what the file holds now: somebody found that it is gone."""
+        blocks = self._blocks
+        if blocks is not None:
+            blocks.close()
+
+    def close(self) -> None:
+        self._closed.set()
+        self.renew()
+        if self._thread.is_alive():
+            self._thread.join(5)
+
+    def _run(self) -> None:
+        while not self._closed.is_set():
+            try:
+                self._follow()
+            except ForeignBlock as error:
+                _log.warning("%s: the copy begins anew", error)
+                self._mirror.empty()
+            except Exception as error:  # noqa: BLE001 -- whatever it is, the page says so and the next try may succeed
+                if not self._closed.is_set():
+                    expected = isinstance(error, (FabricFLError, MalformedMessage, sqlite3.Error, OSError))
+                    said = (error.message, error.remedy) if isinstance(error, FabricFLError) else (str(error), "")
+                    if said[0] != self.following.problem:  # once, however often it is tried
+                        _log.warning("the ledger cannot be followed: %s", error, exc_info=not expected)
+                    self._tell(problem=said[0], remedy=said[1])
+                    self._closed.wait(_PAUSE)
+
+    def _watch(self) -> None:
+        """End a stream whose ledger does not answer: it would try to come back for minutes, without a word."""
+        while not self._closed.wait(_LOOK_S):
+            if self.following.problem:
+                continue  # the other thread tries already
+            try:
+                self._network.height()
+            except FabricFLError:
+                self.renew()
+
+    def _follow(self) -> None:
+        self._mirror.prepare()
+        self._check_channel()
+        start, end = self._mirror.height(), self._network.height()
+        self._tell(height=start, behind=max(0, end - start), problem="")
+        with self._mirror.kept_open(), self._network.block_events(start_block=start) as blocks:
+            self._blocks = blocks
+            for block in blocks:
+                copied = read_block(block, self._chaincode)
+                if not self._mirror.path.exists():
+                    _log.warning("%s is gone: the copy begins anew", self._mirror.path)
+                    return
+                # another process that writes the same file may have been first
+                if not self._mirror.apply(copied) and self._mirror.height() < copied.number:
+                    return
+                _log_calls(copied)
+                self._tell(height=copied.number + 1, behind=max(0, end - copied.number - 1), problem="")
+
+    def _check_channel(self) -> None:
+        """Empty a copy of another channel, such as of a network that was deleted and made again."""
+        with self._mirror.reading() as reading:
+            genesis = reading.meta("genesis")
+        if genesis is None:
+            return
+        with self._network.block_events(start_block=0) as blocks:
+            try:
+                first = next(iter(blocks))
+            except BlockMissing:
+                return  # a snapshot came first; the next block will name the one that was copied last, or is foreign
+            if block_header_hash(first.header) != genesis:
+                raise ForeignBlock("the channel has another first block")
+
+    def _tell(self, **changes: Any) -> None:
+        now = replace(self.following, **({"remedy": ""} | changes))
+        if now.problem != self.following.problem:
+            now = replace(now, since=time.time())
+        if now != self.following:
+            self.following = now
+            self._changed(now)
+
+
+def _log_calls(block: CopiedBlock) -> None:
+    for call in block.calls:
+        about = {"task": call.task, "round": call.round, "function": call.function}
+        _log.info(
+            "%s called %s in block %d",
+            *(call.msp_id, call.function, block.number),
+            extra=about | {"organisation": call.msp_id, "transaction": call.transaction},
+        )

@@ -1,0 +1,154 @@
+"""The JSON API: what the pages show, for programs. Version 1 is described by /api/v1/openapi.json."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Annotated, Any
+
+from fastapi import Depends, FastAPI, Path, Query, Request
+from fastapi.exceptions import RequestValidationError
+from fastapi.responses import JSONResponse, StreamingResponse
+from starlette.exceptions import HTTPException
+
+from fabric_fl import __version__
+from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger.mirror import Reading
+from fabric_fl.pages import reports
+from fabric_fl.pages.news import EVENT_STREAM, Calls, Reader, event_stream, position
+from fabric_fl.pages.service import Service, status_of
+
+_LARGEST = 99_999_999
+
+Task = Annotated[str, Path(max_length=200, description="The task's id.")]
+Organisation = Annotated[str, Path(max_length=200, description="An MSP id.")]
+Number = Annotated[int, Path(ge=1, le=_LARGEST, description="The round's number.")]
+Before = Annotated[
+    int | None, Query(ge=1, le=_LARGEST, description="Where the page begins: `older` of the page before it.")
+]
+
+
+def _reading(request: Request) -> Iterator[Reading]:
+    with request.app.state.service.reading() as lent:
+        yield lent
+
+
+Copy = Annotated[Reading, Depends(_reading)]
+
+
+@dataclass(frozen=True)
+class Problem:
+    """What went wrong, with a stable code and what to do about it."""
+
+    code: str
+    message: str
+    remedy: str
+
+
+_PROBLEMS: dict[int | str, dict[str, Any]] = {
+    404: {"model": Problem, "description": "Nothing has this id or name."},
+    422: {"model": Problem, "description": "The request is not as described here, or the contract refuses it."},
+    503: {"model": Problem, "description": "The copy of the ledger is being made; ask again in a moment."},
+}
+
+
+def create_api(service: Service) -> FastAPI:
+    """Return the API over a running service."""
+    told = Calls(service)
+    api = FastAPI(
+        title="fabric-fl coordinator",
+        version=__version__,
+        description="Scores and metrics are in millionths, amounts in tokens, times in milliseconds since 1970.",
+        docs_url=None,  # it would load programs from elsewhere
+        redoc_url=None,
+        responses=_PROBLEMS,
+    )
+    api.state.service = service
+    api.add_exception_handler(FabricFLError, _failed)
+    api.add_exception_handler(RequestValidationError, _invalid)
+    api.add_exception_handler(HTTPException, _unknown)
+
+    @api.get("/overview")
+    def overview(copy: Copy) -> reports.Overview:
+        """Say whether everything is all right, and what waits for whom."""
+        return reports.overview(copy, service.caller, service.following, service.findings)
+
+    @api.get("/tasks")
+    def tasks(copy: Copy, before: Before = None) -> reports.TaskList:
+        """List tasks, the newest first."""
+        return reports.task_list(copy, before)
+
+    @api.get("/tasks/{task}")
+    def task(copy: Copy, task: Task, before: Before = None) -> reports.TaskReport:
+        """Say how a task is doing; `before` pages its rounds."""
+        return reports.task_report(copy, service.caller, task, before)
+
+    @api.get("/tasks/{task}/rounds/{number}")
+    def round_(copy: Copy, task: Task, number: Number) -> reports.RoundReport:
+        """Say what happened in a round."""
+        return reports.round_report(copy, task, number)
+
+    @api.get("/tasks/{task}/pay")
+    def pay(copy: Copy, task: Task, before: Before = None) -> reports.Pay:
+        """Say who contributed what to a task, and was paid what for it."""
+        return reports.pay(copy, task, before)
+
+    @api.get("/participants")
+    def participants(copy: Copy) -> reports.MemberList:
+        """List who takes part."""
+        return reports.members(copy)
+
+    @api.get("/participants/{msp_id}")
+    def participant(copy: Copy, msp_id: Organisation) -> reports.Member:
+        """Say what there is about an organisation."""
+        return reports.member(copy, msp_id)
+
+    @api.get("/todo")
+    def todo(copy: Copy) -> tuple[reports.Duty, ...]:
+        """List what the organisation that runs this is to do, or may decide."""
+        return reports.duties(copy, service.caller)
+
+    @api.get("/market")
+    def market(copy: Copy) -> reports.Market:
+        """List balances, prices, orders and offers."""
+        return reports.market(copy)
+
+    @api.get("/events", response_class=StreamingResponse, responses={200: {"content": {EVENT_STREAM: {}}}})
+    async def events(
+        request: Request,
+        task: Annotated[str | None, Query(max_length=200, description="Only calls about this task.")] = None,
+        after: Annotated[
+            str | None, Query(pattern=r"^[0-9]{1,15}-[0-9]{1,9}$", description="The id of the last event seen.")
+        ] = None,
+    ) -> StreamingResponse:
+        """Stream every call of the contract as a server-sent event, from now on or after an earlier one.
+
+        None is left out, however slowly they are read; `Last-Event-ID` continues as `after` does.
+        """
+        since = position(request.headers.get("last-event-id") or after)
+        return event_stream(told.stream(Reader(request), task, since))
+
+    return api
+
+
+def _answer(error: FabricFLError, status: int) -> JSONResponse:
+    return JSONResponse({"code": error.code, "message": error.message, "remedy": error.remedy}, status)
+
+
+async def _failed(_: Request, error: Exception) -> JSONResponse:
+    assert isinstance(error, FabricFLError)
+    return _answer(error, status_of(error))
+
+
+async def _invalid(_: Request, error: Exception) -> JSONResponse:
+    assert isinstance(error, RequestValidationError)
+    said = "; ".join(f"{'.'.join(map(str, mistake['loc']))}: {mistake['msg']}" for mistake in error.errors())
+    return _answer(
+        FabricFLError(said, code="FL-API-REQUEST", remedy="/api/v1/openapi.json describes all requests."), 422
+    )
+
+
+async def _unknown(_: Request, error: Exception) -> JSONResponse:
+    assert isinstance(error, HTTPException)
+    told = FabricFLError(error.detail, code="FL-API-PATH", remedy="/api/v1/openapi.json lists the paths.")
+    return _answer(told, error.status_code)

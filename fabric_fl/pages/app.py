@@ -1,0 +1,107 @@
+"""The application: pages, API and events behind one door."""
+
+from __future__ import annotations
+
+from starlette.applications import Starlette
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import JSONResponse, Response
+from starlette.routing import Mount
+from starlette.staticfiles import StaticFiles
+from starlette.types import ASGIApp
+
+from fabric_fl.desk.folder import Desk
+from fabric_fl.errors import FabricFLError
+from fabric_fl.pages.api import create_api
+from fabric_fl.pages.approval import approval_routes
+from fabric_fl.pages.ask import ask_routes
+from fabric_fl.pages.calculator import calculator_routes
+from fabric_fl.pages.check import check_routes
+from fabric_fl.pages.colleagues import people_routes
+from fabric_fl.pages.creation import creation_routes
+from fabric_fl.pages.decisions import Buttons
+from fabric_fl.pages.devices import device_route
+from fabric_fl.pages.door import Door, Rules
+from fabric_fl.pages.downloads import model_route, pay_tables
+from fabric_fl.pages.files import files_route
+from fabric_fl.pages.home import home_route
+from fabric_fl.pages.join import join_routes
+from fabric_fl.pages.login import login_routes
+from fabric_fl.pages.members import member_routes
+from fabric_fl.pages.metrics import metrics
+from fabric_fl.pages.news import changes
+from fabric_fl.pages.organisation import Organisation
+from fabric_fl.pages.ourdata import data_routes
+from fabric_fl.pages.pages import Pages
+from fabric_fl.pages.part import Participating, part_routes
+from fabric_fl.pages.people import People
+from fabric_fl.pages.proof import proof_routes
+from fabric_fl.pages.rendering import STATIC
+from fabric_fl.pages.service import Service, status_of
+
+
+def create_app(
+    service: Service,
+    people: People,
+    rules: Rules,
+    organisation: Organisation,
+    desk: Desk | None = None,
+    taking: Participating | None = None,
+) -> ASGIApp:
+    """Return the application over a running service, behind its door.
+
+    Args:
+        service: What the pages show.
+        people: Who may log in.
+        rules: Who may come in.
+        organisation: Its own connection.
+        desk: Where its people keep what they bring and decide; None where nobody may bring anything.
+        taking: What lets the organisation take part from here; None where it cannot.
+    """
+    profile = desk.profile if desk is not None and (desk.profile / "participant.json").exists() else None
+    pages = Pages(service, organisation)
+    buttons = Buttons(service, organisation, pages.outcomes, people.house)
+
+    async def failed(request: Request, error: Exception) -> Response:
+        assert isinstance(error, FabricFLError)
+        if request.method == "PUT":  # a script reads the answer
+            told = {"code": error.code, "message": error.message, "remedy": error.remedy}
+            return JSONResponse(told, status_of(error))
+        return pages.failure(request, error, status_of(error))
+
+    async def unknown(request: Request, error: Exception) -> Response:
+        assert isinstance(error, HTTPException)
+        message = "there is no such page" if error.status_code == 404 else error.detail
+        told = FabricFLError(message, code="FL-PAGE", remedy="The links above lead to all that there is.")
+        return pages.failure(request, told, error.status_code)
+
+    routes = [
+        home_route(service, pages, organisation, desk),
+        *login_routes(people, pages, rules),
+        *people_routes(people, pages, rules, profile),
+        *creation_routes(service, pages, organisation),
+        *buttons.routes(),
+        *data_routes(service, pages, organisation, buttons, desk, None if taking is None else taking.parts),
+        *member_routes(service, pages, organisation),
+        *join_routes(service, pages, organisation, rules),
+        *proof_routes(service, pages, organisation),
+        *calculator_routes(service, pages, organisation),
+        *([] if desk is None else check_routes(service, pages, organisation, desk)),
+        *([] if desk is None else ask_routes(service, pages, organisation, desk, taking)),
+        *([] if desk is None else [files_route(desk)]),
+        *([] if desk is None else approval_routes(service, people, pages, rules, organisation, desk, taking)),
+        *([] if taking is None else part_routes(service, pages, organisation, taking)),
+        *pages.routes(),
+        device_route(service, pages, organisation),
+        changes(service),
+        metrics(service),
+        *pay_tables(service),
+        model_route(service, organisation),
+        Mount("/api/v1", create_api(service)),
+        Mount("/static", StaticFiles(directory=STATIC)),
+    ]
+    app = Starlette(
+        routes=routes,
+        exception_handlers={FabricFLError: failed, HTTPException: unknown},
+    )
+    return Door(app, people, rules)

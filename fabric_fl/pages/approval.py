@@ -1,0 +1,136 @@
+"""`/tasks/TASK/approval`: somebody reads what would leave the house, and decides."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Callable, Mapping
+
+from starlette.concurrency import run_in_threadpool
+from starlette.requests import Request
+from starlette.responses import HTMLResponse, RedirectResponse, Response
+from starlette.routing import Route
+
+from fabric_fl.desk.approvals import APPROVED, BY_CERTIFICATE, BY_PASSKEY, Approvals, Asked, Decision
+from fabric_fl.desk.decisions import declare_approved
+from fabric_fl.desk.folder import Desk
+from fabric_fl.desk.people import APPROVER, DATA_MANAGER
+from fabric_fl.explain.leaving import REFUSED, TAKEN_BACK
+from fabric_fl.pages.door import Rules, posted
+from fabric_fl.pages.organisation import Organisation
+from fabric_fl.pages.pages import Pages, logged_in
+from fabric_fl.pages.part import Participating
+from fabric_fl.pages.people import People, Person
+from fabric_fl.pages.rendering import environment
+from fabric_fl.pages.roles import for_role, held
+from fabric_fl.pages.service import Service
+
+
+def approval_routes(
+    service: Service,
+    people: People,
+    pages: Pages,
+    rules: Rules,
+    organisation: Organisation,
+    desk: Desk,
+    taking: Participating | None = None,
+) -> list[Route]:
+    """Return the page on which somebody approves, and what its buttons call."""
+    approvals = Approvals(desk)
+
+    def show(request: Request) -> Response:
+        task = request.path_params["task"]
+        asked, decisions, who = approvals.asked(task), approvals.decisions(task), logged_in(request)
+        before = next((decision for decision in decisions if decision.what == APPROVED), None)
+        values = {
+            "live": False,
+            "task": task,
+            "asked": asked,
+            "decisions": decisions,
+            "standing": approvals.stands(task),
+            "has_ended": service.has_ended(task),
+            "is_decided": asked is not None and (approvals.is_decided(asked) or approvals.consent_to(asked).allows),
+            "changes": _changes(asked, before),
+            "before": before,
+            "decides": APPROVER in held(request),
+            "objection": asked and approvals.objection(asked, who.actor, _how(who)),
+            "signs": organisation.signs,
+            "refused": REFUSED,
+            "taken_back": TAKEN_BACK,
+            **_question(people, who, asked),
+        }
+        return HTMLResponse(pages.render("approval.html", request, values))
+
+    def approve(request: Request, sent: Mapping[str, str]) -> None:
+        task, who = request.path_params["task"], logged_in(request)
+        proof = None
+        if who.id:
+            number, answer = sent.get("number", ""), sent.get("passkey", "")
+            challenge = approvals.require(task, sent.get("digest", "")).challenge(number, newer="newer" in sent)
+            key = people.signed(who, answer, rules.origin(request.headers["host"]), challenge, number)
+            proof = {"number": number, "key": key, "answer": answer}
+
+        def declare(asked: Asked) -> None:
+            declare_approved(organisation.connected, asked, organisation.private, on_page=True)
+
+        approvals.approve(
+            *(task, sent.get("digest", ""), who.actor, _how(who)),
+            newer="newer" in sent,
+            proof=proof,
+            declare=declare if organisation.signs else None,
+        )
+
+    def refuse(request: Request, sent: Mapping[str, str]) -> None:
+        task, who = request.path_params["task"], logged_in(request)
+        approvals.refuse(task, sent.get("digest", ""), who.name, _how(who), sent.get("why", ""))
+        if organisation.signs:
+            organisation.decline(task)
+
+    def take_back(request: Request, sent: Mapping[str, str]) -> None:
+        who = logged_in(request)
+        task = request.path_params["task"]
+        approvals.take_back(task, who.name, _how(who), sent.get("why", ""))
+        if taking is not None:
+            taking.stop(task, unapproved=True)
+
+    def decided(decide: Callable[[Request, Mapping[str, str]], None]) -> Callable[[Request], object]:
+        async def endpoint(request: Request) -> Response:
+            await run_in_threadpool(decide, request, await posted(request))
+            return RedirectResponse(f"/tasks/{request.path_params['task']}/approval", 303)
+
+        return for_role(APPROVER, endpoint)
+
+    page = "/tasks/{task}/approval"
+    return [
+        Route(page, for_role((APPROVER, DATA_MANAGER), show), methods=["GET"]),
+        Route(page, decided(approve), methods=["POST"]),
+        Route(f"{page}/refuse", decided(refuse), methods=["POST"]),
+        Route(f"{page}/take-back", decided(take_back), methods=["POST"]),
+    ]
+
+
+def printed(asked: Asked) -> str:
+    """Return what was asked as a page that stands alone, to be signed on paper."""
+    return environment().get_template("approval_paper.html").render(asked=asked)
+
+
+def _how(who: Person) -> str:
+    return BY_PASSKEY if who.id else BY_CERTIFICATE
+
+
+def _changes(asked: Asked | None, before: Decision | None) -> tuple[str, ...]:
+    """Return what a newer export changes, where plan and match are those that somebody has approved."""
+    if asked is None or before is None or before.asked.digest == asked.digest:
+        return ()
+    old, new = before.asked.basis, asked.basis
+    return asked.statement.changes(before.asked.statement) if (old.plan, old.match) == (new.plan, new.match) else ()
+
+
+def _question(people: People, who: Person, asked: Asked | None) -> dict[str, str]:
+    """Return what a colleague's passkey is to sign; nothing for whoever has a certificate."""
+    if not who.id or asked is None:
+        return {"number": "", "challenge": "", "challenge_newer": "", "keys": ""}
+    number = people.number()
+    plain, newer = (
+        base64.urlsafe_b64encode(asked.challenge(number, newer=newer)).decode().rstrip("=") for newer in (False, True)
+    )
+    return {"number": number, "challenge": plain, "challenge_newer": newer, "keys": " ".join(people.keys(who))}

@@ -1,0 +1,113 @@
+"""A model as a calculator: for one person at a time, on a page and as one file for the ward."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import asdict, dataclass
+from typing import Any
+
+from starlette.requests import Request
+from starlette.responses import HTMLResponse, Response
+from starlette.routing import Route
+
+from fabric_fl.aggregation import ModelBlob
+from fabric_fl.analyses.calculator import Calculator, calculator_of
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.studies import is_study
+from fabric_fl.errors import FabricFLError
+from fabric_fl.explain.checked import checked_by_others
+from fabric_fl.learning import TrainingTask
+from fabric_fl.learning.studies import committed_numbers, study_of
+from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.names import capitalised
+from fabric_fl.pages.alone import alone, embedded
+from fabric_fl.pages.organisation import Organisation
+from fabric_fl.pages.pages import Pages
+from fabric_fl.pages.reports import number_to_use
+from fabric_fl.pages.reports.records import needed
+from fabric_fl.pages.service import Service
+from fl_chaincode.records import Model, Task, Validation
+
+
+@dataclass(frozen=True)
+class Ward:
+    """A calculator, and what has to be said beside it.
+
+    Attributes:
+        it: The calculator.
+        task: The model's.
+        number: Which model.
+        digest: Of the model.
+        people: From whose records it is.
+        checked: Who has checked it.
+    """
+
+    it: Calculator
+    task: str
+    number: int
+    digest: str
+    people: str
+    checked: str
+
+    def to_html(self) -> str:
+        """Return the file for the ward."""
+        return alone("calculator_file.html", "calculator.js", asdict(self.it), vars(self))
+
+
+def ward(task: Task, model: Model, blob: ModelBlob, validations: Iterable[Validation]) -> Ward:
+    """Return the calculator that a committed model makes.
+
+    Args:
+        task: The model's.
+        model: As the ledger has it.
+        blob: Its weights.
+        validations: Of the task.
+
+    Raises:
+        StudyError: It makes none (FL-CALCULATOR); the message says why.
+    """
+    if not is_study(task.model.kind, task.model.architecture):
+        raise StudyError(
+            f"a model of the kind {task.model.kind} has no calculator: regressions and trees have one",
+            code="FL-CALCULATOR",
+            remedy=f"`fabric-fl models predict {task.id} --data FILE --out said.csv` tells what it says of a table.",
+        )
+    study, numbers = study_of(TrainingTask.from_spec(task)), committed_numbers(blob)
+    it = calculator_of(study, numbers)
+    people = study.report(numbers).title.rstrip(".")
+    return Ward(it, task.id, model.j, model.digest, f"{people}.", checked_by_others(task, model.digest, validations))
+
+
+def calculator_routes(service: Service, pages: Pages, organisation: Organisation) -> list[Route]:
+    """Return the page with a task's calculator, and the file."""
+
+    def made(reading: Reading, name: str) -> Ward:
+        task, ledger = Task.from_json(needed(reading, Task, name)), mirrored_ledger(reading, service.caller)
+        number = number_to_use(reading, task.to_json())
+        if not number:
+            raise StudyError(
+                "there is no model yet", code="FL-CALCULATOR", remedy="Look again when the task has ended."
+            )
+        blob = organisation.model(task, number)
+        return ward(task, ledger.model(name, number), blob, ledger.validations(name))
+
+    def answer(reading: Reading, request: Request) -> dict[str, Any]:
+        name = request.path_params["task"]
+        try:
+            calculator = made(reading, name)
+        except FabricFLError as error:
+            if error.code != "FL-CALCULATOR":
+                raise
+            return {"task": name, "it": None, "why": f"{capitalised(error.message)}.", "live": False}
+        return {**vars(calculator), "data": embedded(asdict(calculator.it)), "live": False}
+
+    def download(request: Request) -> Response:
+        name = request.path_params["task"]
+        with service.reading() as reading:
+            text = made(reading, name).to_html()
+        return HTMLResponse(text, headers={"Content-Disposition": f'attachment; filename="{name}-calculator.html"'})
+
+    return [
+        pages.page("/tasks/{task}/calculator", "calculator.html", answer),
+        Route("/tasks/{task}/calculator.html", download),
+    ]

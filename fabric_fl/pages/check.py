@@ -1,0 +1,182 @@
+"""`/tasks/TASK/check`: does a model hold for our own patients? Who may approve signs what came out."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+
+from starlette.concurrency import run_in_threadpool
+from starlette.requests import Request
+from starlette.responses import HTMLResponse, RedirectResponse, Response
+from starlette.routing import Route
+
+from fabric_fl.aggregation import encode
+from fabric_fl.data import TableError
+from fabric_fl.desk.apart import apart
+from fabric_fl.desk.checks import Check, Checks
+from fabric_fl.desk.choices import Choice, Choices
+from fabric_fl.desk.files import BroughtFile, FileRefused, Files
+from fabric_fl.desk.folder import Desk
+from fabric_fl.desk.looking import look
+from fabric_fl.desk.people import APPROVER, DATA_MANAGER
+from fabric_fl.desk.seen import FITS, Seen
+from fabric_fl.errors import FabricFLError
+from fabric_fl.explain.checked import SIGNED, checked_by_others, sign_check
+from fabric_fl.learning import TrainingTask
+from fabric_fl.learning.checking import check_file, schema_to_check
+from fabric_fl.ledger.mirror import mirrored_ledger
+from fabric_fl.pages import reports
+from fabric_fl.pages.door import posted
+from fabric_fl.pages.organisation import Organisation
+from fabric_fl.pages.pages import Pages, logged_in
+from fabric_fl.pages.part import said
+from fabric_fl.pages.reports.records import needed
+from fabric_fl.pages.roles import for_role, held, require_signing
+from fabric_fl.pages.service import Service
+from fl_chaincode.records import Model, Task
+
+
+def check_routes(service: Service, pages: Pages, organisation: Organisation, desk: Desk) -> list[Route]:
+    """Return the page on which a model is checked, and what its buttons call."""
+    checks, files, choices = Checks(desk), Files(desk), Choices(desk)
+
+    def model_of(name: str) -> tuple[Task, Model, str]:
+        """Return a task, the model that people use, and who has checked it."""
+        with service.reading() as reading:
+            record, ledger = needed(reading, Task, name), mirrored_ledger(reading, service.caller)
+            task, model = Task.from_json(record), ledger.model(name, reports.number_to_use(reading, record))
+            return task, model, checked_by_others(task, model.digest, ledger.validations(name))
+
+    def show(request: Request, table: Seen | None = None, problem: FabricFLError | None = None) -> Response:
+        name, may = request.path_params["task"], held(request)
+        task, model, others = model_of(name)
+        check = checks.of(name)
+        choice = choices.of(_matching(name))
+        values = {
+            "live": False,
+            "task": name,
+            "here": f"/tasks/{name}/check",
+            "model": model,
+            "problem": problem,
+            "check": check if check is not None and check.digest == model.digest else None,
+            "others": others,
+            "trained": service.caller.msp_id in task.trainers,
+            "told": SIGNED,
+            "brings": DATA_MANAGER in may,
+            "approves": APPROVER in may,
+            "signs": organisation.signs,
+            "seen": table,
+            "file": files.find(choice.file) if table is not None else None,
+            "shown": "",
+            "look_again": "again" in request.query_params,
+            "begin": "check_begin.html",
+        }
+        return HTMLResponse(pages.render("check.html", request, values), 200 if problem is None else 422)
+
+    def looked(name: str) -> tuple[Task, Model, BroughtFile | None, Seen | None]:
+        """Return how the table is understood that somebody has brought; None where none was."""
+        task, model, _ = model_of(name)
+        choice = choices.of(_matching(name))
+        if not choice.file:
+            return task, model, None, None
+        try:
+            file = files.find(choice.file)
+        except FileRefused:  # it was deleted meanwhile
+            return task, model, None, None
+        schema = schema_to_check(TrainingTask.from_spec(task))
+        return task, model, file, apart(look, file.path, schema, choice.said, dict(choices.known))
+
+    def forget(name: str, file: str) -> None:
+        """Delete a table that has served, or that nobody can read."""
+        choices.keep(_matching(name), Choice())
+        if file:
+            files.delete(file)
+
+    def compare(name: str, who: str, *, sure: bool) -> None:
+        """Compare the table with what the model says of it, and delete it; not while something is open.
+
+        Args:
+            name: The task.
+            who: Has brought the table.
+            sure: Whether somebody has seen how it is understood. Otherwise every column must fit by itself.
+        """
+        task, model, file, table = looked(name)
+        if file is None or table is None or not table.is_ready:
+            return
+        if not sure and any(line.state != FITS for line in table.lines):
+            return
+        blob = encode(organisation.model(task, model.j))
+        made, notes = apart(check_file, TrainingTask.from_spec(task), blob, file.path, table.reading)
+        checks.keep(name, Check(model.j, model.digest, file.name, who, made, notes))
+        choices.remember(table.reading)
+        forget(name, file.id)
+
+    async def page_of(request: Request) -> Response:
+        table = None
+        if DATA_MANAGER in held(request):
+            try:
+                table = (await run_in_threadpool(looked, request.path_params["task"]))[-1]
+            except TableError as error:
+                return await refused(request, error)
+        return await run_in_threadpool(show, request, table)
+
+    async def refused(request: Request, error: TableError) -> Response:
+        """Say why a table cannot be used, and delete it."""
+        name = request.path_params["task"]
+        await run_in_threadpool(forget, name, choices.of(_matching(name)).file)
+        return await run_in_threadpool(show, request, None, error)
+
+    async def bring(request: Request) -> Response:
+        name, who = request.path_params["task"], logged_in(request)
+        new, old = (await posted(request)).get("file", ""), choices.of(_matching(name)).file
+        if new:
+            files.of(who.actor, new)
+        if old != new:
+            await run_in_threadpool(forget, name, old)
+        choices.keep(_matching(name), Choice(new))
+        try:
+            await run_in_threadpool(partial(compare, name, who.name, sure=False))
+        except TableError as error:
+            return await refused(request, error)
+        return RedirectResponse(f"/tasks/{name}/check", 303)
+
+    async def say(request: Request) -> Response:
+        """Take what somebody has said of the table, and check the model if nothing is open."""
+        name, who, form = request.path_params["task"], logged_in(request), await posted(request)
+        before = choices.of(_matching(name))
+        choices.keep(_matching(name), Choice(before.file, said(form, before.said)))
+        if "begin" not in form:
+            return RedirectResponse(f"/tasks/{name}/check?again", 303)
+        try:
+            await run_in_threadpool(partial(compare, name, who.name, sure=True))
+        except TableError as error:
+            return await refused(request, error)
+        left = "?again" if choices.of(_matching(name)).file else ""
+        return RedirectResponse(f"/tasks/{name}/check{left}", 303)
+
+    def sign(request: Request) -> Response:
+        name = request.path_params["task"]
+        _, model, _ = model_of(name)
+        check = checks.of(name)
+        if check is None or check.digest != model.digest:
+            raise FabricFLError(
+                "nobody has checked this model here", code="FL-CHECK-NONE", remedy="Drop a table on its page first."
+            )
+        require_signing(organisation)
+        connected = organisation.connected
+        sign_check(connected.ledger, connected.msp_id, model, check.made)
+        checks.keep(name, replace(check, signed=True))
+        return RedirectResponse(f"/tasks/{name}/check", 303)
+
+    page = "/tasks/{task}/check"
+    return [
+        Route(page, for_role((DATA_MANAGER, APPROVER), page_of), methods=["GET"]),
+        Route(page, for_role(DATA_MANAGER, say), methods=["POST"]),
+        Route(f"{page}/file", for_role(DATA_MANAGER, bring), methods=["POST"]),
+        Route(f"{page}/sign", for_role(APPROVER, sign), methods=["POST"]),
+    ]
+
+
+def _matching(task: str) -> str:
+    """Return under which name it is kept how a table is matched by which a task's model is checked."""
+    return f"{task}/check"

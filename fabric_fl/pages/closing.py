@@ -1,0 +1,335 @@
+"""A task on one page, for people who were not there: the question, who took part, the result, the money, the proof."""
+
+from __future__ import annotations
+
+import base64
+import datetime
+import hashlib
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from html.parser import HTMLParser
+from typing import TYPE_CHECKING, Any, Self
+
+from markupsafe import Markup
+
+from fabric_fl.aggregation.millionths import NUM_EXAMPLES
+from fabric_fl.analyses.studies import is_study
+from fabric_fl.curvestask import curves_id
+from fabric_fl.data.plan import Plan
+from fabric_fl.explain.best import BestModel, best_model
+from fabric_fl.explain.headline import Headline, headline
+from fabric_fl.explain.methods import methods
+from fabric_fl.explain.outcome import Outcome, guesses, outcome, terms_of
+from fabric_fl.explain.revoked import revoked_data
+from fabric_fl.learning import TrainingTask
+from fabric_fl.learning.kinds import kind_of, part_of
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.names import named
+from fabric_fl.ledger.status import Contribution, ScoreBoard
+from fabric_fl.pages.plot import Plot, plots
+from fabric_fl.pages.reports import Curve, medians, pay, question, task_outcome
+from fabric_fl.pages.reports.records import needed
+from fabric_fl.pages.reports.results import shown
+from fabric_fl.pages.results import KindResult
+from fl_chaincode.caller import Caller
+from fl_chaincode.records import Head, Task
+
+if TYPE_CHECKING:
+    from fabric_fl.aggregation import ModelBlob
+    from fabric_fl.analyses.report import Report
+
+
+@dataclass(frozen=True)
+class ClosingReport:
+    """A report about a task that has ended, or about its rounds so far.
+
+    Attributes:
+        task: As it stands on the ledger.
+        head: Where it stands.
+        question: What its models answer; "" where the task does not say what its data means.
+        outcome: How good they are; None before the first was measured.
+        best: The best model; None where nobody measured a loss.
+        plot: The curve by which the outcome is told.
+        parts: Who took part, who was paid most first.
+        names: What the organisations are called, by MSP id.
+        table: What a study has found; None of other kinds.
+        own: What the organisation found that took part; "" unless it wants that to be in the report.
+        worth: What the models are worth to all together; "" where nobody has added it up.
+        began: The day of the task's creation; None where the copy of the ledger does not tell.
+        ended: The day of its newest model.
+        revoked: A sentence for each piece of revoked data from which the newest model has learnt.
+        sums: Those from which a study can be solved again; None of other kinds.
+        curves: Those that were drawn beside the answer; None where there are none.
+    """
+
+    task: Task
+    head: Head
+    question: str
+    outcome: Outcome | None
+    best: BestModel | None
+    plot: Plot | None
+    parts: tuple[tuple[str, Contribution], ...]
+    names: Mapping[str, str]
+    table: Report | None = None
+    own: str = ""
+    worth: str = ""
+    began: datetime.date | None = None
+    ended: datetime.date | None = None
+    revoked: tuple[str, ...] = ()
+    sums: Sums | None = None
+    curves: Report | None = None
+
+    @property
+    def answer(self) -> Headline | None:
+        """Return what a study has found, in a sentence."""
+        terms = terms_of(self.task.data)
+        if terms is None or self.table is None:
+            return None
+        plan = terms.plan or Plan("")
+        return headline(self.task.model.kind, terms, self.table, about=plan.about, trial=plan.trial, curves=self.curves)
+
+    @property
+    def pictured(self) -> KindResult:
+        """Return the table of a study with its pictures."""
+        assert self.table is not None
+        return KindResult(values=shown(self.table))
+
+    @property
+    def drawn(self) -> KindResult | None:
+        """Return the curves beside the answer with their picture; None where there are none."""
+        return None if self.curves is None else KindResult(values=shown(self.curves))
+
+    @property
+    def methods(self) -> str:
+        """Return how a study was computed, to be quoted."""
+        return "" if self.table is None else methods(self.task, self.head, self.table)
+
+    @property
+    def paid(self) -> int:
+        """Return how many tokens the task has paid."""
+        return sum(part.paid for _, part in self.parts)
+
+    def to_html(self, command: str) -> str:
+        """Return the report as one page that needs nothing else and prints well.
+
+        That of a study has the committed sums, which a browser solves again.
+
+        Args:
+            command: That writes it again.
+        """
+        from fabric_fl.pages.alone import alone
+        from fabric_fl.pages.rendering import environment, styles
+
+        values = {"it": self, "names": self.names, "command": command, "styles": styles()}
+        if self.sums is None:
+            return environment().get_template("closing.html").render(values)
+        body = environment().get_template("closing_body.html").render(values)
+        data = {"sums": base64.b64encode(self.sums.model).decode(), "digest": self.head.model, "words": seal(body)}
+        values["drawing"] = curves_id(self.task.id)
+        values["body"] = Markup(body)  # noqa: S704 -- our own template
+        return alone("closing_file.html", "recompute.js", {**data, "study": self.sums.study}, values)
+
+
+@dataclass(frozen=True)
+class Sums:
+    """What a browser needs to solve a study again.
+
+    Attributes:
+        model: The newest model's bytes, as the ledger has their digest.
+        study: What the sums are of, and what the table says.
+    """
+
+    model: bytes
+    study: Mapping[str, Any]
+
+
+def seal(page: str) -> str:
+    """Return the SHA-256 of all that a part of a page says and draws; `static/recompute.js` reads it alike."""
+
+    class Reader(HTMLParser):
+        def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
+            told = sorted(f"{name}={value or ''}" for name, value in attrs if name != "open")
+            texts.append(f"<{' '.join((tag, *told))}>")
+
+        def handle_data(self, data: str) -> None:
+            texts.append(data)
+
+    texts: list[str] = []
+    reader = Reader()
+    reader.feed(page)
+    reader.close()
+    return hashlib.sha256(re.sub(r"[ \t\r\n\f]+", "", "".join(texts)).encode()).hexdigest()
+
+
+@dataclass(frozen=True)
+class Course:
+    """How a task went.
+
+    Attributes:
+        settled: Metrics in millionths, by round.
+        best: The best model; None where nobody measured a loss.
+        parts: What each organisation has contributed, by MSP id.
+    """
+
+    settled: Mapping[int, Mapping[str, int]]
+    best: BestModel | None
+    parts: Mapping[str, Contribution]
+
+    @classmethod
+    def of(cls, board: ScoreBoard) -> Self:
+        """Return the course of a task whose scores were read from the ledger."""
+        settled = {scored.round: scored.settlement.metrics for scored in board.rounds if scored.settlement is not None}
+        return cls(settled, best_model(board), board.participants)
+
+
+def closing_report(
+    ledger: FLLedger,
+    task: str,
+    *,
+    course: Course | None = None,
+    table: Report | None = None,
+    own: str = "",
+    worth: str = "",
+    began_ms: int | None = None,
+    ended_ms: int | None = None,
+    sums: Sums | None = None,
+    curves: Report | None = None,
+) -> ClosingReport:
+    """Return the report of a task.
+
+    Args:
+        ledger: The contract; a copy will do.
+        task: Its id.
+        course: How it went, where somebody has read that already.
+        table: What a study has found.
+        own: What the organisation found that took part.
+        worth: What the models are worth to all together.
+        began_ms: When the task was created: milliseconds since 1970.
+        ended_ms: When its newest model was committed.
+        sums: From which a study can be solved again.
+        curves: Those that were drawn beside its answer.
+
+    Raises:
+        LedgerRefused: There is no such task.
+    """
+    status = ledger.status(task)
+    record = status.task
+    course = course or Course.of(ledger.scores(task))
+    settled = course.settled
+    terms = terms_of(record.data)
+    answers = table is not None or kind_of(record.model.kind).answers
+    result = None if answers else outcome(record.model.loss, record.data, settled)
+    measured = []
+    if result is not None:
+        points = [(number, metrics[result.curve]) for number, metrics in settled.items() if result.curve in metrics]
+        measured.append(Curve(result.curve, "", tuple(points)))
+        if result.examples is not None:
+            measured.append(Curve(NUM_EXAMPLES, "", ((result.last, result.examples * 10**6),)))
+    drawn = plots(measured, guesses(record.model.loss, terms))
+    names = {participant.msp_id: participant.name for participant in ledger.participants()}
+    return ClosingReport(
+        task=record,
+        head=status.head,
+        question=question(terms) if terms else "",
+        outcome=result,
+        best=None if answers else course.best,
+        plot=drawn[0] if drawn else None,
+        parts=tuple(sorted(course.parts.items(), key=lambda part: -part[1].paid)),
+        names=names,
+        table=table,
+        own=own,
+        worth=worth,
+        began=_day(began_ms),
+        ended=_day(ended_ms),
+        revoked=tuple(named(data.sentence, names, ids=False) for data in revoked_data(ledger, task)),
+        sums=sums,
+        curves=curves,
+    )
+
+
+def copied_report(
+    reading: Reading,
+    caller: Caller,
+    task: str,
+    table: Report | None = None,
+    worth: str = "",
+    sums: Sums | None = None,
+    curves: Report | None = None,
+) -> ClosingReport:
+    """Return the report of a task from the copy of the ledger, where thousands of rounds take no time.
+
+    Args:
+        reading: One moment of the copy.
+        caller: Who asks.
+        task: Its id.
+        table: What a study has found.
+        worth: What the models are worth to all together.
+        sums: From which it can be solved again.
+        curves: Those that were drawn beside its answer.
+
+    Raises:
+        LedgerRefused: There is no such task.
+    """
+    record = needed(reading, Task, task)
+    result, settled = task_outcome(reading, record), medians(reading, task)
+    best = None
+    if result is not None and "loss" in settled[result.outcome.best]:
+        best = BestModel(result.best, settled[result.outcome.best]["loss"], result.later)
+    parts = {
+        share.msp_id: Contribution(share.selected, share.accepted, share.refused, share.missed, share.paid)
+        for share in pay(reading, task, limit=1).shares
+    }
+    # the plus has SQLite look among the calls that create tasks, and not among all of this one
+    began = reading.rows("SELECT time_ms FROM call WHERE function = 'tasks:Create' AND +task = ?", task)
+    ended = reading.rows(
+        "SELECT time_ms FROM call WHERE task = ? AND function = 'rounds:Commit' ORDER BY round DESC LIMIT 1", task
+    )
+    return closing_report(
+        mirrored_ledger(reading, caller),
+        task,
+        course=Course(settled, best, parts),
+        table=table,
+        worth=worth,
+        began_ms=began[0][0] if began else None,
+        ended_ms=ended[0][0] if ended else None,
+        sums=sums,
+        curves=curves,
+    )
+
+
+def study_table(task: Task, read: Callable[[], ModelBlob]) -> Report | None:
+    """Return what a study has found; None of other kinds.
+
+    Args:
+        task: The study.
+        read: Fetches its newest model.
+    """
+    if not kind_of(task.model.kind).results:
+        return None
+    report: Report = part_of(task.model.kind, "results")(TrainingTask.from_spec(task), read())
+    return report
+
+
+def committed_sums(task: Task, read: Callable[[], ModelBlob], table: Report | None) -> Sums | None:
+    """Return what a browser needs to solve a study again; None where there is nothing to solve.
+
+    Args:
+        task: The study.
+        read: Fetches its newest model.
+        table: What it has found.
+    """
+    from fabric_fl.aggregation import encode
+    from fabric_fl.analyses.recomputing import solvable
+    from fabric_fl.learning.studies import committed_numbers, study_of
+
+    if table is None or not is_study(task.model.kind, task.model.architecture):
+        return None
+    blob = read()
+    study = solvable(study_of(TrainingTask.from_spec(task)), committed_numbers(blob), table)
+    return None if study is None else Sums(encode(blob), study)
+
+
+def _day(time_ms: int | None) -> datetime.date | None:
+    return None if time_ms is None else datetime.datetime.fromtimestamp(time_ms / 1000, datetime.UTC).date()

@@ -1,0 +1,82 @@
+"""Files that people take from the page: a task's payments for a spreadsheet, and its best model."""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Iterator
+from decimal import Decimal
+from itertools import chain
+
+from starlette.concurrency import run_in_threadpool
+from starlette.requests import Request
+from starlette.responses import Response, StreamingResponse
+from starlette.routing import Route
+
+from fabric_fl.data.spreadsheet import XLSX, csv_line, write_workbook
+from fabric_fl.learning.savedmodel import SUFFIX, SavedModel
+from fabric_fl.pages.organisation import Organisation
+from fabric_fl.pages.reports import number_to_use
+from fabric_fl.pages.reports.records import needed, records_under
+from fabric_fl.pages.service import Service
+from fl_chaincode.records import Participant, Task
+
+_ROWS = 1000
+
+
+def pay_tables(service: Service) -> list[Route]:
+    """Return the addresses of a task's scores and payments as CSV and as a workbook."""
+
+    def rows(task: str) -> Iterator[list[tuple[object, ...]]]:
+        with service.reading() as reading:
+            names = {participant.msp_id: participant.name for participant in records_under(reading, Participant)}
+            yield [("round", "organisation", "name", "score", "paid")]
+            query = "SELECT round, msp_id, score, paid FROM reward WHERE task = ? ORDER BY round, msp_id"
+            cursor = 0
+            while some := reading.rows(f"{query} LIMIT ? OFFSET ?", task, _ROWS, cursor):
+                yield [(number, who, names.get(who, ""), _decimal(score), paid) for number, who, score, paid in some]
+                cursor += len(some)
+
+    def attachment(request: Request, suffix: str) -> tuple[str, dict[str, str]]:
+        task = request.path_params["task"]
+        with service.reading() as reading:
+            needed(reading, Task, task)
+        return task, {"Content-Disposition": f'attachment; filename="{task}-pay.{suffix}"'}
+
+    def as_csv(request: Request) -> Response:
+        task, headers = attachment(request, "csv")
+        lines = ("".join(csv_line(*row) for row in some) for some in rows(task))
+        marked = chain(["\ufeff"], lines)  # tells Excel that it is UTF-8
+        return StreamingResponse(marked, media_type="text/csv; charset=utf-8", headers=headers)
+
+    def as_workbook(request: Request) -> Response:
+        task, headers = attachment(request, "xlsx")
+        write_workbook(file := io.BytesIO(), {"payments": chain.from_iterable(rows(task))})
+        return Response(file.getvalue(), media_type=XLSX, headers=headers)
+
+    return [Route("/tasks/{task}/pay.csv", as_csv), Route("/tasks/{task}/pay.xlsx", as_workbook)]
+
+
+def _decimal(score: int | None) -> Decimal | str:
+    return "" if score is None else Decimal(score).scaleb(-6)
+
+
+def model_route(service: Service, organisation: Organisation) -> Route:
+    """Return the address of a task's best model; the newest where nobody has measured a loss."""
+
+    def model(name: str) -> Response:
+        with service.reading() as reading:
+            record = needed(reading, Task, name)
+            task, number = Task.from_json(record), number_to_use(reading, record)
+        saved = SavedModel(task, number, organisation.model(task, number))
+        headers = {"Content-Disposition": f'attachment; filename="{file_name(name, number)}"'}
+        return Response(saved.to_bytes(), media_type="application/octet-stream", headers=headers)
+
+    async def endpoint(request: Request) -> Response:
+        return await run_in_threadpool(model, request.path_params["task"])
+
+    return Route("/tasks/{task}/model", endpoint)
+
+
+def file_name(task: str, number: int) -> str:
+    """Return how the file of a task's model is called."""
+    return f"{task}-{number}{SUFFIX}"

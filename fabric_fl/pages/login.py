@@ -1,0 +1,117 @@
+"""Logging in and out."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from typing import Any
+from urllib.parse import urlencode, urlsplit
+
+from starlette.concurrency import run_in_threadpool
+from starlette.requests import Request
+from starlette.responses import HTMLResponse, JSONResponse, RedirectResponse, Response
+from starlette.routing import Route
+
+from fabric_fl.desk.people import too_old
+from fabric_fl.errors import FabricFLError
+from fabric_fl.pages import passkeys
+from fabric_fl.pages.door import Rules, cookie_name, local_user, posted
+from fabric_fl.pages.pages import Pages
+from fabric_fl.pages.people import SESSION_SECONDS, People
+from fabric_fl.pages.tickets import LoginError
+
+
+def invitation_path(word: str) -> str:
+    """Return a colleague's link without its host.
+
+    Browsers do not send what follows `#`, so no proxy logs it. The log-in page's script posts it instead.
+    """
+    return f"/login#/login/invited?{urlencode({'word': word})}"
+
+
+def login_routes(people: People, pages: Pages, rules: Rules) -> list[Route]:
+    """Return the addresses with which somebody logs in: by program, then by browser."""
+    cookie = cookie_name(people.organisation, rules)
+
+    def origin(request: Request) -> str:
+        return rules.origin(request.headers["host"])
+
+    async def challenge(_: Request) -> Response:
+        return JSONResponse({"challenge": people.challenge()})
+
+    async def answer(request: Request) -> Response:
+        try:
+            reply = await run_in_threadpool(people.answer, origin(request), json.loads(await request.body()))
+        except ValueError:
+            return _refused(LoginError("that is not JSON"))
+        except LoginError as error:
+            return _refused(error)
+        return JSONResponse(reply)
+
+    async def show(request: Request) -> Response:
+        ticket = request.query_params.get("ticket", "")  # as earlier versions of `fabric-fl login` print it
+        values = {"ticket": ticket, "reads": request.state.reads, **about(request)}
+        return HTMLResponse(pages.render("login.html", request, values))
+
+    def about(request: Request) -> dict[str, Any]:
+        here = origin(request)
+        other = f"http://localhost:{urlsplit(here).port or 80}" if rules.open else ""
+        works = passkeys.works_at(here)
+        return {"live": False, "address": here, "passkeys": works, "elsewhere": "" if works else other}
+
+    def invited(request: Request) -> Response:
+        """Open a link of an earlier version. A proxy may have logged its word, so a new one replaces it."""
+        return welcome(request, people.house.exchange(request.query_params.get("word", "")))
+
+    def welcome(request: Request, word: str) -> Response:
+        colleague = people.house.invited(word)
+        if colleague is None:
+            return pages.failure(request, too_old(), 403)
+        values = {"word": word, "link": invitation_path(word), "colleague": colleague, **about(request)}
+        return HTMLResponse(pages.render("login_invited.html", request, values))
+
+    async def come_in(request: Request) -> Response:
+        sent = await posted(request)
+        if "passkey" not in sent:
+            return await run_in_threadpool(welcome, request, sent.get("word", ""))
+        return await entered(request, people.come_in, sent.get("word", ""), sent.get("passkey", ""), origin(request))
+
+    async def by_passkey(request: Request) -> Response:
+        return await entered(request, people.log_in, (await posted(request)).get("passkey", ""), origin(request))
+
+    async def enter(request: Request) -> Response:
+        sent = (await posted(request)).get("ticket", "")  # without scripts, people paste the whole link
+        return await entered(request, people.redeem, sent.rpartition("=")[2].strip())
+
+    async def entered(request: Request, log_in: Callable[..., str], *answer: str) -> Response:
+        try:
+            session = await run_in_threadpool(log_in, *answer)
+        except FabricFLError as error:
+            return pages.failure(request, error, 403)
+        session = people.bind(session, await run_in_threadpool(local_user, request.scope, rules))
+        response = RedirectResponse("/", 303)
+        response.set_cookie(
+            cookie, session, max_age=SESSION_SECONDS, path="/", secure=rules.secure, httponly=True, samesite="lax"
+        )
+        return response
+
+    def leave(request: Request) -> Response:
+        people.end(request.state.session)
+        response = RedirectResponse("/login", 303)
+        response.delete_cookie(cookie, path="/", secure=rules.secure, httponly=True, samesite="lax")
+        return response
+
+    return [
+        Route("/login/challenge", challenge, methods=["POST"]),
+        Route("/login/answer", answer, methods=["POST"]),
+        Route("/login", show, methods=["GET"]),
+        Route("/login", enter, methods=["POST"]),
+        Route("/login/invited", invited, methods=["GET"]),
+        Route("/login/invited", come_in, methods=["POST"]),
+        Route("/login/passkey", by_passkey, methods=["POST"]),
+        Route("/logout", leave, methods=["POST"]),
+    ]
+
+
+def _refused(error: FabricFLError) -> JSONResponse:
+    return JSONResponse({"code": error.code, "message": error.message, "remedy": error.remedy}, 403)

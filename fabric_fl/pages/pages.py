@@ -1,0 +1,350 @@
+"""The pages: each answers one question."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Hashable
+from contextlib import suppress
+from typing import Any
+
+from starlette.concurrency import run_in_threadpool
+from starlette.requests import Request
+from starlette.responses import HTMLResponse, Response
+from starlette.routing import Route
+
+from fabric_fl.analyses.calculator import has_calculator
+from fabric_fl.analyses.report import Report
+from fabric_fl.analyses.studies import is_study
+from fabric_fl.countingtask import counting_ids, in_threes, name_of
+from fabric_fl.curvestask import curves_id
+from fabric_fl.data import Terms
+from fabric_fl.errors import FabricFLError
+from fabric_fl.explain.checked import checked_by_others
+from fabric_fl.explain.duties import run_command
+from fabric_fl.explain.headline import Headline
+from fabric_fl.explain.outcome import guesses, terms_of
+from fabric_fl.explain.planned import planned
+from fabric_fl.explain.purpose import purpose_report
+from fabric_fl.explain.revoked import revoked_data
+from fabric_fl.learning.checking import can_be_checked
+from fabric_fl.learning.kinds import kind_of
+from fabric_fl.learning.savedmodel import example_record, predicts
+from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.pages import reports
+from fabric_fl.pages.answer import answer_of, checks_of, report_of
+from fabric_fl.pages.closing import ClosingReport, committed_sums, copied_report, study_table
+from fabric_fl.pages.decisions import Outcomes, may_decide
+from fabric_fl.pages.downloads import file_name
+from fabric_fl.pages.organisation import Organisation
+from fabric_fl.pages.people import Person
+from fabric_fl.pages.plot import contribution_plot, plots
+from fabric_fl.pages.rendering import Remembered, environment
+from fabric_fl.pages.reports.records import find, find_record, needed, needed_record
+from fabric_fl.pages.results import KindResult, KindResults, use_command
+from fabric_fl.pages.service import CopyMissing, Service
+from fabric_fl.pages.steering import steering
+from fabric_fl.questions.judging import left_out
+from fabric_fl.worthtask import KIND as WORTH
+from fabric_fl.worthtask import worth_id
+from fl_chaincode.records import Head, Task
+
+Answer = Callable[[Reading, Request], dict[str, Any]]
+_MAX_NUMBER = 99_999_999
+_PAID = 100
+"""Paid rounds on a page, where those that paid the same are one line."""
+
+
+class Pages:
+    """Make pages out of reports.
+
+    Args:
+        service: Where the reports come from.
+        organisation: Fetches models, for the kinds that show more of them than metrics; None where nobody can.
+    """
+
+    def __init__(self, service: Service, organisation: Organisation | None = None) -> None:
+        self._service = service
+        self._organisation = organisation
+        self._results = KindResults(organisation)
+        self._templates = environment()
+        self._remembered = Remembered()
+        self.outcomes = Outcomes()
+
+    def routes(self) -> list[Route]:
+        return [
+            self.page("/network", "overview.html", self._overview),
+            self.page("/tasks", "tasks.html", self._tasks),
+            self.page("/tasks/{task}", "task.html", self._task),
+            self.page("/tasks/{task}/rounds/{number:int}", "round.html", self._round),
+            self.page("/tasks/{task}/data", "data.html", self._data),
+            self.page("/tasks/{task}/report", "report.html", self._report),
+            Route("/tasks/{task}/report.html", self._report_file),
+            self.page("/tasks/{task}/pay", "pay.html", self._pay),
+            self.page("/tasks/{task}/pay/{msp_id}", "explained.html", self._explained),
+            self.page("/purposes/{purpose}", "purpose.html", self._purpose),
+            self.page("/todo", "todo.html", self._todo),
+            self.page("/tokens", "tokens.html", self._tokens),
+        ]
+
+    def render(self, template: str, request: Request, values: dict[str, Any]) -> str:
+        """Return a page with what all pages share."""
+        service = self._service
+        shared: dict[str, Any] = {
+            "path": request.url.path + (f"?{request.url.query}" if request.url.query else ""),
+            "section": request.url.path.split("/")[1],
+            "organisation": service.caller.msp_id,
+            "has_devices": self._organisation is not None and self._organisation.has_devices,
+            "profile": shlex.quote(service.profile) if service.profile else "",
+            "person": person(request),
+            "form_token": form_token(request),
+            "signs": self._organisation is not None and self._organisation.signs,
+            "may_decide": lambda decision: may_decide(request, self._organisation, decision),
+            "done": self.outcomes.of(request),
+            "following": service.following,
+            "seen": service.news.number,
+            "live": True,
+            "watched": False,
+            "counts_for": lambda _: None,
+        }
+        names = values["names"] if "names" in values else self._names()
+        us = names.get(service.caller.msp_id, service.caller.msp_id)
+        return self._templates.get_template(template).render(shared | values | {"names": names, "us": us})
+
+    def _names(self) -> dict[str, str]:
+        """Return what organisations are called; nobody has a name while the copy is being made."""
+        with suppress(CopyMissing), self._service.reading() as reading:
+            return reports.names(reading)
+        return {}
+
+    def failure(self, request: Request, error: FabricFLError, status: int) -> Response:
+        """Return a page that says what went wrong, and what to do."""
+        values = {"error": error, "live": False, "again": status == 503}
+        headers = {"Retry-After": "1"} if status == 503 else {}
+        return HTMLResponse(self.render("error.html", request, values), status, headers)
+
+    def page(self, path: str, template: str, answer: Answer, beside: Callable[[], Hashable] = lambda: None) -> Route:
+        """Return a page that is made anew when something has changed.
+
+        Args:
+            path: Its address.
+            template: Its file.
+            answer: What the template is given.
+            beside: What the page shows that is not on the ledger.
+        """
+
+        async def endpoint(request: Request) -> Response:
+            task = request.path_params.get("task")
+            local = self._compared(task), self._not_created(task)
+            news, others = self._service.news.number, await run_in_threadpool(beside)
+            key = (request.url.path, request.url.query, news, form_token(request), local, others)
+            return HTMLResponse(await self._remembered.get(key, lambda: self._made(template, answer, request)))
+
+        return Route(path, endpoint, name=template)
+
+    def answer(self, reading: Reading, name: str) -> Headline | None:
+        """Return a task's answer; None while it has none."""
+        task, head = needed(reading, Task, name), needed(reading, Head, name)
+        curves = report_of(self._curves(reading, name))
+        return answer_of(task, self._results.of(task, head), reports.task_outcome(reading, task), curves=curves)
+
+    def _made(self, template: str, answer: Answer, request: Request) -> str:
+        with self._service.reading() as reading:
+            values = {
+                "names": reports.names(reading),
+                "counts_for": lambda task: reports.counts_for(reading, task),
+                **answer(reading, request),
+            }
+            return self.render(values.pop("template", template), request, values)
+
+    def _overview(self, reading: Reading, _: Request) -> dict[str, Any]:
+        service = self._service
+        it = reports.overview(reading, service.caller, service.following, service.findings)
+        return {"it": it, "steps": reports.steps(reading, service.caller)}
+
+    def _tasks(self, reading: Reading, request: Request) -> dict[str, Any]:
+        it = reports.task_list(reading, before(request))
+        return {"tasks": reports.as_people_see(reading, it.tasks), "older": it.older}
+
+    def _task(self, reading: Reading, request: Request) -> dict[str, Any]:
+        name, caller = request.path_params["task"], self._service.caller
+        counting = reports.being_counted(reading, caller, name)
+        if counting is not None:
+            terms = terms_of(counting.task.get("data"))
+            return {"template": "counting.html", "task": name, "it": counting} | {
+                **_asked(terms),
+                "command": run_command(counting.task),
+                "plan": _plan(counting.task),
+                "failure": self._not_created(name),
+                "end": steering(reading, caller, counting.task["id"]).end,
+            }
+        it = reports.task_report(reading, caller, name, before(request))
+        result, terms = reports.task_outcome(reading, it.task), terms_of(it.task.get("data"))
+        kind, architecture = it.task["model"]["kind"], it.task["model"]["architecture"]
+        answers = kind_of(kind).answers
+        known = {} if answers else guesses(it.task["model"]["loss"], terms)
+        own = self._results.of(it.task, it.head)
+        worth, curves = self._worth(reading, name), self._curves(reading, name)
+        answer = answer_of(it.task, own, result, worth, report_of(curves))
+        return {
+            "it": it,
+            "main": reports.counts_for(reading, name),
+            "newest": before(request) is None,
+            **_asked(terms),
+            "result": result,
+            "plots": [] if answers else plots(it.curves, known, result.outcome.curve if result else ""),
+            "contribution_plot": contribution_plot(reports.recent_contributions(reading, name)),
+            "steps": [step for step in reports.steps(reading, caller) if step.task == name],
+            "steer": steering(reading, caller, name),
+            "plan": _plan(it.task),
+            "own": own,
+            "curves": curves if report_of(curves) else None,
+            "drawing": curves_id(name),
+            "answer": answer,
+            "worth": worth,
+            "left_out": "" if worth else left_out(mirrored_ledger(reading, caller), Task.from_json(it.task)),
+            "checks": list(checks_of(it.task, answer, report_of(own))) if it.head["j"] else [],
+            "compared": self._compared(name),
+            "use": use_command(it.task),
+            "file": file_name(name, reports.number_to_use(reading, it.task)) if predicts(it.task) else None,
+            "example": example_record(it.task) if predicts(it.task) else None,
+            "calculates": predicts(it.task) and is_study(kind, architecture) and has_calculator(kind),
+            "validated": self._validated(reading, it.task) if it.head["j"] and can_be_checked(it.task) else "",
+            "revoked": revoked_data(mirrored_ledger(reading, caller), name),
+        }
+
+    def _validated(self, reading: Reading, task: dict[str, Any]) -> str:
+        """Return in how many other organisations the model was checked that people use."""
+        ledger, record = mirrored_ledger(reading, self._service.caller), Task.from_json(task)
+        model = ledger.model(record.id, reports.number_to_use(reading, task))
+        return checked_by_others(record, model.digest, ledger.validations(record.id))
+
+    def _worth(self, reading: Reading, name: str) -> Report | None:
+        """Return what a task's models are worth to all together; None where nobody has added it up."""
+        judging = find(reading, Task, worth_id(name))
+        if judging is None or judging["model"]["kind"] != WORTH:
+            return None
+        return report_of(self._results.of(judging, needed(reading, Head, judging["id"])))
+
+    def _curves(self, reading: Reading, name: str) -> KindResult | None:
+        """Return the curves beside a task's answer; None where there are none."""
+        drawing = find_record(reading, Task, curves_id(name))
+        if drawing is None or name_of(drawing) != name:
+            return None
+        return self._results.of(drawing.to_json(), needed(reading, Head, drawing.id))
+
+    def _data(self, reading: Reading, request: Request) -> dict[str, Any]:
+        name = request.path_params["task"]
+        task = find(reading, Task, name)
+        first, *others = counting_ids(name)
+        counting = next((found for other in others if (found := find(reading, Task, other))), None)
+        terms = terms_of((task or counting or needed(reading, Task, first)).get("data"))
+        state = needed_record(reading, Head, name).status if task else "counting"
+        if terms is None:
+            return {"task": name, "state": state, "columns": ()}
+        return {
+            "task": name,
+            "state": state,
+            "columns": reports.counted_columns(terms),
+            "question": reports.question(terms),
+            "counted": terms.counted if terms.counts else None,
+            "least": reports.fewest(terms),
+            "threes": in_threes(terms.counted),
+        }
+
+    def _report(self, reading: Reading, request: Request) -> dict[str, Any]:
+        return {"it": self._closing(reading, request.path_params["task"])}
+
+    def _report_file(self, request: Request) -> Response:
+        task = request.path_params["task"]
+        with self._service.reading() as reading:
+            text = self._closing(reading, task).to_html(f"fabric-fl report {task} --out report.html")
+        return HTMLResponse(text, headers={"Content-Disposition": f'attachment; filename="{task}-report.html"'})
+
+    def _closing(self, reading: Reading, name: str) -> ClosingReport:
+        record, organisation = Task.from_json(needed(reading, Task, name)), self._organisation
+        newest = needed_record(reading, Head, name).j
+        table = sums = None
+        if organisation is not None and newest:
+            with suppress(FabricFLError):  # no store can be reached: all else is there
+                table = study_table(record, lambda: organisation.model(record, newest))
+                sums = committed_sums(record, lambda: organisation.model(record, newest), table)
+        worth = self._worth(reading, name)
+        told = left_out(mirrored_ledger(reading, self._service.caller), record) if worth is None else worth.title
+        curves = report_of(self._curves(reading, name))
+        return copied_report(reading, self._service.caller, name, table, told, sums, curves)
+
+    def _compared(self, task: str | None) -> str:
+        """Return what this organisation found when it compared a task's model with its own; "" where it has not."""
+        return "" if task is None or self._organisation is None else self._organisation.compared(task)
+
+    def _not_created(self, task: str | None) -> str:
+        return "" if task is None or self._organisation is None else self._organisation.not_created(task)
+
+    def _purpose(self, reading: Reading, request: Request) -> dict[str, Any]:
+        ledger = mirrored_ledger(reading, self._service.caller)
+        return {"it": purpose_report(ledger, request.path_params["purpose"])}
+
+    def _round(self, reading: Reading, request: Request) -> dict[str, Any]:
+        return {"it": reports.round_report(reading, request.path_params["task"], request.path_params["number"])}
+
+    def _pay(self, reading: Reading, request: Request) -> dict[str, Any]:
+        it = reports.pay(reading, request.path_params["task"], before(request), _PAID)
+        state = needed_record(reading, Head, it.task).status
+        contributed = reports.recent_contributions(reading, it.task)
+        return {
+            "it": it,
+            "state": state,
+            "spans": reports.paid_spans(it.rounds),
+            "newest": before(request) is None,
+            "contributions": contributed,
+            "contribution_plot": contribution_plot(contributed),
+        }
+
+    def _explained(self, reading: Reading, request: Request) -> dict[str, Any]:
+        task, msp_id = request.path_params["task"], request.path_params["msp_id"]
+        lines = reports.explained(reading, self._service.caller, task, msp_id)
+        paid = reading.rows("SELECT coalesce(sum(paid), 0) FROM reward WHERE task = ? AND msp_id = ?", task, msp_id)
+        return {"task": task, "msp_id": msp_id, "lines": lines, "paid": paid[0][0]}
+
+    def _todo(self, reading: Reading, _: Request) -> dict[str, Any]:
+        caller = self._service.caller
+        return {"it": reports.duties(reading, caller), "steps": reports.steps(reading, caller)}
+
+    def _tokens(self, reading: Reading, _: Request) -> dict[str, Any]:
+        return {"it": reports.market(reading)}
+
+
+def _asked(terms: Terms | None) -> dict[str, str]:
+    """Return what a task is about, and the question that somebody has asked; "" where nobody has."""
+    asked = terms.plan.question if terms is not None and terms.plan is not None else ""
+    return {"question": "" if terms is None else reports.question(terms), "asked": asked}
+
+
+def _plan(task: dict[str, Any]) -> tuple[str, ...]:
+    """Return the plan of a task in sentences; nothing where nobody wrote it down."""
+    terms = terms_of(task.get("data"))
+    return () if terms is None or terms.plan is None else planned(Task.from_json(task))
+
+
+def person(request: Request) -> Person | None:
+    """Return who is logged in."""
+    who: Person | None = getattr(request.state, "person", None)
+    return who
+
+
+def logged_in(request: Request) -> Person:
+    """Return who is logged in, where `for_role` has let nobody else through."""
+    who = person(request)
+    assert who is not None
+    return who
+
+
+def form_token(request: Request) -> str:
+    """Return what the forms of this session carry; "" where nobody is logged in."""
+    return str(getattr(request.state, "form_token", ""))
+
+
+def before(request: Request) -> int | None:
+    """Return where a page of a long list begins, as its link says; anything else is the first page."""
+    text = request.query_params.get("before", "")
+    return min(int(text), _MAX_NUMBER) if text.isascii() and text.isdigit() and len(text) <= 9 else None

@@ -1,0 +1,82 @@
+"""Templates, and pages that are made once for everybody who looks at the same thing."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import OrderedDict
+from collections.abc import Callable, Hashable
+from pathlib import Path
+from typing import Any
+
+import jinja2
+from markupsafe import Markup
+from starlette.concurrency import run_in_threadpool
+
+from fabric_fl.explain.proven import NOT_PROVEN
+from fabric_fl.explain.taskwords import sentences, thousands
+from fabric_fl.ledger.names import capitalised, date_in_words, organisations
+from fabric_fl.pages import words
+
+_FOLDER = Path(__file__).parent
+STATIC = _FOLDER / "static"
+
+
+def environment() -> jinja2.Environment:
+    """Return the templates. All that they are given is text: none of it becomes markup."""
+    made = jinja2.Environment(
+        loader=jinja2.FileSystemLoader(_FOLDER / "templates"),
+        autoescape=True,
+        undefined=jinja2.StrictUndefined,
+        trim_blocks=True,
+        lstrip_blocks=True,
+    )
+    filters = (
+        *(
+            words.between,
+            words.coded,
+            words.day,
+            words.duration,
+            words.marks_between,
+            words.measured,
+        ),
+        *(words.millionths, words.moment, words.named, words.pay_rule, words.pretty, words.round_state),
+        *(date_in_words, organisations, sentences, words.signed, thousands, words.tone, words.wait_for),
+    )
+    made.globals["not_proven"] = NOT_PROVEN
+    made.filters |= {function.__name__: function for function in filters} | {"python": repr, "sentence": capitalised}
+    return made
+
+
+def styles(*sheets: str) -> Markup:
+    """Return style sheets for a page that stands alone; that of all pages unless others are named."""
+    texts = [(STATIC / name).read_text(encoding="utf-8") for name in sheets or ("page.css",)]
+    return Markup("\n".join(texts))  # noqa: S704 -- our own files
+
+
+class Remembered:
+    """Answers by what they depend on. Of many who ask for the same at once, one has it made.
+
+    Args:
+        size: How many are kept.
+    """
+
+    def __init__(self, size: int = 128) -> None:
+        self._size = size
+        self._answers: OrderedDict[Hashable, asyncio.Future[Any]] = OrderedDict()
+
+    async def get(self, key: Hashable, make: Callable[[], Any]) -> Any:
+        """Return what `make` gives for this key; it runs in a thread."""
+        pending = self._answers.get(key)
+        if pending is None:
+            pending = asyncio.ensure_future(run_in_threadpool(make))
+            self._answers[key] = pending
+            pending.add_done_callback(lambda done: self._forget_failure(key, done))
+            if len(self._answers) > self._size:
+                self._answers.popitem(last=False)
+        else:
+            self._answers.move_to_end(key)
+        return await asyncio.shield(pending)  # if one reader leaves, the others still get the answer
+
+    def _forget_failure(self, key: Hashable, done: asyncio.Future[Any]) -> None:
+        if (done.cancelled() or done.exception() is not None) and self._answers.get(key) is done:
+            del self._answers[key]

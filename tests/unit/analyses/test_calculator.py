@@ -1,0 +1,85 @@
+"""The sum that a calculator's page computes says of each record what the model says of it."""
+
+import math
+
+import numpy as np
+import pandas as pd
+import pytest
+from committedstudy import SCHEMA, patients, study
+from studies import schema, tables_of
+
+from fabric_fl.analyses.calculator import calculator_of
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.data.block import missing_in
+
+COUNTED = SCHEMA.replace("target: diabetes", "target: days")
+STUDIES = {
+    "logistic": ("logistic", {"columns": ["age", "stage", "age:age", "age:stage"]}, SCHEMA),
+    "logistic of one level": ("logistic", {"columns": ["age", "stage"], "level": "common"}, SCHEMA),
+    "the first logistic": ("logistic", {"columns": ["age", "stage"], "first": True}, SCHEMA),
+    "linear": ("linear", {"columns": ["age", "stage"]}, COUNTED),
+    "the first linear": ("linear", {"columns": ["age", "stage"], "first": True}, COUNTED),
+    "poisson": ("poisson", {"columns": ["age"]}, COUNTED),
+    "trees": ("trees", {"trees": 6, "depth": 3}, SCHEMA),
+    "trees of a number": ("trees", {"trees": 6, "depth": 2}, COUNTED),
+}
+
+
+def slowly(it, values):
+    """What static/calculator.js does, for one record."""
+
+    def factor(part):
+        kind, place, *numbers = part
+        value = values[place]
+        match kind:
+            case "number":
+                return 0.0 if value is None else (value - numbers[0]) / numbers[1]
+            case "missing" | "known":
+                return (value is None) == (kind == "missing")
+            case "is" | "other":
+                return (value == numbers[0]) == (kind == "is")
+        return (value is not None and value >= numbers[0]) == (kind == "from")
+
+    total = it.start + sum(weight * math.prod(map(factor, factors)) for weight, factors in it.parts)
+    return {"share": 1 / (1 + math.exp(-total)), "times": math.exp(min(total, 700)), "sum": total}[it.curve]
+
+
+@pytest.mark.parametrize("name", STUDIES)
+def test_a_calculator_says_of_each_record_what_the_model_says(name):
+    kind, fields, text = STUDIES[name]
+    made, model = study(kind, text=text, **fields)
+    frame = patients(5, 40).astype(object)
+    if kind == "trees":
+        frame.loc[:5, "age"] = ""
+    (table,) = tables_of([pd.DataFrame(frame)], schema(text))
+    (said, *_) = made.outputs(model, table).values()
+    it = calculator_of(made, model)
+    columns = [np.asarray(table.values[field.name]) for field in it.fields]
+    for row in range(len(table)):
+        values = [None if column[row] == missing_in(column) else int(column[row]) for column in columns]
+        joined = [field.joined.get(value, value) for field, value in zip(it.fields, values, strict=True)]
+        assert slowly(it, joined) == pytest.approx(said[row], rel=1e-9)
+
+
+def test_a_calculator_warns_where_fewer_than_ten_people_were():
+    made, model = study("logistic", columns=["age", "stage"])
+    age, stage = calculator_of(made, model).fields
+    counts = made.terms.counts["age"][1:]
+    width = (100 - 18) / 64
+    inside = [count for cell, count in enumerate(counts) if 18 + (cell + 1) * width > age.low]
+    assert sum(counts) - sum(inside) < 10
+    assert 20 <= age.low < 25
+    assert 85 < age.high <= 90
+    assert (stage.choices, stage.few) == (("I", "II", "III"), ())
+
+
+@pytest.mark.parametrize(
+    ("kind", "fields", "why"),
+    [
+        ("cox", {"time": "days", "columns": ["age"]}, "no common baseline"),
+        ("summary", {}, "says nothing of single people"),
+    ],
+)
+def test_a_study_without_a_calculator_says_why(kind, fields, why):
+    with pytest.raises(StudyError, match=why):
+        calculator_of(*study(kind, **fields))

@@ -1,0 +1,49 @@
+"""What a question can show, beside the standard errors of other programs and a published formula."""
+
+import math
+
+import numpy as np
+import pytest
+from studies import statsmodels
+
+from fabric_fl.analyses.reach import SEEN, smallest
+
+pytestmark = pytest.mark.filterwarnings("ignore")  # of the programs that are compared with
+
+
+def people(count=4000):
+    """Return a therapy that older people get more often, their age, and answers that depend on neither."""
+    random = np.random.default_rng(3)
+    age = random.normal(60, 10, count)
+    therapy = (random.random(count) < 1 / (1 + np.exp(-(age - 60) / 8))).astype(float)
+    return therapy, age, random
+
+
+def test_it_is_as_many_standard_errors_of_a_linear_regression():
+    therapy, age, random = people()
+    answers = random.normal(5, 3, len(age))
+    fit = statsmodels.OLS(answers, statsmodels.add_constant(np.column_stack([therapy, age]))).fit()
+
+    assert smallest("linear", answers, therapy, age[:, None]) == pytest.approx(SEEN * fit.bse[1], rel=0.01)
+
+
+def test_it_is_as_many_standard_errors_of_a_logistic_regression():
+    therapy, age, random = people()
+    answers = (random.random(len(age)) < 0.3).astype(float)
+    fit = statsmodels.Logit(answers, statsmodels.add_constant(np.column_stack([therapy, age]))).fit(disp=0)
+
+    assert smallest("logistic", answers, therapy, age[:, None]) == pytest.approx(SEEN * fit.bse[1], rel=0.01)
+
+
+def test_of_a_cox_regression_it_follows_schoenfelds_formula():
+    therapy, events = np.repeat([0.0, 1.0], 100), np.tile([1.0, 0.0, 0.0, 0.0], 50)
+
+    # 50 events with half of the people treated: (1.96 + 0.84)^2 / (50 / 4) is the square of the logarithm
+    expected = math.sqrt((1.959964 + 0.841621) ** 2 / 12.5)
+    assert smallest("cox", events, therapy, np.zeros((200, 0))) == pytest.approx(expected, rel=1e-6)
+
+
+def test_a_column_that_follows_from_the_others_shows_nothing():
+    therapy, age, _ = people(100)
+
+    assert smallest("linear", age, therapy, therapy[:, None]) == math.inf

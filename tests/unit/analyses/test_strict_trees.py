@@ -1,0 +1,142 @@
+"""What sums of trees tell of an organisation's records if they are added and subtracted, by a slow search."""
+
+from copy import copy
+from itertools import chain, permutations
+
+import numpy as np
+import pandas as pd
+import pytest
+from ownstudies import Organisation
+from studies import committed, counted, schema, tables_of
+
+from fabric_fl.analyses.grouping import groups_of
+from fabric_fl.analyses.trees import Trees
+from fabric_fl.explain.taskwords import told_of_trees
+from fabric_fl.learning.model import ModelRequest
+from fabric_fl.learning.studies import describe_study
+
+LEAST = 4
+SCHEMA = f"""
+columns:
+- {{name: age, kind: number, low: 0, high: 99}}
+- {{name: weight, kind: number, low: 0, high: 99}}
+- {{name: smoker, kind: yes-no}}
+- {{name: ill, kind: yes-no}}
+target: ill
+least: {LEAST}
+"""
+
+
+def people(seed, count=40):
+    rng = np.random.default_rng(seed)
+    age, weight = rng.integers(1, 99, count).astype(float), rng.integers(1, 99, count).astype(float)
+    weight[rng.random(count) < 0.1] = np.nan
+    ill = rng.random(count) < (0.2 + 0.6 * (age > 50))
+    return pd.DataFrame({"age": age, "weight": weight, "smoker": rng.integers(0, 2, count), "ill": ill.astype(int)})
+
+
+def sides(study, code, records, binned):
+    """Return who goes left and who right: a side with too few goes with the other."""
+    feature, last = divmod(code - 1, study.bins)
+    right = {record for record in records if code and binned[feature][record] > last}
+    left = set(records) - right
+    if len(left) < LEAST:
+        return set(), set(records)
+    return (set(records), set()) if len(right) < LEAST else (left, right)
+
+
+def told_groups(study, grown):
+    """Return whose sum stands in which place of the next histograms, `{(node, feature, bin): records}`."""
+    binned, told = study._own.binned.tolist(), {}
+    tree, level = divmod(grown.levels, study.depth)
+    nodes = [set(range(len(binned[0])))]
+    for depth in range(level):
+        codes = grown.splits[tree, (1 << depth) - 1 :]
+        nodes = [side for place, node in enumerate(nodes) for side in sides(study, int(codes[place]), node, binned)]
+    for place, node in enumerate(nodes):
+        for feature, bins in enumerate(binned):
+            group, at = set(), 0
+            for number in range(study.bins):
+                group |= {record for record in node if bins[record] == number}
+                if len(group) >= LEAST:
+                    count, total = len(group), sum(bins[record] for record in group)
+                    at = (2 * total + count) // (2 * count)
+                    told[place, feature, at] = told.get((place, feature, at), set()) | group
+                    group = set()
+            if group:
+                told[place, feature, at] = told.get((place, feature, at), set()) | group
+    return told
+
+
+def all_told(seed, **options):
+    """Grow trees of three organisations; return all groups of whom the first one has told, in all rounds."""
+    tables = tables_of([people(10 * seed + site) for site in range(3)], schema(SCHEMA))
+    study = Trees("trees", {"organisations": 3, "trees": 4, "bins": 8, **options}, counted(tables))
+    studies, model, groups = [copy(study) for _ in tables], None, []
+    for number in range(study.rounds):
+        grown = study.grown(model)
+        sent = studies[0].totals(tables[0], model)[study._grown_count :].reshape(study._shape)
+        told = told_groups(studies[0], grown)
+        counts = np.zeros(study._shape[:3], int)
+        for place, records in told.items():
+            counts[place] = len(records)
+        assert np.array_equal(counts, sent[..., 2])  # the slow search knows who was added up
+        groups += told.values()
+        model = committed(studies, tables, model, number)
+    return groups
+
+
+def smallest_difference(groups):
+    """Return of how few records the difference of two sums can tell, where one holds all of the other."""
+    known = {frozenset(group) for group in groups}
+    return min((len(one - other) for one, other in permutations(known, 2) if one > other), default=LEAST)
+
+
+def smallest_part(groups):
+    """Return how few records were always told together: no sum of whatever sums tells of a part of them."""
+    parts = {}
+    for record in set().union(*groups):
+        parts.setdefault(tuple(record in group for group in groups), []).append(record)
+    return min(map(len, parts.values()))
+
+
+def test_strict_trees_tell_of_no_small_group_however_their_sums_are_added_and_subtracted():
+    strict = [all_told(seed, strict=True) for seed in range(4)]
+    assert min(map(smallest_part, strict)) >= LEAST
+    assert min(map(smallest_difference, strict)) >= LEAST
+
+
+def test_without_it_the_difference_of_two_histograms_tells_of_fewer():
+    usual = [all_told(seed) for seed in range(4)]
+    assert min(len(group) for groups in usual for group in groups) >= LEAST  # each sum alone does not
+    assert min(map(smallest_difference, usual)) == 1
+
+
+@pytest.mark.parametrize("count", [0, 3, 4, 7, 8, 41])
+def test_groups_have_all_records_and_enough_of_them(count):
+    groups = [group.tolist() for group in groups_of(np.random.default_rng(1).random((count, 2)), LEAST)]
+    assert sorted(chain.from_iterable(groups)) == list(range(count))
+    assert all(LEAST <= len(group) < 2 * LEAST for group in groups) or count < LEAST
+
+
+def test_an_organisation_and_the_tasks_page_read_what_can_be_told(tmp_path):
+    hospital, told = Organisation(tmp_path, SCHEMA), {}
+    for strict in (False, True):
+        task = hospital.task(f"strict-{strict}", "trees", strict=strict, trees=2)
+        part = hospital.trainer(people(1))._own_part(task)
+        told[strict] = any("Who subtracts two sums of these trees" in sentence for sentence in part.told)
+        assert ("can tell of single ones" in told_of_trees(task.architecture)) == (not strict)
+    assert told == {False: True, True: False}
+
+
+def test_new_trees_are_strict_unless_their_sponsor_wants_them_otherwise():
+    terms = counted(tables_of([people(1)], schema(SCHEMA)))
+    for fields, strict in (({}, True), ({"strict": False}, False)):
+        request = ModelRequest("trees", fields, terms, trainers=3)
+        assert ('"strict":true' in describe_study(request).architecture) == strict
+
+
+def test_an_option_that_is_not_set_changes_nothing():
+    terms = counted(tables_of([people(1)], schema(SCHEMA)))
+    assert "strict" not in Trees("trees", {"organisations": 3}, terms).architecture
+    assert '"strict":true' in Trees("trees", {"organisations": 3, "strict": True}, terms).architecture

@@ -1,0 +1,62 @@
+"""Checking a model: pairs that are ranked rightly, what was said and seen, and what of it is signed."""
+
+import numpy as np
+import pytest
+from studies import lifelines
+
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.validation import checked, ranked, ranked_in_time
+
+
+def slowly(scores, yes, time):
+    """Each comparable pair by itself: who had the answer, with each who was watched for longer without it."""
+    right = pairs = 0.0
+    for case in np.flatnonzero(yes):
+        for other in range(len(yes)):
+            if time[other] > time[case] or (time[other] == time[case] and not yes[other]):
+                pairs += 1
+                right += (scores[case] > scores[other]) + 0.5 * (scores[case] == scores[other])
+    return right / pairs
+
+
+def test_pairs_are_counted_by_hand():
+    scores, yes = np.array([0.9, 0.4, 0.4, 0.1]), np.array([True, True, False, False])
+    assert ranked(scores, yes) == 3.5 / 4  # the equal pair counts half
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_pairs_over_time_are_those_of_a_slow_count_and_of_lifelines(seed):
+    numbers = np.random.default_rng(seed)
+    time, yes, scores = numbers.integers(1, 12, 80) * 1.0, numbers.random(80) < 0.5, numbers.integers(0, 9, 80) * 1.0
+    told = ranked_in_time(scores, yes, time)
+    assert told == pytest.approx(slowly(scores, yes, time), rel=1e-12)
+    assert told == pytest.approx(lifelines.utils.concordance_index(time, -scores, yes), rel=1e-12)
+    assert ranked(scores, yes) == pytest.approx(slowly(scores, yes, np.where(yes, 1, 2)), rel=1e-12)
+
+
+def test_a_check_is_told_in_a_sentence_and_signed_roughly():
+    yes = np.arange(104) < 28
+    made = checked(np.where(yes, 0.5, 0.25), yes)
+    assert (
+        made.sentence == "Of 100 pairs of your patients the model ranks 100 rightly. It said 32 of 100, and 27 had it."
+    )
+    assert made.signed == {"records": 100, "cases": 28, "pairs": 100, "said": 30, "seen": 25}
+
+
+def test_a_model_that_only_ranks_says_no_shares():
+    yes = np.arange(40) % 2 == 0
+    made = checked(np.arange(40.0), yes, 40 - np.arange(40.0))
+    assert made.sentence == "Of 100 pairs of your patients the model ranks 100 rightly."
+    assert made.signed == {"records": 40, "cases": 20, "pairs": 100, "said": None, "seen": None}
+
+
+@pytest.mark.parametrize(("cases", "said"), [(9, "9 of 30 records"), (21, "9 of 30 records")])
+def test_nothing_is_told_of_fewer_than_ten_of_either_answer(cases, said):
+    with pytest.raises(StudyError, match=said) as caught:
+        checked(np.zeros(30), np.arange(30) < cases)
+    assert caught.value.code == "FL-CHECK-FEW"
+
+
+def test_nobody_is_ranked_where_nobody_was_watched_for_longer():
+    with pytest.raises(StudyError, match="nobody was watched for longer"):
+        ranked_in_time(np.zeros(3), np.array([True, True, False]), np.array([2.0, 2.0, 1.0]))

@@ -1,0 +1,136 @@
+"""Who commits, and when: the first in turn, once, with all attestations that came in time."""
+
+from __future__ import annotations
+
+import contextlib
+import queue
+import threading
+import time
+from collections.abc import Callable
+from typing import Any, cast
+
+import pytest
+from organisations import ORGANISATIONS, TASK, Consortium, once_committed
+from waiting import wait_for
+
+from fabric_fl.jobs import validator
+from fabric_fl.ledger import FLLedger
+from fabric_fl.participant import _Wakeups
+
+LAST = "Org3MSP"
+LONG = 600.0  # seconds, which nobody waits here
+
+
+class Noting(FLLedger):
+    """Note who asks for a commit; `hold` is called before an attestation."""
+
+    commits: list[int]
+    hold: Callable[[], None]
+
+    def attest(self, task: str, number: int, attestation: Any) -> Any:
+        self.hold()
+        return super().attest(task, number, attestation)
+
+    def commit(self, task: str, number: int, aggregate: str | None = None) -> Any:
+        self.commits.append(number)
+        return super().commit(task, number, aggregate)
+
+
+def run(consortium: Consortium, last: Callable[[], None]) -> list[int]:
+    """Let all take part and return of which rounds commits were asked for; `last` is called before Org3 attests."""
+    commits: list[int] = []
+    participants = []
+    for organisation in ORGANISATIONS:
+        ledger = Noting(consortium.ledgers[organisation]._contract, consortium.chain.events)
+        ledger.commits = commits
+        ledger.hold = last if organisation == LAST else lambda: None
+        participants.append(consortium.participant(organisation, ledger=ledger))
+    consortium.run(participants)
+    return commits
+
+
+def test_a_commit_waits_for_whoever_is_about_to_attest_and_is_asked_for_once(
+    consortium: Consortium, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(validator, "_GRACE_S", LONG)
+    monkeypatch.setattr(validator, "_TURN_S", LONG)
+    consortium.create_task(k=3, min_updates=3, rounds=2)
+    ledger = consortium.ledgers[LAST]
+
+    def a_moment_later() -> None:
+        number = ledger.status(TASK).round.number
+        wait_for(lambda: len(ledger.attestations(TASK, number)) >= 2, 30)
+        time.sleep(0.3)
+
+    assert run(consortium, a_moment_later) == [1, 2]
+    assert {ledger.model(TASK, j).attested_by for j in (1, 2)} == {ORGANISATIONS}
+
+
+def test_who_does_not_attest_in_time_is_not_waited_for(consortium: Consortium) -> None:
+    consortium.create_task(k=3, min_updates=3, rounds=1)
+    ledger = consortium.ledgers[LAST]
+    assert 1 in run(consortium, lambda: once_committed(ledger, 1))
+    assert ledger.model(TASK, 1).attested_by == ORGANISATIONS[:2]
+    assert len(ledger.attestations(TASK, 1)) == 3
+
+
+def test_who_is_next_in_turn_commits_when_the_first_does_not(
+    consortium: Consortium, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Waiting for the turn ends by itself: no event wakes who waits."""
+    monkeypatch.setattr("fabric_fl.participant._POLL_S", LONG)
+    consortium.create_task(k=3, min_updates=3, rounds=1)
+    first = consortium.ledgers[ORGANISATIONS[1]]  # of three, in the first round
+
+    class Silent(FLLedger):
+        def commit(self, task: str, number: int, aggregate: str | None = None) -> Any:
+            once_committed(self, 1)
+            return super().commit(task, number, aggregate)
+
+    silent = Silent(first._contract, consortium.chain.events)
+    others = [
+        consortium.participant(organisation) for organisation in ORGANISATIONS if organisation != ORGANISATIONS[1]
+    ]
+    consortium.run([*others, consortium.participant(ORGANISATIONS[1], ledger=silent)])
+    assert first.model(TASK, 1).attested_by == ORGANISATIONS
+
+
+class Heard:
+    """A ledger whose events are put in by the test."""
+
+    def __init__(self) -> None:
+        self.calls: queue.Queue[str | None] = queue.Queue()
+
+    def events(self, _task: str) -> Any:
+        heard = ((call, {}) for call in iter(self.calls.get, None))
+        return contextlib.nullcontext(Stream(heard, self.calls))
+
+
+class Stream:
+    def __init__(self, heard: Any, calls: queue.Queue[str | None]) -> None:
+        self.heard, self.close = heard, lambda: calls.put(None)
+
+    def __iter__(self) -> Any:
+        return self.heard
+
+
+def test_who_leaves_a_commit_to_another_is_woken_by_it_and_not_by_attestations() -> None:
+    ledger, woken = Heard(), threading.Event()
+    with _Wakeups(cast(FLLedger, ledger), TASK) as wakeups:
+
+        def wait(leaves_s: float) -> None:
+            wakeups.wait(LONG, {"attestations:Submit": 2}, leaves_s)
+            woken.set()
+
+        waiting = threading.Thread(target=wait, args=(LONG,))
+        waiting.start()
+        for call in ("attestations:Submit",) * 3:
+            ledger.calls.put(call)
+        assert not woken.wait(0.1)
+        ledger.calls.put("rounds:Commit")
+        assert woken.wait(60)
+        waiting.join()
+        wakeups.forget()
+        ledger.calls.put("attestations:Submit")
+        ledger.calls.put("attestations:Submit")
+        wait(0.0)  # whose turn it is does not wait for anything else

@@ -1,0 +1,263 @@
+"""A cross-industry task from its file to its table: with four who are honest, with one killed, one away, and a liar."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
+
+import numpy as np
+import pytest
+from crossed_task import NAMES, TASK, Four, common, joined
+from waiting import wait_for
+
+from fabric_fl import CommittedModel
+from fabric_fl.aggregation import AggregationWorker
+from fabric_fl.analyses.linked.seat import SUMS
+from fabric_fl.analyses.report import Report
+from fabric_fl.audit import replay_task
+from fabric_fl.blobs import BlobReader
+from fabric_fl.errors import FabricFLError
+from fabric_fl.jobs import crossing
+from fabric_fl.jobs.participation import Participation
+from fabric_fl.learning import TrainingTask
+from fabric_fl.learning.kinds import part_of
+from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.pages.reports.results import shown
+from fabric_fl.pages.results import page_of
+
+
+@pytest.fixture(scope="module")
+def worker() -> Iterator[AggregationWorker]:
+    with AggregationWorker() as started:
+        yield started
+
+
+def table(model: CommittedModel) -> Report:
+    report: Report = part_of(model.task.model.kind, "results")(TrainingTask.from_spec(model.task), model.weights)
+    return report
+
+
+def test_the_table_is_that_of_the_joined_records(worker: AggregationWorker, tmp_path: Path) -> None:
+    four = Four(tmp_path, worker)
+    models = four.run()
+
+    assert len({model.digest for model in models}) == 1
+    report = table(models[0])
+    known = common(1100)
+    title = f"default: {len(known):,} people that 3 organisations know, {four.columns['default'][known].sum()} yes"
+    assert report.title == title
+    for record, value, error in zip(report.records, *joined(four.columns, 1100), strict=True):
+        assert abs(record["coefficient"] - value) < 0.001 * error
+        assert record["standard_error"] == pytest.approx(error, rel=0.0005)
+    assert [record["from"] for record in report.records[1:]] == ["Bank"] * 2 + ["Insurer"] * 3 + ["Telecom"] * 2
+    assert report.lines[0][0] == "income: 1,500 to 3,000 EUR, against below 1,500 EUR"
+    page = page_of(models[0].task.model.kind)  # the task's, in a browser
+    assert page is not None
+    assert page.values(models[0].task, models[0].weights) == shown(report)
+    left = [path for store in tmp_path.glob("*/store") for path in store.rglob("*") if path.is_file()]
+    assert max(path.stat().st_size for path in left) < 20_000  # messages are gone
+    replayed = replay_task(
+        four.ledgers["Org4MSP"], BlobReader(four.stores["Org4MSP"], four.stores), TASK, tmp_path / "replay"
+    )
+    assert replayed.identical
+    assert not any(round_.beside for round_ in replayed.rounds)
+
+
+class KilledError(BaseException):
+    """What ends a process at once."""
+
+
+def test_whoever_is_killed_after_each_exchange_goes_on_to_the_same_table(
+    worker: AggregationWorker, tmp_path: Path
+) -> None:
+    undisturbed = Four(tmp_path / "a", worker).run()[0]
+    four = Four(tmp_path / "b", worker)
+    ledger, killed = four.ledgers["Org2MSP"], set[int]()
+    post = ledger.post_exchange
+
+    def posting(task: str, number: int, exchange: int, digests: object, sizes: object) -> object:
+        post(task, number, exchange, digests, sizes)  # type: ignore[arg-type]
+        killed.add(exchange)
+        raise KilledError  # before anybody can read the messages
+
+    ledger.post_exchange = posting  # type: ignore[method-assign, assignment]
+    others = four.start("Org1MSP", "Org3MSP", "Org4MSP")
+    while not isinstance(four.ended.get("Org2MSP"), CommittedModel):
+        (again,) = four.start("Org2MSP")
+        again.join(timeout=100)
+        assert isinstance(four.ended["Org2MSP"], CommittedModel | KilledError), four.ended["Org2MSP"]
+    four.finish(others)
+
+    assert killed == set(range(1, max(killed) + 1))
+    assert len(killed) > 15
+    ended = four.ended["Org2MSP"]
+    assert isinstance(ended, CommittedModel)
+    for record, other in zip(table(ended).records, table(undisturbed).records, strict=True):  # keys round otherwise
+        assert abs(record["coefficient"] - other["coefficient"]) < 0.0001 * other["standard_error"]
+
+
+def lying(four: Four, who: str, rounds: set[int]) -> None:
+    """Have somebody post another digest of one message in the exchange of the sums."""
+    ledger = four.ledgers[who]
+    post = ledger.post_exchange
+
+    def posting(task: str, number: int, exchange: int, digests: dict[str, str], sizes: object) -> object:
+        if number in rounds and exchange == 6:
+            name = min(digests)
+            digests = {**digests, name: "0" * 64}
+        return post(task, number, exchange, digests, sizes)  # type: ignore[arg-type]
+
+    ledger.post_exchange = posting  # type: ignore[method-assign, assignment]
+
+
+def test_a_lie_stops_all_four_who_name_both_authors_and_the_next_round_is_right(
+    worker: AggregationWorker, tmp_path: Path
+) -> None:
+    four = Four(tmp_path, worker)
+    lying(four, "Org3MSP", {1})
+    models = four.run()
+
+    assert len({model.digest for model in models}) == 1
+    for msp_id in NAMES:
+        (told,) = [text for text in four.told[msp_id] if "have computed sums." in text]
+        assert "Telecom (Org3MSP)" in told
+    statuses = [round_.status for round_ in four.ledgers["Org1MSP"].rounds(TASK)]
+    assert statuses == ["aborted", "committed"]
+    replayed = replay_task(
+        four.ledgers["Org1MSP"], BlobReader(four.stores["Org1MSP"], four.stores), TASK, tmp_path / "replay"
+    )
+    (aborted,) = replayed.uncommitted
+    named = {finding.organisation for finding in aborted.dissents}
+    assert {finding.what for finding in aborted.dissents} == {"exchange"}
+    assert len(named) == 2
+    assert "Org3MSP" in named
+    assert replayed.identical
+
+
+def test_after_two_rounds_with_lies_the_task_ends(worker: AggregationWorker, tmp_path: Path) -> None:
+    four = Four(tmp_path, worker)
+    lying(four, "Org1MSP", {1, 2, 3})
+    with pytest.raises(FabricFLError, match="messages differed") as caught:
+        four.run()
+
+    assert caught.value.code == "FL-EXCHANGE-DIFFERS"
+    assert all(isinstance(ended, FabricFLError) for ended in four.ended.values())
+    status = four.ledgers["Org1MSP"].status(TASK)
+    assert (status.state, status.round.number) == ("cancelled", 2)
+
+
+def test_whoever_is_away_is_waited_for_and_named(worker: AggregationWorker, tmp_path: Path) -> None:
+    four = Four(tmp_path, worker)
+
+    def leaving(step: str) -> None:
+        if "people in common" in step:
+            raise KilledError
+
+    others = four.start("Org1MSP", "Org2MSP", "Org3MSP")
+    (first,) = four.start("Org4MSP", on_step=leaving)
+    first.join(timeout=100)
+    wait_for(lambda: any("waits for University (Org4MSP) to go on" in text for text in four.told["Org1MSP"]), 60)
+    assert [round_.status for round_ in four.ledgers["Org1MSP"].rounds(TASK)] == ["open"]  # patience was over long ago
+    (back,) = four.start("Org4MSP")
+    four.finish([*others, back])
+
+    assert all(isinstance(ended, CommittedModel) for ended in four.ended.values()), four.ended
+
+
+def test_with_too_few_people_in_common_no_column_leaves_and_all_read_why(
+    worker: AggregationWorker, tmp_path: Path
+) -> None:
+    four = Four(tmp_path, worker, count=1000)
+    for ledger in four.ledgers.values():
+        end_when(ledger, lambda: have_looked(four, NAMES))
+    with pytest.raises(FabricFLError, match="925 people in common") as caught:
+        four.run()
+
+    assert caught.value.code == "FL-CROSS-FEW"
+    assert {getattr(ended, "code", None) for ended in four.ended.values()} == {"FL-CROSS-FEW"}
+    assert four.ledgers["Org1MSP"].exchange(TASK, 1, 4).records == ()
+
+
+def test_who_is_slower_reads_afterwards_why_the_others_have_ended_it(
+    worker: AggregationWorker, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    four = Four(tmp_path, worker, count=1000)
+    slow = four.ledgers["Org4MSP"]
+    read, forget = slow.exchange, crossing.forget_messages
+
+    def read_late(task: str, number: int, exchange: int) -> object:
+        answer = read(task, number, exchange)
+        if exchange == 3 and not answer.missing and not slow.status(TASK).finished:
+            wait_for(lambda: slow.status(TASK).finished, 60)
+            raise LedgerRefused("FL-TEST", "it was away for a moment")
+        return answer
+
+    def forget_later(part: Participation, rounds: int) -> None:
+        wait_for(lambda: "Org4MSP" in four.ended or part.msp_id == "Org4MSP", 60)
+        forget(part, rounds)
+
+    monkeypatch.setattr(slow, "exchange", read_late)
+    monkeypatch.setattr(crossing, "forget_messages", forget_later)
+    monkeypatch.setattr(crossing, "_READ_S", 0)
+    with pytest.raises(FabricFLError, match="925 people in common"):
+        four.run()
+
+    assert {getattr(ended, "code", None) for ended in four.ended.values()} == {"FL-CROSS-FEW"}
+
+
+def test_a_column_that_singles_people_out_among_those_in_common_ends_the_task(
+    worker: AggregationWorker, tmp_path: Path
+) -> None:
+    claims = np.isin(np.arange(1100) % 40, (0, 2))  # whom other tables lack
+    claims[[3, 4]] = True
+    four = Four(tmp_path, worker, claims=claims)
+    others = NAMES.keys() - {"Org2MSP"}
+
+    def all_have_looked() -> bool:
+        waiting = {record.organisation for record in four.ledgers["Org2MSP"].exchange(TASK, 1, SUMS).records}
+        return "Org2MSP" in waiting and have_looked(four, others)
+
+    for msp_id in others:
+        end_when(four.ledgers[msp_id], all_have_looked)
+    with pytest.raises(FabricFLError, match=r"people out|columns"):
+        four.run()
+
+    assert {getattr(ended, "code", None) for ended in four.ended.values()} == {"FL-CROSS-GROUPS"}
+    assert "Org2MSP" in str(four.ended["Org1MSP"])
+    assert "this organisation's columns" in str(four.ended["Org2MSP"])
+
+
+def have_looked(four: Four, members: Iterable[str]) -> bool:
+    """Return whether these have all said why they cannot go on."""
+    return all("cannot go on" in "".join(four.told[msp_id]) for msp_id in members)
+
+
+def end_when(ledger: FLLedger, ready: Callable[[], bool]) -> None:
+    """Let an organisation ask for a task's end only when all are ready: who is slower would not read why it ends."""
+    cancel = ledger.cancel_task
+
+    def cancel_then(task: str) -> object:
+        wait_for(ready, 60)
+        return cancel(task)
+
+    ledger.cancel_task = cancel_then  # type: ignore[method-assign, assignment]
+
+
+def test_another_table_after_a_restart_is_refused(worker: AggregationWorker, tmp_path: Path) -> None:
+    four = Four(tmp_path, worker)
+
+    def leaving(step: str) -> None:
+        if step == "joined":
+            raise KilledError
+
+    (first,) = four.start("Org2MSP", on_step=leaving)
+    first.join(timeout=100)
+    file = tmp_path / "Insurer.csv"
+    file.write_text(file.read_text().replace("yes", "no", 1))
+    others = four.start("Org1MSP", "Org3MSP", "Org4MSP")
+    (again,) = four.start("Org2MSP")
+    again.join(timeout=100)
+    four.ledgers["Org1MSP"].cancel_task(TASK)
+    four.finish(others)
+
+    assert getattr(four.ended["Org2MSP"], "code", None) == "FL-DATA-CHANGED"

@@ -1,0 +1,109 @@
+"""A member that has been suspended or dismissed: the others do not wait for it, and its own job ends."""
+
+import pytest
+from organisations import ORGANISATIONS, TASK
+
+from fabric_fl.jobs import dismissal, validator
+from fabric_fl.ledger import FLLedger
+from hlf.gateway import EvaluateError
+
+LEAVER = "Org3MSP"
+
+
+def test_nobody_waits_for_a_trainer_that_was_suspended(consortium, monkeypatch):
+    """Their patience is an hour."""
+    monkeypatch.setattr(validator, "_SUSPENDED_S", 0.1)
+    consortium.create_task(k=3, min_updates=2, rounds=2, patience_s=3600, validators=ORGANISATIONS[:2], q=2)
+    for msp_id in ORGANISATIONS[:2]:
+        consortium.ledgers[msp_id].vote_on_motion("leaves", "suspend", LEAVER)
+
+    consortium.run([consortium.participant(msp_id) for msp_id in ORGANISATIONS[:2]])
+
+    ledger = consortium.ledgers["Org1MSP"]
+    assert [ledger.model(TASK, j).included for j in (1, 2)] == [ORGANISATIONS[:2]] * 2
+
+
+class Denied(FLLedger):
+    """Answer once, and then as peers do to an organisation that they do not know."""
+
+    answered = False
+
+    def status(self, task):
+        if self.answered:
+            raise EvaluateError("access denied: channel [fl] creator org unknown, creator is malformed")
+        self.answered = True
+        return super().status(task)
+
+
+@pytest.fixture
+def newest(consortium):
+    """What tells the newest model of a task with two, whose next round waits for all three.
+
+    Their jobs may have stopped within a round that the leaver can end on its own, with a third model.
+    """
+    consortium.create_task(k=3, min_updates=3, rounds=9, patience_s=3600)
+    ledger = consortium.ledgers["Org1MSP"]
+    consortium.run(until=lambda: ledger.latest_model(TASK).j == 2)
+    return lambda: ledger.latest_model(TASK)
+
+
+def test_who_was_dismissed_leaves_with_the_newest_model_when_nothing_new_comes(consortium, newest, monkeypatch):
+    """Its own peer answers as before."""
+    monkeypatch.setattr(dismissal, "_SILENCE_S", 0.5)
+    told = []
+    consortium.run([consortium.participant(LEAVER, on_wait=told.append, is_dismissed=lambda: True)])
+    assert consortium.models[LEAVER].digest == newest().digest
+    assert f"the channel has dismissed {LEAVER}: its part in {TASK} has ended, with model {newest().j} of 9" in told
+
+
+def test_who_was_suspended_before_leaves_as_well(consortium, newest, monkeypatch):
+    """Its own peer refuses whatever it wants to write."""
+    monkeypatch.setattr(dismissal, "_SILENCE_S", 0.5)
+    for msp_id in ORGANISATIONS[:2]:
+        consortium.ledgers[msp_id].vote_on_motion("leaves", "suspend", LEAVER)
+    told = []
+    consortium.run([consortium.participant(LEAVER, on_wait=told.append, is_dismissed=lambda: True)])
+    assert any(said.startswith(f"the channel has dismissed {LEAVER}") for said in told)
+
+
+def test_who_was_dismissed_leaves_when_peers_say_so(consortium, newest):
+    ledger = Denied(consortium.ledgers[LEAVER]._contract, consortium.chain.events)
+    consortium.run([consortium.participant(LEAVER, ledger=ledger, is_dismissed=lambda: True)])
+    assert consortium.models[LEAVER].digest == newest().digest
+
+
+def test_whom_only_some_refuse_is_told_so(consortium, newest):
+    """A certificate that is wrong in some way is no dismissal."""
+    ledger = Denied(consortium.ledgers[LEAVER]._contract, consortium.chain.events)
+    with pytest.raises(EvaluateError, match="FL-IDENTITY-REFUSED") as refused:
+        consortium.run([consortium.participant(LEAVER, ledger=ledger)])
+    assert "admitted" in refused.value.remedy
+
+
+@pytest.mark.parametrize(
+    ("leave", "why"),
+    [
+        (lambda ledgers: ledgers[LEAVER].withdraw(), f"{LEAVER} has withdrawn"),
+        (
+            lambda ledgers: [ledgers[each].vote_on_motion("goes", "dismiss", LEAVER) for each in ORGANISATIONS[:2]],
+            f"the channel has dismissed {LEAVER}",
+        ),
+    ],
+)
+def test_who_leaves_while_it_takes_part_ends_although_all_peers_answer_as_before(
+    consortium, newest, monkeypatch, leave, why
+):
+    """As on devnet, one process of which has everybody's peers."""
+    monkeypatch.setattr(dismissal, "_LOOK_S", 0.1)
+    told = []
+
+    def tell(said):
+        told.append(said)
+        if len(told) == 1:  # for whom the task waits
+            leave(consortium.ledgers)
+
+    leaver = consortium.participant(LEAVER, on_wait=tell)
+    consortium.run([leaver])
+    assert consortium.models[LEAVER].digest == newest().digest
+    assert told[-1] == f"{why}: its part in {TASK} has ended, with model {newest().j} of 9"
+    assert leaver.has_left

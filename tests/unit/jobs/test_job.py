@@ -1,0 +1,65 @@
+"""One running job for a task in a private folder."""
+
+import subprocess
+import sys
+import threading
+
+import pytest
+
+from fabric_fl.jobs import job
+from fabric_fl.jobs.job import JobRunningError, only_job, running_job
+
+HOLDS = (
+    "import sys; from pathlib import Path; from fabric_fl.jobs.job import only_job\n"
+    "with only_job(Path(sys.argv[1]), 'heart'): print('runs', flush=True); sys.stdin.read()"
+)
+
+
+@pytest.fixture
+def other(tmp_path, monkeypatch):
+    """Another process that takes part in the task `heart`."""
+    monkeypatch.setattr(job, "_ENDING_S", 0.3)
+    command = [sys.executable, "-c", HOLDS, str(tmp_path)]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        assert process.stdout.readline() == "runs\n"
+        yield process
+        process.kill()
+
+
+def test_a_second_job_is_told_which_process_takes_part(other, tmp_path):
+    with (
+        pytest.raises(JobRunningError, match=rf"heart for this organisation: process {other.pid}, since 20\d\d-"),
+        only_job(tmp_path, "heart"),
+    ):
+        pass
+    assert running_job(tmp_path, "heart").process == other.pid
+
+
+def test_other_tasks_go_on_beside_it(other, tmp_path):
+    with only_job(tmp_path, "lungs"):
+        assert running_job(tmp_path, "kidneys") is None
+
+
+def test_whoever_waits_goes_on_when_the_other_was_killed(other, tmp_path):
+    told = []
+    threading.Timer(0.6, other.kill).start()
+
+    with only_job(tmp_path, "heart", told.append):
+        assert other.wait(60) != 0
+    assert [f"process {other.pid}," in text for text in told] == [True]
+    assert running_job(tmp_path, "heart") is None
+
+
+def test_a_job_that_ends_soon_is_waited_for_without_a_word(other, tmp_path, monkeypatch):
+    monkeypatch.setattr(job, "_ENDING_S", 20)
+    threading.Timer(0.3, other.stdin.close).start()
+
+    with only_job(tmp_path, "heart"):
+        assert other.wait(60) == 0
+
+
+def test_what_a_job_calls_belongs_to_it(tmp_path):
+    with only_job(tmp_path, "heart"):
+        with only_job(tmp_path, "heart"):
+            pass
+        assert running_job(tmp_path, "heart") is not None

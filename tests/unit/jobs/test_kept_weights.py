@@ -1,0 +1,104 @@
+"""Members of masked tasks keep their weight, so that several sums on the same data show nobody."""
+
+from __future__ import annotations
+
+import dataclasses
+from typing import Any
+
+import pytest
+from organisations import ORGANISATIONS, TASK, Consortium, task_specification
+from test_masked_participation import MASKED, AwayError, gone_after_joining
+
+from fabric_fl.aggregation.masking.keys import MaskingKey
+from fabric_fl.ledger.maskedtasks import MaskedTasks
+from fabric_fl.ledger.shown import ShownError
+from fabric_fl.questions.hidden import require_hidden
+from fl_chaincode.records import Masking
+
+ONCE = {**MASKED, "rounds": 1}
+
+
+@pytest.fixture
+def members(consortium: Consortium) -> Consortium:
+    consortium.ledgers["Org1MSP"].init_consortium()
+    for msp_id in (*ORGANISATIONS, "Org4MSP"):
+        consortium.chain.client(msp_id).register(msp_id)
+    return consortium
+
+
+def create(consortium: Consortium, name: str, **changes: Any) -> dict[str, Any]:
+    spec = task_specification(consortium.folder, consortium.stores["Org1MSP"], **{**ONCE, "id": name, **changes})
+    consortium.ledgers["Org1MSP"].create_task(spec)
+    return spec
+
+
+def join(consortium: Consortium, name: str, weights: dict[str, int]) -> None:
+    """Join as programs of earlier versions do, with any weight."""
+    for member, weight in weights.items():
+        consortium.chain.client(member).join_masked(name, MaskingKey.generate().public, weight)
+
+
+def weights(consortium: Consortium, name: str) -> dict[str, int]:
+    records = consortium.ledgers["Org1MSP"].records(Masking, {"task": name})
+    return {record.participant: record.num_examples for record in records}
+
+
+def test_who_has_more_records_now_counts_as_before(members: Consortium, caplog: pytest.LogCaptureFixture) -> None:
+    create(members, "before")
+    join(members, "before", dict(zip(ORGANISATIONS, (3, 4, 5), strict=True)))
+    create(members, "after")
+    with members.participant("Org2MSP", on_step=gone_after_joining) as me, pytest.raises(AwayError):
+        me.run("after")
+    assert weights(members, "after") == {"Org2MSP": 4}
+    assert "Org2MSP counts with 4 examples in after, as in earlier tasks" in caplog.text
+
+
+def test_a_task_that_would_lower_a_weight_is_refused(members: Consortium) -> None:
+    create(members, "before")
+    join(members, "before", dict(zip(ORGANISATIONS, (3, 4, 5), strict=True)))
+    spec = {**create(members, "after"), "id": "lower", "max_examples": 4}
+    ledger = members.ledgers["Org1MSP"]
+    with pytest.raises(ShownError, match="where Org3MSP with 5 examples counted") as refused:
+        require_hidden(ledger, spec)
+    assert "Write `max_examples: 5` or more" in refused.value.remedy
+    assert require_hidden(ledger, {**spec, "max_examples": 5}) == ()
+
+
+def test_nothing_is_sent_where_the_others_have_joined_with_weights_that_show_somebody(members: Consortium) -> None:
+    create(members, "w1")
+    join(members, "w1", dict(zip(ORGANISATIONS, (100, 150, 300), strict=True)))
+    create(members, "w2")
+    with members.participant("Org3MSP", on_step=gone_after_joining) as me, pytest.raises(AwayError):
+        me.run("w2")
+    join(members, "w2", {"Org1MSP": 100, "Org2MSP": 100})  # less w1, this is the update of Org2MSP
+    with members.participant("Org3MSP") as me, pytest.raises(ShownError) as refused:
+        me.run("w2")
+    assert refused.value.message == "Org1MSP could work out the update of Org3MSP from the sums of w2 and w1"
+    assert "Nothing was sent." in refused.value.remedy
+    assert members.ledgers["Org1MSP"].updates("w2", 1) == ()
+
+
+def test_sums_from_other_models_are_warned_of_and_those_of_the_next_model_are_not_allowed(
+    members: Consortium,
+) -> None:
+    ledger = members.ledgers["Org1MSP"]
+    create(members, TASK)
+    members.run()
+    larger = create(members, "unused")
+    larger |= {"id": "larger", "trainers": [*ORGANISATIONS, "Org4MSP"], "k": 4, "min_updates": 4}
+    elsewhere = {**larger, "model": {**larger["model"], "initial": "12" * 32}}
+    assert [note.partition(" from ")[0] for note in require_hidden(ledger, elsewhere)] == [
+        "everybody could work out something like the update of Org4MSP"
+    ]
+    newest = {**larger, "model": {**larger["model"], "initial": ledger.latest_model(TASK).digest}}
+    with pytest.raises(ShownError, match="everybody could work out the update of Org4MSP"):
+        require_hidden(ledger, newest)
+
+
+def test_studies_add_up_the_same_records_whatever_they_ask(members: Consortium) -> None:
+    ledger = members.ledgers["Org1MSP"]
+    create(members, "risk", max_examples=1)
+    task = ledger.task("risk")
+    model = dataclasses.replace(task.model, initial="12" * 32, architecture="other", size=7)
+    fewer = dataclasses.replace(task, id="other", model=model, trainers=(*ORGANISATIONS, "Org4MSP"))
+    assert [case.member for case in MaskedTasks(ledger).shown(fewer)] == ["Org4MSP"]

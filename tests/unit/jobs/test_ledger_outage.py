@@ -1,0 +1,120 @@
+"""A job waits while the ledger is unavailable, whichever call the outage interrupts."""
+
+from unittest.mock import Mock
+
+import grpc
+import pytest
+from organisations import TASK, Consortium
+
+from fabric_fl.cli.counting import await_counts
+from fabric_fl.jobs import outage
+from fabric_fl.jobs.lastword import said
+from fabric_fl.jobs.outage import LedgerOutage
+from fabric_fl.ledger import FLLedger
+from hlf.gateway.errors import CommitStatusError, EndorseError, EvaluateError, GatewayError, SubmitError
+from hlf.gateway.retry import is_passing
+
+UNAVAILABLE = {"grpc_code": grpc.StatusCode.UNAVAILABLE}
+ALONE = {"trainers": ["Org1MSP"], "validators": ["Org1MSP"], "k": 1, "q": 1, "rounds": 1, "budget": 0}
+
+
+class Interrupted:
+    """A contract in which the first call of every function fails, except for the very first call."""
+
+    def __init__(self, contract, arrives):
+        self._contract, self._arrives = contract, arrives
+        self.called = []
+
+    def _is_first(self, name):
+        self.called.append(name)
+        return len(self.called) > 1 and self.called[1:].count(name) == 1
+
+    def evaluate(self, name, *args):
+        if self._is_first(name):
+            raise EvaluateError("connection refused", **UNAVAILABLE)
+        return self._contract.evaluate(name, *args)
+
+    def submit(self, name, *args):
+        if not self._is_first(name):
+            return self._contract.submit(name, *args)
+        if self._arrives:
+            self._contract.submit(name, *args)
+        raise CommitStatusError("connection refused", **UNAVAILABLE)
+
+
+@pytest.mark.parametrize("arrives", [True, False], ids=["committed", "lost"])
+def test_a_job_that_is_interrupted_in_every_function_reaches_the_same_model(tmp_path, monkeypatch, arrives):
+    monkeypatch.setattr(outage, "_LOOK_S", 0)
+    monkeypatch.setattr("fabric_fl.participant._POLL_S", 0.01)
+    calm, troubled = Consortium(tmp_path / "calm"), Consortium(tmp_path / "troubled")
+    for consortium in (calm, troubled):
+        consortium.create_task(**ALONE)
+    contract = Interrupted(troubled.ledgers["Org1MSP"]._contract, arrives)
+    ledger, told = FLLedger(contract, troubled.chain.events, patience=0), []
+    ledger.participants()
+
+    with calm.participant("Org1MSP") as me, troubled.participant("Org1MSP", ledger=ledger, on_wait=told.append) as you:
+        assert you.run(TASK).digest == me.run(TASK).digest
+
+    assert {"updates:Submit", "updates:Reveal", "attestations:Submit", "models:Latest"} <= {*contract.called}
+    assert told[:2] == [
+        "waits for the ledger, and continues automatically: connection refused",
+        "the ledger answers again",
+    ]
+
+
+def test_a_job_ends_if_the_ledger_has_never_answered_and_records_why(consortium):
+    class Unreachable:
+        def evaluate(self, *_):
+            raise EvaluateError("connection refused", **UNAVAILABLE)
+
+    ledger = FLLedger(Unreachable(), consortium.chain.events, patience=0)
+    with consortium.participant("Org1MSP", ledger=ledger) as me, pytest.raises(EvaluateError):
+        me.run(TASK)
+    assert said(consortium.folder / "Org1MSP" / "private", TASK).message == "connection refused"
+
+
+def test_the_creator_waits_for_the_initial_counts_through_an_outage(consortium, monkeypatch, tmp_path):
+    monkeypatch.setattr(outage, "_LOOK_S", 0)
+    consortium.create_task()
+    counted = Mock(side_effect=[EvaluateError("connection refused", **UNAVAILABLE), "the draft"])
+
+    assert await_counts(counted, consortium.ledgers["Org1MSP"], "Org1MSP", TASK, tmp_path, "") == "the draft"
+
+
+@pytest.fixture
+def waiting(consortium):
+    consortium.create_task()
+    return LedgerOutage(consortium.ledgers["Org1MSP"], print)
+
+
+@pytest.mark.parametrize("kind", [SubmitError, CommitStatusError])
+def test_a_transaction_with_an_unknown_outcome_is_waited_for_but_not_repeated(waiting, kind):
+    error = kind("no orderers could successfully process transaction", **UNAVAILABLE)
+    waiting.bear(error)
+    assert not is_passing(error)
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        SubmitError("received unsuccessful response from orderer: BAD_REQUEST", grpc_code=grpc.StatusCode.ABORTED),
+        CommitStatusError("client identity expired", **UNAVAILABLE),
+        CommitStatusError("Channel closed!", grpc_code=grpc.StatusCode.CANCELLED),
+        EvaluateError("certificate has expired", **UNAVAILABLE),
+    ],
+    ids=lambda error: error.code,
+)
+def test_an_error_that_waiting_cannot_end_is_raised(waiting, error):
+    with pytest.raises(GatewayError):
+        waiting.bear(error)
+
+
+def test_an_unfamiliar_error_of_a_peer_is_waited_for_one_day(waiting, monkeypatch):
+    error = EndorseError("write /var/ledger/000012.log: no space left on device", grpc_code=grpc.StatusCode.UNKNOWN)
+    for now in (0, 86_399):
+        monkeypatch.setattr("time.monotonic", lambda now=now: now)
+        waiting.bear(error)
+    monkeypatch.setattr("time.monotonic", lambda: 86_400)
+    with pytest.raises(EndorseError):
+        waiting.bear(error)

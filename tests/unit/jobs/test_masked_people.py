@@ -1,0 +1,202 @@
+"""What people do about masked tasks and are told of them: rehearsals, sentences, the task after a member has left."""
+
+from __future__ import annotations
+
+import dataclasses
+import threading
+import time
+from typing import Any
+
+import pytest
+from organisations import ORGANISATIONS, TASK, Consortium, task_specification
+from test_masked_participation import MASKED, AwayError, gone_after_joining
+
+from fabric_fl.aggregation import MaskingError
+from fabric_fl.aggregation.masking.keys import MaskingKey
+from fabric_fl.blobs import BlobStore
+from fabric_fl.coordinator import progress
+from fabric_fl.errors import FabricFLError
+from fabric_fl.explain.masked import awaited, difference, privacy, readers
+from fabric_fl.jobs import rehearsal
+from fabric_fl.jobs.journal import Journal
+from fabric_fl.jobs.rehearsal import Rehearsed, rehearse
+from fabric_fl.ledger.shown import ShownError, masked_tasks
+from fabric_fl.ledger.weights import outweighed
+from fabric_fl.questions.hidden import require_hidden
+from fabric_fl.questions.successor import next_task
+from fl_chaincode.records import Masking
+
+
+@pytest.fixture
+def joined(consortium: Consortium) -> Consortium:
+    """A masked task whose trainers have joined and gone."""
+    consortium.create_task(**MASKED)
+    consortium.tolerated = True
+    consortium.run([consortium.participant(organisation, on_step=gone_after_joining) for organisation in ORGANISATIONS])
+    assert set(map(type, consortium.failures.values())) == {AwayError}
+    return consortium
+
+
+def rehearse_together(consortium: Consortium, *who: str) -> dict[str, Rehearsed | BaseException]:
+    answers: dict[str, Rehearsed | BaseException] = {}
+
+    def take_part(name: str) -> None:
+        journal = Journal(consortium.folder / name / "private", TASK)
+        deadline = time.monotonic() + (20 if len(who) == 3 else 0)
+        try:
+            answers[name] = rehearse(
+                consortium.ledgers[name], journal, TASK, name, lambda _: time.sleep(0.01) or time.monotonic() < deadline
+            )
+        except BaseException as error:
+            answers[name] = error
+
+    threads = [threading.Thread(target=take_part, args=(name,)) for name in who]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+    return answers
+
+
+def test_a_rehearsal_finds_nothing_where_all_mask_rightly(joined: Consortium) -> None:
+    assert rehearse_together(joined, *ORGANISATIONS) == dict.fromkeys(ORGANISATIONS, Rehearsed(1, ORGANISATIONS, {}))
+    assert {rehearsed.number for rehearsed in rehearse_together(joined, *ORGANISATIONS).values()} == {2}  # type: ignore[union-attr]
+
+
+def test_a_rehearsal_says_for_whom_it_waits_and_goes_on_when_they_come(joined: Consortium) -> None:
+    answer = rehearse_together(joined, "Org1MSP")["Org1MSP"]
+    assert isinstance(answer, MaskingError)
+    assert (answer.code, "Org2MSP, Org3MSP" in str(answer)) == ("FL-MASK-AWAITED", True)
+    late = rehearse_together(joined, "Org2MSP", "Org3MSP")
+    assert sorted(type(answer).__name__ for answer in late.values()) in (
+        ["MaskingError", "Rehearsed"],
+        ["Rehearsed"] * 2,
+    )
+
+
+def test_a_rehearsal_names_whose_program_masks_wrongly(joined: Consortium, monkeypatch: Any) -> None:
+    honest = rehearsal._masked
+    asked = iter(range(100))
+
+    def wrong(member: str, secrets: dict[str, bytes]) -> str:
+        masked = honest(member, secrets)
+        return "00000000" + masked[8:] if member == "Org2MSP" and next(asked) == 0 else masked
+
+    monkeypatch.setattr(rehearsal, "_masked", wrong)
+    answers = rehearse_together(joined, *ORGANISATIONS)
+    assert all(
+        isinstance(rehearsed, Rehearsed) and list(rehearsed.wrong) == ["Org2MSP"] for rehearsed in answers.values()
+    ), answers
+
+
+def test_a_rehearsal_names_who_masks_with_another_key(joined: Consortium) -> None:
+    journal = Journal(joined.folder / "Org3MSP" / "private", TASK)
+    entry = journal.masking()
+    assert entry is not None
+    journal.record_masking(dataclasses.replace(entry, private=MaskingKey.generate().private.hex()))
+    answers = rehearse_together(joined, *ORGANISATIONS)
+    assert all(
+        isinstance(rehearsed, Rehearsed) and list(rehearsed.wrong) == ["Org3MSP"] for rehearsed in answers.values()
+    ), answers
+
+
+def test_people_are_told_who_reads_what_and_for_whom_a_round_waits(joined: Consortium) -> None:
+    ledger = joined.ledgers["Org1MSP"]
+    status = ledger.status(TASK)
+    assert "nobody reads one, only sums over Org1MSP, Org2MSP, Org3MSP" in privacy(status.task)
+    assert "can read each of them" in privacy(dataclasses.replace(status.task, masking=None))
+    assert awaited(status.round, ()) is None
+    told = "waits for Org3MSP, without whom Org1MSP, Org2MSP cannot be summed"
+    assert awaited(status.round, ("Org1MSP", "Org2MSP")) == told
+    plain = dataclasses.replace(status.round, groups=None)
+    assert awaited(plain, ("Org1MSP", "Org2MSP")) == "waits for Org3MSP"
+    assert [task.awaits for task in progress(ledger, TASK)] == [""]
+    assert outweighed({"A": 3, "B": 1, "C": 2}) is None
+    assert (outweighed({"A": 10, "B": 1, "C": 1}) or "").startswith("A has 10 of its group's 12 examples")
+
+
+def test_the_task_after_a_member_has_left_starts_from_the_newest_model(joined: Consortium) -> None:
+    ledger = joined.ledgers["Org1MSP"]
+    status = ledger.status(TASK)
+
+    def draft(**changes: Any) -> dict[str, Any]:
+        return next_task(status.task, status.head, b"the newest model", "next", **changes).spec
+
+    with pytest.raises(FabricFLError, match="FL-TASK-FEW"):
+        draft(without=["Org3MSP"])
+    plain = draft(without=["Org3MSP"], plain=True)
+    assert (plain["trainers"], plain["k"], "masking" in plain) == (["Org1MSP", "Org2MSP"], 2, False)
+    replaced = draft(without=["Org3MSP"], including=["Org4MSP"])
+    assert (replaced["trainers"], replaced["masking"]) == (["Org1MSP", "Org2MSP", "Org4MSP"], {"groups": 1})
+    assert (replaced["validators"], replaced["q"]) == (["Org1MSP", "Org2MSP"], 2)
+    assert replaced["model"]["initial"] == status.head.model
+    created = ledger.create_task(plain)
+    assert "differ by Org3MSP alone" in difference(status.task, created)
+
+
+def with_a_fourth_one(joined: Consortium) -> dict[str, Any]:
+    """A task of the same three trainers and another one."""
+    changes = {"id": "larger", "trainers": [*ORGANISATIONS, "Org4MSP"], "k": 4, "min_updates": 4}
+    return task_specification(joined.folder, joined.stores["Org1MSP"], **MASKED | changes)
+
+
+def test_who_creates_a_task_that_shows_somebody_is_told_whom_and_what_would_pass(joined: Consortium) -> None:
+    ledger = joined.ledgers["Org1MSP"]
+    joined.chain.client("Org4MSP").register("Org4MSP")
+    spec = with_a_fourth_one(joined)
+    with pytest.raises(ShownError, match="everybody could work out the update of Org4MSP from") as refused:
+        require_hidden(ledger, spec)
+    assert "the trainers of task-1 (Org1MSP, Org2MSP and Org3MSP) again" in refused.value.remedy
+    require_hidden(ledger, spec | {"id": "again", "trainers": list(ORGANISATIONS), "k": 3, "min_updates": 3})
+    require_hidden(ledger, {name: value for name, value in spec.items() if name != "masking"})
+    require_hidden(
+        ledger, spec | {"purpose": "sepsis"} | {"masking": {"groups": "x"}}
+    )  # the contract says what is wrong
+
+
+def test_who_would_be_shown_joins_only_if_it_accepts_that(joined: Consortium, caplog: pytest.LogCaptureFixture) -> None:
+    """Of four, the fourth one is shown beside a task of the other three, and so it alone is asked."""
+    ledger = joined.ledgers["Org1MSP"]
+    newcomer = joined.chain.client("Org4MSP")
+    newcomer.register("Org4MSP")
+    ledger.create_task(with_a_fourth_one(joined))
+
+    def join(msp_id: str, **said: Any) -> None:
+        means = {"ledger": joined.chain.client(msp_id), "store": BlobStore(joined.folder / msp_id / "store")}
+        with joined.participant(msp_id, **means, data=1, on_step=gone_after_joining) as me:
+            me.run("larger", **said)
+
+    with pytest.raises(AwayError):
+        join("Org1MSP")
+    with pytest.raises(ShownError, match="FL-MASK-SHOWN: everybody could work out the update of Org4MSP"):
+        join("Org4MSP")
+    with pytest.raises(AwayError):
+        join("Org4MSP", accept=True)
+    assert "Org4MSP joins larger, although everybody could work out" in caplog.text
+    assert {record.participant for record in ledger.records(Masking, {"task": "larger"})} == {"Org1MSP", "Org4MSP"}
+
+
+def test_a_task_that_ended_before_its_first_round_shows_nobody(consortium: Consortium) -> None:
+    consortium.create_task(**MASKED)
+    ledger = consortium.ledgers["Org1MSP"]
+    assert [task.id for task in masked_tasks(ledger)] == [TASK]
+    ledger.cancel_task(TASK)
+    ledger.abort(TASK, 1)
+    assert masked_tasks(ledger) == []
+
+
+def test_who_takes_part_in_masked_tasks_only_refuses_a_plain_one(consortium: Consortium) -> None:
+    consortium.create_task()
+    me = consortium.participant("Org1MSP")
+    me._masked_only = True
+    with me, pytest.raises(FabricFLError, match=r"FL-TASK-UNMASKED: .*Org1MSP, Org2MSP, Org3MSP would read each"):
+        me.run(TASK)
+
+
+def test_a_member_is_told_who_reads_its_updates(joined: Consortium) -> None:
+    task = joined.ledgers["Org1MSP"].task(TASK)
+    told = readers(task, "Org1MSP")
+    assert told.startswith("nobody reads your updates, only the sum of those of Org1MSP, Org2MSP, Org3MSP")
+    assert told.endswith("any two of these together can read what the third one sends")
+    plain = readers(dataclasses.replace(task, masking=None), "Org1MSP")
+    assert plain.startswith("the validators Org1MSP, Org2MSP, Org3MSP read each of your updates")

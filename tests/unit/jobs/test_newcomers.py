@@ -1,0 +1,69 @@
+"""A trainer that has joined since: the others do not know its store until somebody names it."""
+
+import itertools
+
+import pytest
+from organisations import ORGANISATIONS, TASK
+
+from fabric_fl.blobs import StoreUnknownError
+from fabric_fl.jobs.newcomers import Newcomers
+
+NEWCOMER = "Org3MSP"
+
+
+def test_whose_store_nobody_knows_is_named_at_once_and_trains_as_soon_as_it_is_known(consortium):
+    """Nobody starts a job again: the store is named while they run."""
+    consortium.create_task(k=3, min_updates=3, rounds=1, patience_s=60)
+    known = {msp_id: dict(consortium.stores) for msp_id in ORGANISATIONS}
+    told = {msp_id: [] for msp_id in ORGANISATIONS}
+    for msp_id in ORGANISATIONS[:2]:
+        del known[msp_id][NEWCOMER]
+
+    def tell(msp_id, text):
+        told[msp_id].append(text)
+        if NEWCOMER in text and "where to read" in text:
+            known[msp_id][NEWCOMER] = consortium.stores[NEWCOMER]
+
+    consortium.run(
+        [
+            consortium.participant(msp_id, others=known[msp_id], on_wait=lambda text, msp_id=msp_id: tell(msp_id, text))
+            for msp_id in ORGANISATIONS
+        ]
+    )
+
+    ledger = consortium.ledgers["Org1MSP"]
+    assert ledger.model(TASK, 1).included == ORGANISATIONS
+    assert not any("where to read" in text for text in told[NEWCOMER])
+    said = [text for msp_id in ORGANISATIONS[:2] for text in told[msp_id] if "where to read" in text]
+    assert said
+    assert all(text.startswith("participant.json does not say where to read the update of Org3MSP") for text in said)
+    assert "network up" in said[0]
+
+
+def watch(missing, tell=lambda _: None, models=()):
+    """Look once a second, at a clock that begins at 1; return when everything was looked at."""
+    now = itertools.count()
+    newcomers = Newcomers(tell, clock=lambda: float(next(now)))
+    for is_missing, model in zip(missing, models or itertools.repeat(1), strict=False):
+        newcomers.look([NEWCOMER] if is_missing else [], model)
+
+
+def test_a_job_ends_after_a_minute_in_which_nobody_has_given_the_update():
+    told = []
+    watch([True] * 60, told.append)
+    assert len(told) == 1
+    with pytest.raises(StoreUnknownError, match=NEWCOMER):
+        watch([True] * 61)
+
+
+def test_a_minute_over_several_runs_for_one_model_is_a_minute_too():
+    run = [True] * 20 + [False] * 20  # then the round is given up, and all train again
+    watch(run * 3)
+    with pytest.raises(StoreUnknownError):
+        watch(run * 4)
+
+
+def test_what_others_have_fetched_in_time_counts_for_nothing_in_the_next_model():
+    told = []
+    watch([True] * 200, told.append, models=[second // 50 for second in range(50, 250)])
+    assert len(told) == 4

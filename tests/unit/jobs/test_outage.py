@@ -1,0 +1,58 @@
+"""For how long a job waits for stores, and what it says."""
+
+import pytest
+
+from fabric_fl.blobs import BlobUnavailableError, StoreWaitError
+from fabric_fl.jobs import outage
+from fabric_fl.jobs.outage import Outage
+
+MISSING = BlobUnavailableError("0" * 64, {"own": "FL-BLOB-MISSING"})
+AWAY = BlobUnavailableError("0" * 64, {"Org2MSP": "FL-BLOB-UNREACHABLE"}, away=True)
+FULL = StoreWaitError("s3://fl answers with InternalError")
+
+
+@pytest.fixture
+def clock(monkeypatch):
+    now = [0.0]
+    monkeypatch.setattr("time.monotonic", lambda: now[0])
+    monkeypatch.setattr("time.sleep", lambda seconds: now.__setitem__(0, now[0] + seconds))
+    return now
+
+
+def test_a_blob_that_nobody_has_is_waited_for_with_the_tasks_patience(clock):
+    told = []
+    waiting = Outage(300, told.append)
+    waiting.bear(MISSING)
+    clock[0] = 299
+    waiting.bear(MISSING)
+    clock[0] = 300
+    with pytest.raises(BlobUnavailableError):
+        waiting.bear(MISSING)
+    assert len(told) == 1
+
+
+@pytest.mark.parametrize("error", [AWAY, FULL], ids=["read", "write"])
+def test_a_store_that_is_away_for_an_hour_costs_an_hour(clock, error):
+    told = []
+    waiting = Outage(300, told.append)
+
+    def call():
+        if clock[0] < 3600:
+            raise error
+        return "a model"
+
+    assert waiting.outlast(call, None) == "a model"
+    assert 3600 <= clock[0] <= 3600 + outage._LOOK_S
+    assert [error.message in sentence and error.remedy in sentence for sentence in told] == [True]
+
+
+def test_after_an_outage_the_next_one_has_the_whole_time_again(clock):
+    waiting = Outage(300, print)
+    for _ in range(3):
+        waiting.bear(FULL)
+        clock[0] += 80_000
+        waiting.end()
+    waiting.bear(FULL)
+    clock[0] += 86_400
+    with pytest.raises(StoreWaitError):
+        waiting.bear(FULL)

@@ -1,0 +1,165 @@
+"""A participant goes on only with the task that its people were asked about."""
+
+import dataclasses
+from types import SimpleNamespace
+
+import pytest
+
+from fabric_fl.analyses.studies import new_study
+from fabric_fl.countingtask import KIND as COUNTS
+from fabric_fl.data import Terms
+from fabric_fl.data.counts import width
+from fabric_fl.desk.statement import statement
+from fabric_fl.explain.planned import planned
+from fabric_fl.jobs.plan import PlanError, require_plan
+from fabric_fl.questions.taskfile import TaskFileError, read_task_file
+from fl_chaincode.records import Task
+
+SCHEMA = """columns:
+- {name: relapse, kind: yes-no}
+- {name: therapy, kind: yes-no}
+- {name: age, kind: number, low: 0, high: 120}
+target: relapse
+"""
+FILE = """id: relapse
+data: schema.yaml
+trainers: [Org1MSP, Org2MSP, Org3MSP]
+masking: {groups: 1}
+model: {kind: logistic, columns: [therapy, age]}
+plan:
+  question: Does therapy change how often relapse comes?
+  about: therapy
+  until: "%s"
+"""
+
+
+class Ledger(dict):
+    """Tasks by their ids; nobody has joined."""
+
+    find_task = dict.get
+
+    def status(self, _):
+        return SimpleNamespace(absent=("Org2MSP",))
+
+
+@pytest.fixture
+def file(tmp_path):
+    """Write a task's file and return its path."""
+
+    def written(text=FILE % "2999-12-31"):
+        (tmp_path / "schema.yaml").write_text(SCHEMA)
+        (tmp_path / "task.yaml").write_text(text)
+        return tmp_path / "task.yaml"
+
+    return written
+
+
+def counted(draft):
+    """Return the task in which data was counted, and the task itself."""
+    terms = Terms.from_text(draft.spec["data"])
+    counts = {column.name: (0, *[40] * (width(column) - 1)) for column in terms.schema.columns}
+    told = dataclasses.replace(terms, counts=counts, counted="relapse-data-2")
+    study = new_study("logistic", {"organisations": 3, "columns": ["therapy", "age"]}, told)
+    made = Task.from_json({**draft.spec, "sponsor": "Org1MSP", "data": told.to_text()})
+    made = dataclasses.replace(made, model=dataclasses.replace(made.model, architecture=study.architecture))
+    model = dataclasses.replace(made.model, kind=COUNTS)
+    counting = dataclasses.replace(made, id="relapse-data-2", data=terms.uncounted.to_text(), model=model)
+    return counting, made
+
+
+def changed(task, **plan):
+    terms = Terms.from_text(task.data)
+    return dataclasses.replace(
+        task, data=dataclasses.replace(terms, plan=dataclasses.replace(terms.plan, **plan)).to_text()
+    )
+
+
+def test_who_approves_the_counting_reads_what_leaves_for_the_answer(file):
+    counting, made = counted(read_task_file(file()))
+
+    first, then = (statement(task, "Org2MSP", {"Org2MSP": "Uniklinik"}, None) for task in (counting, made))
+
+    assert first.title == "May Uniklinik take part in “Does therapy change how often relapse comes?”"
+    sums = "totals over your records, such as how many have each value of relapse."
+    assert f"After that, in each round until the result is available: {sums}" in first.leaves
+    assert f"In each round: {sums}" in then.leaves
+    assert {"The answer, from the records of all who take part."} <= {*first.known} & {*then.known}
+
+
+def test_a_plan_says_what_leaves_a_house(file):
+    told = planned(counted(read_task_file(file()))[0])
+
+    assert (
+        "no record leaves its house. What leaves are sums over all records there, such as how many had relapse" in told
+    )
+
+
+def test_the_task_that_was_planned_is_taken(file):
+    counting, made = counted(read_task_file(file()))
+
+    require_plan(Ledger({counting.id: counting}), counting)
+    require_plan(Ledger({counting.id: counting}), made)
+
+
+def test_another_plan_other_people_or_another_model_stop_it(file):
+    counting, made = counted(read_task_file(file()))
+    ledger = Ledger({counting.id: counting})
+    other = new_study("logistic", {"organisations": 3, "columns": ["age"]}, Terms.from_text(made.data))
+    model = dataclasses.replace(made.model, architecture=other.architecture)
+
+    for task, why in (
+        (changed(made, question="Who are they?"), "the plan now has another question"),
+        (dataclasses.replace(made, trainers=("Org1MSP", "Org2MSP", "Org4MSP")), "now take part"),
+        (dataclasses.replace(made, model=model), "a model of the kind logistic with other options"),
+    ):
+        with pytest.raises(PlanError, match=why) as error:
+            require_plan(ledger, task)
+        assert error.value.code == "FL-PLAN-CHANGED"
+
+
+def test_the_curves_beside_an_answer_are_those_of_the_plan(file):
+    options = {"time": "age", "by": "therapy"}
+    planned = f"{FILE % '2020-01-31'}  curves: {{time: age, by: therapy}}\n"
+    counting, made = counted(read_task_file(file(planned)))
+    ledger, terms = Ledger({counting.id: counting}), Terms.from_text(made.data)
+
+    def drawing(**said):
+        study = new_study("survival", {"organisations": 3, **options, **said}, terms)
+        model = dataclasses.replace(made.model, kind="survival", architecture=study.architecture)
+        return dataclasses.replace(made, id="relapse-curves", model=model)
+
+    require_plan(ledger, drawing())  # also after the last day
+    with pytest.raises(PlanError, match="a model of the kind survival with other options"):
+        require_plan(ledger, drawing(step=10))
+
+
+def test_nobody_joins_after_the_last_day(file):
+    counting, made = counted(read_task_file(file(FILE % "2020-01-31")))
+
+    with pytest.raises(PlanError, match="was to begin by 31 January 2020") as error:
+        require_plan(Ledger(), counting)
+    assert error.value.code == "FL-PLAN-LAPSED"
+    require_plan(Ledger({counting.id: counting}), made)  # what has begun goes on
+
+
+def test_a_task_without_a_plan_says_nothing_of_one(file):
+    text = FILE.partition("plan:")[0]
+    made = read_task_file(file(text)).spec["data"]
+
+    assert "plan" not in made
+    assert Terms.from_text(made).to_text() == made
+
+
+@pytest.mark.parametrize(
+    ("said", "why"),
+    [
+        ("  about: weight\n", "`about` names 'weight'"),
+        ("  trial: true\n", "say with `about` which column"),
+        ('  until: "2026-02-30"\n', "expected a day such as 2026-01-31"),
+    ],
+)
+def test_a_plan_that_cannot_be_is_refused_with_its_line(file, said, why):
+    text = FILE.partition("  about:")[0] + said
+
+    with pytest.raises(TaskFileError, match=f"line .*{why}"):
+        read_task_file(file(text))

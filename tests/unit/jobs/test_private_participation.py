@@ -1,0 +1,187 @@
+"""Training with noise on the ledger in memory: budgets are declared, charged, shown and refused."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections import Counter
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+from organisations import ORGANISATIONS, TASK, Consortium
+from test_masked_participation import MASKED, AwayError, gone_after_joining
+
+from fabric_fl import jobs
+from fabric_fl.audit import replay_task
+from fabric_fl.audit.budgets import check_budgets
+from fabric_fl.blobs import BlobReader, BlobStore
+from fabric_fl.errors import FabricFLError
+from fabric_fl.explain.budgets import meaning, noise_told
+from fabric_fl.learning import ModelError
+from fabric_fl.ledger.budgets import spent_of
+from fabric_fl.questions.noise import least_noise, read_privacy, require_noise_alone
+from fabric_fl.questions.taskfile import TaskFileError
+from fl_chaincode.records import Budget
+from hlf.machine.strictyaml import loads
+
+NOISE = {"batches": 1, "clip": "1", "noise": "8.198"}
+FIVE = {"optimizer": "sgd", "learning_rate": "0.5", "epochs": 5, "batch_size": 8}
+NOISY: dict[str, Any] = {"purpose": "credit", "privacy": NOISE, "training": FIVE, "k": 3, "min_updates": 3}
+
+
+@pytest.fixture
+def declared(consortium: Consortium) -> Consortium:
+    """Organisations with data and a budget of 3 for credit."""
+    for msp_id, ledger in consortium.ledgers.items():
+        ledger.register(msp_id)
+        ledger.declare("credit", 1, digest="ab" * 32, num_examples=1000)
+        ledger.declare_budget("credit", "3", "0.00001")
+    return consortium
+
+
+@pytest.mark.parametrize("changes", [{}, MASKED | {"k": 3}], ids=["plain", "masked"])
+def test_six_rounds_spend_a_budget_of_three_and_an_auditor_replays_them(
+    changes: dict[str, Any], declared: Consortium, tmp_path: Path
+) -> None:
+    declared.create_task(**NOISY | changes | {"rounds": 6})
+    ledger = declared.ledgers["Org1MSP"]
+    cost = "has spent 0.00 of 3 for credit. After all rounds of task-1 it will be 3.00."
+    assert cost in noise_told(ledger, ledger.task(TASK))
+    declared.run()
+    assert (ledger.status(TASK).head.status, ledger.status(TASK).head.j) == ("finished", 6)
+    assert {spent_of(ledger.budget(msp_id, "credit")) for msp_id in ORGANISATIONS} == {"3.00"}
+    assert noise_told(ledger, ledger.task(TASK)).endswith("Each organisation has spent 3.00 of 3 for credit.")
+    replay = replay_task(
+        ledger, BlobReader(BlobStore(tmp_path / "auditor"), declared.stores), TASK, tmp_path / "replay"
+    )
+    assert replay.identical, replay
+
+
+@pytest.mark.parametrize("changes", [{}, MASKED | {"k": 3}], ids=["plain", "masked"])
+def test_a_round_that_is_run_again_sends_the_same_noisy_update_and_is_charged_once(
+    changes: dict[str, Any], declared: Consortium
+) -> None:
+    declared.create_task(**NOISY | changes | {"rounds": 1, "start": "joined"})
+    ledger = declared.ledgers["Org1MSP"]
+    declared.tolerated = True
+    declared.run([declared.participant("Org3MSP", on_step=gone_after_joining)])
+    assert set(map(type, declared.failures.values())) == {AwayError}
+    declared.failures.clear()
+    for _ in range(2):  # by hand: processes do not run a round again that would only ask the same
+        others = list(map(declared.participant, ORGANISATIONS[:2]))
+        declared.run(others, until=lambda: len(ledger.status(TASK).submitted) == 2)
+        declared.abort()
+    declared.run()
+    assert ledger.status(TASK).head.status == "finished"
+    trained = Counter(who for who, step, _ in declared.steps if step == "trained")
+    assert trained == dict.fromkeys(ORGANISATIONS, 1)
+    assert {spent_of(ledger.budget(msp_id, "credit")) for msp_id in ORGANISATIONS} == {"1.12"}
+
+
+def test_an_organisation_with_a_budget_trains_with_noise_alone(declared: Consortium) -> None:
+    declared.create_task(rounds=1, k=3)
+    ledger = declared.ledgers["Org1MSP"]
+    with declared.participant("Org1MSP") as me, pytest.raises(FabricFLError, match="FL-PRIVACY-NOISE"):
+        me.run(TASK)
+    with pytest.raises(FabricFLError, match="Org1MSP trains without noise in task-1"):
+        require_noise_alone(ledger, "Org1MSP")
+
+
+def test_a_trainer_that_adds_no_noise_takes_no_part(declared: Consortium) -> None:
+    declared.create_task(**NOISY | {"rounds": 1})
+    me = declared.participant("Org1MSP")
+    me._trainer.adds_noise = False  # type: ignore[attr-defined]
+    with me, pytest.raises(FabricFLError, match="FL-PRIVACY-TRAINER"):
+        me.run(TASK)
+
+
+def test_the_least_noise_is_that_of_which_all_rounds_fit(declared: Consortium) -> None:
+    assert least_noise("3", "0.00001", 1, 5, 6) == "8.198"
+    assert least_noise("100", "0.001", 1, 1, 1) != "0.01"
+    with pytest.raises(FabricFLError, match="FL-PRIVACY-SPEC"):
+        least_noise("0.1", "0.00001", 1, 1_000_000, 1_000_000)
+
+
+def test_the_promise_follows_from_the_budget_or_from_more_that_was_spent(declared: Consortium) -> None:
+    declared.create_task(**NOISY | {"rounds": 1})
+    declared.run()
+    ledger = declared.ledgers["Org1MSP"]
+    budget = ledger.budget("Org1MSP", "credit")
+    assert " at most 20.1 times as likely with a person's record as without it, but for" in meaning(budget)
+    lowered = ledger.declare_budget("credit", "1", "0.00001")
+    assert spent_of(lowered) == spent_of(budget)
+    assert " at most 3.0 times as likely" in meaning(lowered)  # e^1.11
+    assert meaning(lowered).endswith("before the budget was lowered to 1; nothing more will be")
+
+
+def test_who_creates_a_task_is_told_what_running_ones_take_of_the_same_budget(declared: Consortium) -> None:
+    declared.create_task(**NOISY | {"rounds": 4})
+    ledger = declared.ledgers["Org1MSP"]
+    spec = ledger.task(TASK).to_json() | {"id": "second", "budget": 0}
+    second = ledger.create_task({name: value for name, value in spec.items() if name != "sponsor"})
+    told = noise_told(ledger, second)
+    ledger.declare_budget("credit", "6", "0.00001")
+    assert "will be 3.55, together with task-1, which takes of the same budget: more than there is" in told
+    enough = "Org1MSP has spent 0.00 of 6 for credit. After all rounds of second it will be 3.55, together with task-1"
+    assert enough in noise_told(ledger, second)
+
+
+def test_a_task_file_names_an_epsilon_or_the_noise_itself() -> None:
+    about = {"training": {"epochs": 5}, "rounds": 6}
+
+    def read(text: str) -> dict[str, Any]:
+        return read_privacy(loads(text, "task.yaml", TaskFileError), about)
+
+    assert read("{epsilon: 3}") == NOISE
+    assert read("{epsilon: 3.0, delta: 0.00001, clip: 0.5}") == NOISE | {"clip": "0.5"}
+    assert read("{noise: 1.1, batches: 20}") == {"batches": 20, "clip": "1", "noise": "1.1"}
+    for wrong in ("{clip: 1}", "{epsilon: 3, noise: 1}", "{epsilon: 0}", "{epsilon: 101}", "{epsilon: 3, delta: 0.1}"):
+        with pytest.raises(TaskFileError, match=r"task\.yaml"):
+            read(wrong)
+
+
+def test_an_auditor_gets_what_is_spent_from_the_updates_alone(declared: Consortium) -> None:
+    declared.create_task(**NOISY | {"rounds": 1})
+    declared.run()
+    ledger = declared.ledgers["Org1MSP"]
+    task = ledger.task(TASK)
+    assert list(check_budgets(ledger, task)) == []
+    honest = ledger.records
+
+    def doctored(kind: type[Any], where: Any = None, **more: Any) -> Any:
+        for record in honest(kind, where, **more):
+            cheated = kind is Budget and record.participant == "Org2MSP"
+            yield dataclasses.replace(record, spent=(0,) * 16) if cheated else record
+
+    ledger.records = doctored  # type: ignore[method-assign]
+    (finding,) = check_budgets(ledger, task)
+    assert (finding.organisation, "its updates have cost 74396787" in finding.message) == ("Org2MSP", True)
+
+
+def test_the_sponsor_is_told_before_anybody_pays_that_a_task_will_learn_nothing(declared: Consortium) -> None:
+    declared.create_task(**NOISY | {"rounds": 2, "start": "joined", "privacy": NOISE | {"noise": "99999"}})
+    ledger = declared.ledgers["Org1MSP"]
+    with declared.participant("Org1MSP") as me, pytest.raises(ModelError, match="FL-PRIVACY-REHEARSAL") as told:
+        me.run(TASK)
+    assert "no better than the simplest guess" in told.value.message
+    assert ledger.status(TASK).absent == ORGANISATIONS
+    assert {spent_of(ledger.budget(msp_id, "credit")) for msp_id in ORGANISATIONS} == {"0.00"}
+
+
+def test_after_two_models_that_tell_nothing_the_sponsor_is_asked_and_nobody_pays_meanwhile(
+    declared: Consortium, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(jobs.trainer, "rehearse_noise", lambda *_, **__: None)
+    declared.create_task(**NOISY | {"rounds": 3, "start": "joined", "privacy": NOISE | {"noise": "99999"}})
+    ledger = declared.ledgers["Org1MSP"]
+    declared.tolerated = True
+    declared.run(until=lambda: bool(declared.failures))
+    assert {who: failure.code for who, failure in declared.failures.items()} == {"Org1MSP": "FL-PRIVACY-GUESS"}
+    status = ledger.status(TASK)
+    assert (status.head.j, status.submitted) == (2, ())
+    declared.failures.clear()
+    sponsor = declared.participant("Org1MSP")
+    monkeypatch.setattr(sponsor, "run", partial(sponsor.run, accept=True))
+    declared.run([sponsor, *map(declared.participant, ORGANISATIONS[1:])])
+    assert (ledger.status(TASK).head.j, declared.failures) == (3, {})

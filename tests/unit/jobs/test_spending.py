@@ -1,0 +1,108 @@
+"""A budget is spent once, also where the ledger was restored from a backup and has forgotten it."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+from organisations import ORGANISATIONS, TASK, Consortium
+from test_private_participation import NOISY
+
+from fabric_fl.aggregation import AggregationWorker
+from fabric_fl.jobs.spending import Spending, SpentError, SpentFile
+from fabric_fl.ledger.budgets import as_told, spent_of
+from fl_chaincode import privacy_cost
+from fl_chaincode.records import Budget
+
+ROUND = privacy_cost.cost("8.198", 1, 5)
+
+
+def network(folder: Path, worker: AggregationWorker, task: str = TASK, rounds: int = 1) -> Consortium:
+    """Organisations on a new ledger, with the budgets and a task of its first day."""
+    consortium = Consortium(folder, task, worker)
+    for msp_id, ledger in consortium.ledgers.items():
+        ledger.register(msp_id)
+        ledger.declare("credit", 1, digest="ab" * 32, num_examples=1000)
+        ledger.declare_budget("credit", "3", "0.00001")
+    consortium.create_task(**NOISY | {"rounds": rounds})
+    return consortium
+
+
+def spent(consortium: Consortium) -> set[tuple[int, ...]]:
+    return {consortium.ledgers["Org1MSP"].budget(msp_id, "credit").spent for msp_id in ORGANISATIONS}
+
+
+def test_a_restored_ledger_learns_what_was_spent_before_more_is(tmp_path: Path, worker: AggregationWorker) -> None:
+    first = network(tmp_path, worker, rounds=4)
+    first.run()
+    assert spent(first) == {privacy_cost.added(ROUND, ROUND, 3)}
+    restored = network(tmp_path, worker, "another", rounds=3)
+    restored.run()
+    status = restored.ledgers["Org1MSP"].status("another")
+    assert (status.head.status, status.head.stopped, status.head.j) == ("finished", "privacy", 2)
+    assert spent(restored) == {privacy_cost.added(ROUND, ROUND, 5)}  # four on the ledger that is gone, and two
+
+
+def test_who_has_lost_the_file_is_asked_and_answers_once(tmp_path: Path, worker: AggregationWorker) -> None:
+    first = network(tmp_path, worker, rounds=2)
+    first.run()
+    (tmp_path / "Org1MSP" / "spent.json").unlink()
+    restored = network(tmp_path, worker, "another")
+    with restored.participant("Org1MSP") as me:
+        with pytest.raises(
+            SpentError, match=r"how much has Org1MSP spent.*The ledger says 0.00 of 3 for credit"
+        ) as asked:
+            me.run("another")
+        assert "`fabric-fl participant privacy credit --spent 0.00`" in str(asked.value.remedy)
+        (budget,) = me.spending.unknown()
+        answered = me.spending.answer(budget, 1.63)
+        assert spent_of(answered) == "1.63"
+        assert me.spending.unknown() == ()
+    restored.run()
+
+
+def test_who_has_budgets_of_an_earlier_version_begins_with_what_the_ledger_says(tmp_path: Path) -> None:
+    consortium = Consortium(tmp_path)
+    ledger = consortium.ledgers["Org1MSP"]
+    ledger.init_consortium()
+    ledger.register("Org1MSP")
+    ledger.declare_budget("credit", "3", "0.00001")
+    ledger.recall_spent("credit", ROUND)
+    file = SpentFile(tmp_path / "state" / "spent.json", tmp_path / "private")
+    told: list[str] = []
+    spending = Spending("Org1MSP", ledger, file, told.append)
+    assert [budget.purpose for budget in spending.unknown()] == ["credit"]
+    spending.recall()
+    assert (file.read(), told) == ({"credit": ROUND}, [])
+    assert file.path.stat().st_mode & 0o777 == 0o600
+
+
+def test_a_file_that_cannot_be_read_stops_and_says_what_to_do(tmp_path: Path) -> None:
+    file = SpentFile(tmp_path / "spent.json", tmp_path)
+    for text in (
+        "",
+        "{}",
+        "[]",
+        json.dumps({"schema": 2, "spent": {}}),
+        json.dumps({"schema": 1, "spent": {"a": [1]}}),
+    ):
+        file.path.write_text(text)
+        with pytest.raises(SpentError, match="cannot be read") as refused:
+            file.read()
+        assert "Put a copy of it back" in str(refused.value.remedy)
+
+
+def test_no_number_in_the_file_ever_falls(tmp_path: Path) -> None:
+    file = SpentFile(tmp_path / "spent.json", tmp_path)
+    file.keep({"credit": ROUND})
+    file.keep({"credit": (0,) * 16, "sepsis": ROUND})
+    assert file.read() == {"credit": ROUND, "sepsis": ROUND}
+
+
+@pytest.mark.parametrize("epsilon", [0.5, 1.63, 7.4])
+def test_an_epsilon_that_a_person_names_is_what_is_shown_afterwards(epsilon: float) -> None:
+    nothing = Budget("Org1MSP", "credit", "3", "0.00001", (0,) * 16)
+    told = Budget("Org1MSP", "credit", "3", "0.00001", as_told(nothing, epsilon))
+    assert spent_of(told) == f"{epsilon:.2f}"
+    assert as_told(told, epsilon / 2) == told.spent

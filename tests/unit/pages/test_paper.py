@@ -1,0 +1,82 @@
+"""`fabric-fl paper`: tables, figures and methods of a study, from committed models alone."""
+
+import base64
+import csv
+import html
+import io
+import re
+import xml.etree.ElementTree as ElementTree
+
+import pytest
+from studies import lifelines
+from studytask import ARRESTS, Study
+
+from fabric_fl.blobs import BlobReader, BlobStore
+from fabric_fl.errors import FabricFLError
+from fabric_fl.models import CommittedModels
+from fabric_fl.pages.paper import paper_of
+
+pytestmark = pytest.mark.filterwarnings("ignore")  # of lifelines
+
+
+@pytest.fixture
+def release(tmp_path, worker):
+    return lambda model: Study(tmp_path, worker, model, ARRESTS, lifelines.datasets.load_rossi())
+
+
+def written(release, tmp_path):
+    """Return the folder's files as somebody reads them who has no data and no part in the study."""
+    reader = BlobReader(BlobStore(tmp_path / "reader"), release.consortium.stores)
+    ledger = release.consortium.ledgers["Org2MSP"]
+    return paper_of(ledger, "release", lambda task: CommittedModels(ledger, reader, task)).contents()
+
+
+def test_a_reader_of_the_ledger_writes_all_that_a_journal_asks_for(release, tmp_path):
+    study = release("{kind: logistic, columns: [fin, age, prio]}")
+    study.create()
+    study.run()
+    files = written(study, tmp_path)
+    page = html.unescape(files["paper.html"]).replace("\N{NO-BREAK SPACE}", " ")
+
+    assert set(files) == {
+        *("paper.html", "flow.csv", "people.csv", "ratios.csv", "variables.csv", "covariance.csv"),
+        *("figure-1.svg", "figure-2.svg"),
+    }
+    assert re.search(r">prio</th>\s*<td[^>]*>1\.\d+ \(1\.\d+ to 1\.\d+\)</td>", page)
+    assert re.search(r">records of 3 organisations</th>\s*<td[^>]*>432</td>", page)
+    assert "Logistic regression with a level for each organisation, over the records of three organisations" in page
+    assert "organisations recomputed each round (model SHA-256 " in page
+    assert "is not proven." in page
+    assert "No earlier study has read these organisations' tables." in page  # counting is none
+    assert "Org1MSP, Org2MSP and Org3MSP analysed their records together" in page
+    assert "Each result is at equal values of the others: fin, age and prio." in page
+    assert "No record was left out for lack of a value." in page
+    rows = list(csv.DictReader(io.StringIO(files["ratios.csv"].removeprefix("\ufeff"))))
+    assert {"coefficient", "standard_error", "crude", "organisations_p"} <= rows[1].keys()
+    for name, text in files.items():
+        if name.endswith(".svg"):
+            ElementTree.fromstring(text)
+            assert base64.b64encode(text.encode()).decode() in page  # it stays when the page is sent alone
+
+
+def test_those_who_took_part_are_described_without_another_sum(release, tmp_path):
+    """Means, deviations and shares are those of the pooled records, which nobody has."""
+    study = release("{kind: cox, time: week, columns: [fin, age, prio]}")
+    study.create()
+    study.run()
+    told = dict(list(csv.reader(io.StringIO(written(study, tmp_path)["people.csv"])))[1:])
+
+    people = study.people
+    for name, unit in (("age", "age, years"), ("prio", "prio")):
+        mean, deviation = told[unit].removesuffix(")").split(" (")
+        assert float(mean) == pytest.approx(people[name].mean(), abs=0.006)
+        assert float(deviation) == pytest.approx(people[name].std(), abs=0.006)
+    assert told["fin: yes"] == f"{people.fin.sum()} ({100 * people.fin.mean():.1f} %)"
+    assert told["arrest: yes"] == f"{people.arrest.sum()} ({100 * people.arrest.mean():.1f} %)"
+
+
+def test_a_study_without_a_table_has_no_paper(release, tmp_path):
+    study = release("{kind: cox, time: week, columns: [fin, age, prio]}")
+    study.create()
+    with pytest.raises(FabricFLError, match="release has no table yet"):
+        written(study, tmp_path)

@@ -20,6 +20,7 @@ from fabric_fl.analyses.columns import Factor, Predictors, Term, levels, predict
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.sums import Integers
 from fabric_fl.data.block import Mask
+from fabric_fl.data.distinct import distinct
 from fabric_fl.data.schema import Category
 from fabric_fl.data.table import Table
 from fabric_fl.data.terms import Terms
@@ -257,6 +258,17 @@ def _parts(factor: Factor) -> Iterator[Factor]:
             yield Factor(column, "missing")
 
 
+def _most_common(numbers: npt.NDArray[np.float64], term: Term, table: Table) -> float:
+    """Return the most common of a term's numbers, and the lowest if several are equally common."""
+    if len(term.factors) == 1:  # The numbers follow from one column's integers, which can be counted without sorting.
+        column = distinct(table.values[term.factors[0].column.name])
+        values, places = np.unique(numbers[column.rows], return_inverse=True)
+        counts = np.bincount(places, column.counts)
+    else:
+        values, counts = np.unique(numbers, return_counts=True)
+    return float(values[counts.argmax()])
+
+
 def _groups(term: Term, table: Table) -> Iterator[tuple[str, Mask]]:
     """Yield whom a column of numbers tells apart: the last group has what its name says."""
     marks = [factor for factor in term.factors if factor.kind != "number"]
@@ -266,8 +278,7 @@ def _groups(term: Term, table: Table) -> Iterator[tuple[str, Mask]]:
     if len(marks) < len(term.factors):
         numbers = Predictors((Term(tuple(factor for factor in term.factors if factor.kind == "number")),))
         known = numbers.matrix(table)[:, 0]
-        kinds, counts = np.unique(known, return_counts=True)
-        differs = known != kinds[counts.argmax()]
+        differs = known != _most_common(known, numbers.terms[0], table)
         label = f"{numbers.terms[0].name} differs"
     for sides in product((False, True), repeat=len(marks)):
         chosen = differs.copy()

@@ -29,6 +29,7 @@ import numpy.typing as npt
 
 from fabric_fl.data import Table, Terms
 from fabric_fl.data.block import Mask, missing_in
+from fabric_fl.data.distinct import distinct
 from fabric_fl.data.schema import Category, Column, Number
 from fabric_fl.data.words import heading
 from fabric_fl.learning.arrays import Array
@@ -64,7 +65,7 @@ class Keyed:
     def column(self, column: Column, table: Table) -> Hashes:
         """Return a hash of each record's value in a column; equal values have the same in every study."""
         values = table.values[column.name]
-        kinds, places = np.unique(values, return_inverse=True)
+        kinds, _, _, places = distinct(values)
         words = (_word(column, value) if value != missing_in(values) else "" for value in kinds.tolist())
         name = heading(column.name)
         return np.array([self.of(name, column.kind, word) for word in words], np.uint64)[places]

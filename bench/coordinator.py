@@ -22,8 +22,8 @@ from fabric_fl.ledger.mirror import Call, CopiedBlock, Mirror
 from fabric_fl.pages.home import home_route
 from fabric_fl.pages.members import member_routes
 from fabric_fl.pages.organisation import Organisation
-from fabric_fl.pages.pages import Pages
 from fabric_fl.pages.service import Service
+from fabric_fl.pages.site import Pages
 from fl_chaincode.caller import Caller
 from fl_chaincode.codec import Record
 from fl_chaincode.records import (

@@ -21,6 +21,7 @@ MOVED = {
     "fabric_fl.coordinator.reports": "fabric_fl.pages.reports",
     "fabric_fl.coordinator.tables": "fabric_fl.pages.tables",
     "fabric_fl.coordinator.web": "fabric_fl.pages",
+    "fabric_fl.coordinator.web.pages": "fabric_fl.pages.site",
     "fabric_fl.crossing": "fabric_fl.analyses.linked",
     "fabric_fl.data.problem": "fabric_fl.data.errors",
     "fabric_fl.devnet": "hlf.devnet",

@@ -32,12 +32,12 @@ from fabric_fl.pages.metrics import metrics
 from fabric_fl.pages.news import changes
 from fabric_fl.pages.organisation import Organisation
 from fabric_fl.pages.ourdata import data_routes
-from fabric_fl.pages.pages import Pages
 from fabric_fl.pages.part import Participating, part_routes
 from fabric_fl.pages.people import People
 from fabric_fl.pages.proof import proof_routes
 from fabric_fl.pages.rendering import STATIC
 from fabric_fl.pages.service import Service, status_of
+from fabric_fl.pages.site import Pages
 
 
 def create_app(

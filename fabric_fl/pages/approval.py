@@ -17,12 +17,12 @@ from fabric_fl.desk.people import APPROVER, DATA_MANAGER
 from fabric_fl.explain.leaving import REFUSED, TAKEN_BACK
 from fabric_fl.pages.door import Rules, posted
 from fabric_fl.pages.organisation import Organisation
-from fabric_fl.pages.pages import Pages, logged_in
 from fabric_fl.pages.part import Participating
 from fabric_fl.pages.people import People, Person
 from fabric_fl.pages.rendering import environment
 from fabric_fl.pages.roles import for_role, held
 from fabric_fl.pages.service import Service
+from fabric_fl.pages.site import Pages, logged_in
 
 
 def approval_routes(

@@ -33,7 +33,6 @@ from fabric_fl.ledger.mirror import Reading
 from fabric_fl.ledger.names import in_words
 from fabric_fl.pages.door import form
 from fabric_fl.pages.organisation import Organisation
-from fabric_fl.pages.pages import Pages, logged_in
 from fabric_fl.pages.part import Participating
 from fabric_fl.pages.proposals import Verdict, judge
 from fabric_fl.pages.rendering import Remembered
@@ -41,6 +40,7 @@ from fabric_fl.pages.reports import has_ended, members
 from fabric_fl.pages.reports.records import find
 from fabric_fl.pages.roles import for_role, held, require_signing
 from fabric_fl.pages.service import CopyMissing, Service
+from fabric_fl.pages.site import Pages, logged_in
 from fabric_fl.questions.questions import Said, Understood, task_file, understand
 from fabric_fl.questions.taskfile import TaskDraft, read_task_file
 from fl_chaincode.groups import LEAST

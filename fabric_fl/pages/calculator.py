@@ -22,10 +22,10 @@ from fabric_fl.ledger.mirror import Reading, mirrored_ledger
 from fabric_fl.ledger.names import capitalised
 from fabric_fl.pages.alone import alone, embedded
 from fabric_fl.pages.organisation import Organisation
-from fabric_fl.pages.pages import Pages
 from fabric_fl.pages.reports import number_to_use
 from fabric_fl.pages.reports.records import needed
 from fabric_fl.pages.service import Service
+from fabric_fl.pages.site import Pages
 from fl_chaincode.records import Model, Task, Validation
 
 

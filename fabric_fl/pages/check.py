@@ -28,11 +28,11 @@ from fabric_fl.ledger.mirror import mirrored_ledger
 from fabric_fl.pages import reports
 from fabric_fl.pages.door import posted
 from fabric_fl.pages.organisation import Organisation
-from fabric_fl.pages.pages import Pages, logged_in
 from fabric_fl.pages.part import said
 from fabric_fl.pages.reports.records import needed
 from fabric_fl.pages.roles import for_role, held, require_signing
 from fabric_fl.pages.service import Service
+from fabric_fl.pages.site import Pages, logged_in
 from fl_chaincode.records import Model, Task
 
 

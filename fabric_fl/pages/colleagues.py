@@ -17,9 +17,9 @@ from fabric_fl.desk.people import ADMINISTRATOR, APPROVER, INVITED_SECONDS, READ
 from fabric_fl.pages import passkeys
 from fabric_fl.pages.door import Rules, posted
 from fabric_fl.pages.login import invitation_path
-from fabric_fl.pages.pages import Pages, logged_in
 from fabric_fl.pages.people import People
 from fabric_fl.pages.roles import for_role
+from fabric_fl.pages.site import Pages, logged_in
 
 _LOGGED = 30
 MAY = {

@@ -25,12 +25,12 @@ from fabric_fl.desk.people import ASKER
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.mirror import Reading
 from fabric_fl.pages.organisation import Organisation
-from fabric_fl.pages.pages import Pages
 from fabric_fl.pages.proposals import IMAGES, TABLE, Verdict, form_of, judge, packed, proposal
 from fabric_fl.pages.reports import members, names, voters
 from fabric_fl.pages.reports.records import find, records_under, under
 from fabric_fl.pages.roles import RoleMissing, for_role, held, require_signing
 from fabric_fl.pages.service import Service
+from fabric_fl.pages.site import Pages
 from fabric_fl.questions.drawing import drawn_validators
 from fabric_fl.questions.taskfile import TaskDraft
 from fl_chaincode.groups import LEAST

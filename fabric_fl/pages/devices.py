@@ -13,8 +13,8 @@ from starlette.routing import Route
 from fabric_fl.devices.register import Device, ago
 from fabric_fl.pages import reports
 from fabric_fl.pages.organisation import Devices, Organisation
-from fabric_fl.pages.pages import Pages
 from fabric_fl.pages.service import Service
+from fabric_fl.pages.site import Pages
 from fl_device.errors import REMEDIES
 
 _SHOWN = 500

@@ -11,8 +11,8 @@ from fabric_fl.desk.files import FileRefused, Files
 from fabric_fl.desk.folder import Desk
 from fabric_fl.desk.people import ASKER, DATA_MANAGER
 from fabric_fl.pages.door import TABLES
-from fabric_fl.pages.pages import person
 from fabric_fl.pages.roles import for_role
+from fabric_fl.pages.site import person
 
 _STATUS = {"FL-FILE-SIZE": 413, "FL-FILE-BUSY": 409, "FL-FILE-FULL": 507}
 

@@ -20,10 +20,10 @@ from fabric_fl.explain.outcome import terms_of
 from fabric_fl.ledger.mirror import Reading
 from fabric_fl.pages import reports
 from fabric_fl.pages.organisation import Organisation
-from fabric_fl.pages.pages import Pages, person
 from fabric_fl.pages.reports.records import find, find_record, needed_record
 from fabric_fl.pages.roles import held
 from fabric_fl.pages.service import Service
+from fabric_fl.pages.site import Pages, person
 from fl_chaincode.records import RUNNING, Head, Task
 
 _LOOKED_AT = 12

@@ -30,8 +30,8 @@ from fl_chaincode.records import Motion, Participant, Task
 if TYPE_CHECKING:
     from fabric_fl.ledger.mirror import Reading
     from fabric_fl.pages.organisation import Organisation
-    from fabric_fl.pages.pages import Pages
     from fabric_fl.pages.service import Service
+    from fabric_fl.pages.site import Pages
 
 _LARGEST = 64 * 1024
 """Bytes of a newcomer's file at most."""

@@ -16,8 +16,8 @@ from fabric_fl.desk.people import too_old
 from fabric_fl.errors import FabricFLError
 from fabric_fl.pages import passkeys
 from fabric_fl.pages.door import Rules, cookie_name, local_user, posted
-from fabric_fl.pages.pages import Pages
 from fabric_fl.pages.people import SESSION_SECONDS, People
+from fabric_fl.pages.site import Pages
 from fabric_fl.pages.tickets import LoginError
 
 

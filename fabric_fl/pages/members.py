@@ -15,8 +15,8 @@ from fabric_fl.ledger.mirror import Reading, mirrored_ledger
 from fabric_fl.pages import reports
 from fabric_fl.pages.decisions import OWN_STORE
 from fabric_fl.pages.organisation import Organisation
-from fabric_fl.pages.pages import Pages
 from fabric_fl.pages.service import Service
+from fabric_fl.pages.site import Pages
 from fl_chaincode.records import ACTIVE, ADD, REINSTATE, REMOVE, SUSPEND, WITHDRAWN
 
 

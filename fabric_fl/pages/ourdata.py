@@ -22,9 +22,9 @@ from fabric_fl.explain.duties import revoke
 from fabric_fl.ledger.mirror import Reading, mirrored_ledger
 from fabric_fl.pages.decisions import Buttons, Decision, Given
 from fabric_fl.pages.organisation import Organisation
-from fabric_fl.pages.pages import Pages
 from fabric_fl.pages.roles import for_role, held
 from fabric_fl.pages.service import Service
+from fabric_fl.pages.site import Pages
 from fl_chaincode.codec import Record
 from fl_chaincode.records import Declaration
 

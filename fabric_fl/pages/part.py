@@ -40,11 +40,11 @@ from fabric_fl.ledger.waiting import missing
 from fabric_fl.pages import reports
 from fabric_fl.pages.door import posted
 from fabric_fl.pages.organisation import Organisation
-from fabric_fl.pages.pages import Pages, logged_in
 from fabric_fl.pages.rendering import Remembered
 from fabric_fl.pages.reports.records import find, needed
 from fabric_fl.pages.roles import for_role, require_signing
 from fabric_fl.pages.service import Service
+from fabric_fl.pages.site import Pages, logged_in
 from fl_chaincode.records import Head, Task
 from hlf.profile import ParticipantFile
 

@@ -19,9 +19,9 @@ from starlette.routing import Route
 from fabric_fl.errors import FabricFLError
 from fabric_fl.pages.door import posted
 from fabric_fl.pages.organisation import Organisation, Recomputed
-from fabric_fl.pages.pages import Pages, person
 from fabric_fl.pages.reports.records import needed, needed_record
 from fabric_fl.pages.service import Service
+from fabric_fl.pages.site import Pages, person
 from fl_chaincode.records import Head, Round, Task
 
 _log = logging.getLogger(__name__)

@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Hashable
+from dataclasses import dataclass, fields
 from pathlib import Path
-from typing import Any
+from typing import Any, ClassVar
 
 import jinja2
 from markupsafe import Markup
@@ -19,6 +20,21 @@ from fabric_fl.pages import words
 
 _FOLDER = Path(__file__).parent
 STATIC = _FOLDER / "static"
+
+
+@dataclass(frozen=True)
+class Page:
+    """What one page shows. Its template can use these fields and those of `site.Frame`, and nothing else.
+
+    Each page is a frozen dataclass that names its template and has a docstring below each field. A test compares
+    the fields with the names that the template uses.
+    """
+
+    template: ClassVar[str]
+
+    def values(self) -> dict[str, Any]:
+        """Return the fields by name."""
+        return {field.name: getattr(self, field.name) for field in fields(self)}
 
 
 def environment() -> jinja2.Environment:

@@ -38,7 +38,7 @@ from fabric_fl.pages.downloads import file_name
 from fabric_fl.pages.organisation import Organisation
 from fabric_fl.pages.people import Person
 from fabric_fl.pages.plot import contribution_plot, plots
-from fabric_fl.pages.rendering import Remembered, environment
+from fabric_fl.pages.rendering import Page, Remembered, environment
 from fabric_fl.pages.reports.records import find, find_record, needed, needed_record
 from fabric_fl.pages.results import KindResult, KindResults, use_command
 from fabric_fl.pages.service import CopyMissing, Service
@@ -85,6 +85,10 @@ class Pages:
             self.page("/todo", "todo.html", self._todo),
             self.page("/tokens", "tokens.html", self._tokens),
         ]
+
+    def show(self, request: Request, page: Page, status: int = 200) -> Response:
+        """Return a page inside the frame that all pages share."""
+        return HTMLResponse(self.render(page.template, request, page.values()), status)
 
     def render(self, template: str, request: Request, values: dict[str, Any]) -> str:
         """Return a page with what all pages share."""

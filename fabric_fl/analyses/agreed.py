@@ -33,10 +33,10 @@ from fabric_fl.analyses.crude import Alone, Crude
 from fabric_fl.analyses.design import KEPT, Design, Verdicts
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.examined import Examined
-from fabric_fl.analyses.likelihood import COX, LINEAR, LOGISTIC, POISSON
+from fabric_fl.analyses.likelihood import COX, LINEAR, LOGISTIC, POISSON, check_answer
 from fabric_fl.analyses.options import Options
-from fabric_fl.analyses.regression import STEP, check_answer, sweep
-from fabric_fl.analyses.study import Model
+from fabric_fl.analyses.study import STEP, Model
+from fabric_fl.analyses.sweep import sweep
 from fabric_fl.data.block import Mask
 
 VERSION = 2

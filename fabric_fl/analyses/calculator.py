@@ -14,9 +14,9 @@ from typing import Any
 
 from fabric_fl.analyses.columns import Factor, Predictors
 from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.first.regression import Regression
 from fabric_fl.analyses.fitted import fit_of
 from fabric_fl.analyses.likelihood import COX, LINEAR, LOGISTIC, POISSON
-from fabric_fl.analyses.regression import Regression
 from fabric_fl.analyses.rounds import Rounds
 from fabric_fl.analyses.study import Model, Study
 from fabric_fl.analyses.trees import BITS, Grown, Trees

@@ -19,6 +19,7 @@ import numpy.typing as npt
 
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.data.block import Mask, missing_in
+from fabric_fl.data.counts import Counts
 from fabric_fl.data.schema import Category, Column, Number
 from fabric_fl.data.table import Table
 from fabric_fl.data.terms import Terms
@@ -304,3 +305,9 @@ def _group_of_each(table: Table, column: Column) -> npt.NDArray[np.int64]:
     values = table.values[column.name]
     missing = values == missing_in(values)
     return np.where(missing, 0, 1 + (values.astype(np.int64) if levels(column) else 0))
+
+
+def how_many(counts: Counts, factor: Factor) -> int:
+    """Return how many were counted who have a level, or lack a value."""
+    told = counts[factor.column.name]
+    return told[0] if factor.kind == "missing" else told[len(told) - levels(factor.column) + factor.level]

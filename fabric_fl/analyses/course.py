@@ -18,7 +18,7 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.analyses.columns import Float64
-from fabric_fl.analyses.regression import sweep
+from fabric_fl.analyses.sweep import sweep
 
 COUNTS, FIRST, FIT, CHECKS, AGAIN, STOPPED = range(6)
 """What a round opens: counts; the sums without any column; those of a further point; checks. AGAIN repeats the last

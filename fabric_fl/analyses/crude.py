@@ -15,7 +15,7 @@ import numpy as np
 from fabric_fl.analyses.alike import Reader
 from fabric_fl.analyses.columns import Float64
 from fabric_fl.analyses.course import SETTLED, Course, Opened, following
-from fabric_fl.analyses.regression import sweep
+from fabric_fl.analyses.sweep import sweep
 
 _NEAR = 1e-2
 """By so many standard errors the last step may move a ratio that is told: a further one would move it by the square."""

@@ -19,10 +19,10 @@ from fabric_fl.analyses.apart import People
 from fabric_fl.analyses.columns import Factor, Float64, complete
 from fabric_fl.analyses.design import BASE, KEPT, Design, Verdicts
 from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.first.survival import Survival
 from fabric_fl.analyses.options import Options
 from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.study import Model, Study, too_few
-from fabric_fl.analyses.survival import Survival
 from fabric_fl.data.block import Integers, missing_in
 from fabric_fl.data.schema import Column, Number
 from fabric_fl.data.table import Table

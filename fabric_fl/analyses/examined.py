@@ -24,7 +24,7 @@ from fabric_fl.analyses.columns import Float64, Predictors
 from fabric_fl.analyses.home import Records, added_up, checked, expected
 from fabric_fl.analyses.joining import joined
 from fabric_fl.analyses.likelihood import COX, LINEAR, LOGISTIC, over_time
-from fabric_fl.analyses.regression import sweep
+from fabric_fl.analyses.sweep import sweep
 
 RANGES = 50
 """Of risk, each as wide as the others."""

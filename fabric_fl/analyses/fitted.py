@@ -16,8 +16,7 @@ from fabric_fl.analyses.course import Course
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.examined import Examined
 from fabric_fl.analyses.home import Checks
-from fabric_fl.analyses.likelihood import COX, LINEAR
-from fabric_fl.analyses.regression import normal_likelihood
+from fabric_fl.analyses.likelihood import COX, LINEAR, normal_likelihood
 from fabric_fl.analyses.study import Model
 
 

@@ -24,11 +24,7 @@ from fabric_fl.analyses.columns import Float64
 from fabric_fl.analyses.curves import Grouped
 from fabric_fl.analyses.design import Design
 from fabric_fl.analyses.distributions import chi_squared_p
-from fabric_fl.analyses.options import Options
-from fabric_fl.analyses.regression import sweep
-from fabric_fl.analyses.report import Report, counted, equals_p
-from fabric_fl.analyses.study import Model, too_few
-from fabric_fl.analyses.survival import (
+from fabric_fl.analyses.kaplanmeier import (
     Counts,
     cells_told,
     differences,
@@ -38,6 +34,10 @@ from fabric_fl.analyses.survival import (
     shares,
     time_and_groups,
 )
+from fabric_fl.analyses.options import Options
+from fabric_fl.analyses.report import Report, counted, equals_p
+from fabric_fl.analyses.study import Model, too_few
+from fabric_fl.analyses.sweep import sweep
 from fabric_fl.data.schema import CELLS, Column
 from fabric_fl.data.table import Table
 from fabric_fl.data.threes import running

@@ -18,6 +18,9 @@ from dataclasses import dataclass
 import numpy as np
 import numpy.typing as npt
 
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.data.schema import Column, Number, Schema, YesNo
+
 Float64 = npt.NDArray[np.float64]
 
 LINEAR, LOGISTIC, POISSON, COX = "linear", "logistic", "poisson", "cox"
@@ -199,3 +202,27 @@ def _partial(x: Float64, time: Float64, event: npt.NDArray[np.bool_], predicted:
     residual = risk[:, np.newaxis] * means_later - x * weight[:, np.newaxis]
     residual[deaths] += x[deaths] - np.add.reduceat(means, first, axis=0)[place] / ties[place][:, np.newaxis]
     return Sums(information, slope, residual.T @ residual, likelihood), residual
+
+
+def check_answer(kind: str, target: Column, time: str | None, schema: Schema) -> None:
+    """Refuse a target or a time that a kind of regression cannot have.
+
+    Raises:
+        StudyError: It says what the kind needs.
+    """
+    wanted = {LINEAR: Number, POISSON: Number}.get(kind, YesNo)
+    if not isinstance(target, wanted):
+        noun = "a number" if wanted is Number else "yes or no"
+        raise StudyError(f"the target {target.name} is of the kind {target.kind}; {kind} needs {noun}")
+    if kind == POISSON and isinstance(target, Number) and (target.decimals or float(target.low) < 0):
+        raise StudyError(f"the target {target.name} is not a count: poisson needs whole numbers from 0")
+    if kind == COX and time is None:
+        raise StudyError("cox needs `time`, the column with the time until the event or the end of observation")
+    known = {column.name: column for column in schema.features}
+    if time is not None and not isinstance(known.get(time), Number):
+        raise StudyError(f"time is {time!r}; expected a number among the schema's columns")
+
+
+def normal_likelihood(squares: float, records: int) -> float:
+    """Return the log-likelihood of normal residuals with this sum of squares."""
+    return -records / 2 * (math.log(2 * math.pi * squares / records) + 1) if squares > 0 else math.inf

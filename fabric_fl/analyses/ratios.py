@@ -10,11 +10,11 @@ import numpy as np
 
 from fabric_fl.analyses.agreed import Agreed
 from fabric_fl.analyses.characteristics import characteristics
-from fabric_fl.analyses.coefficients import cell, effect, exponential, prediction
 from fabric_fl.analyses.columns import Factor, Float64, Predictors, Term, level_name
 from fabric_fl.analyses.contrasts import Row
 from fabric_fl.analyses.distributions import chi_squared_p, f_p, normal_p, quantile, t_p
 from fabric_fl.analyses.fitted import Fit, fit_of
+from fabric_fl.analyses.formula import cell, effect, exponential, prediction
 from fabric_fl.analyses.holds import area, between_p, calibration, time_tests
 from fabric_fl.analyses.likelihood import COX, LINEAR, LOGISTIC, POISSON
 from fabric_fl.analyses.report import Report, counted, equals_p, measured, p_value, ratio

@@ -12,18 +12,19 @@ from typing import Any
 from fabric_fl.analyses.curves import Curves
 from fabric_fl.analyses.describe import Description
 from fabric_fl.analyses.described import summed_rows
+from fabric_fl.analyses.first.regression import Regression
+from fabric_fl.analyses.first.summary import Summary
+from fabric_fl.analyses.first.survival import Survival
 from fabric_fl.analyses.fitted import fit_of
 from fabric_fl.analyses.holds import tested_columns
+from fabric_fl.analyses.kaplanmeier import names_of
 from fabric_fl.analyses.lifetable import LifeTable
 from fabric_fl.analyses.likelihood import LINEAR
 from fabric_fl.analyses.ratios import baseline
-from fabric_fl.analyses.regression import Regression
 from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.rounds import Rounds
 from fabric_fl.analyses.scorecard import base_and_scale, places
 from fabric_fl.analyses.study import Model, Study
-from fabric_fl.analyses.summary import Summary
-from fabric_fl.analyses.survival import Survival, names_of
 from fabric_fl.analyses.trees import BITS, Trees
 from fabric_fl.data.schema import Number
 

@@ -17,7 +17,7 @@ from fabric_fl.analyses import sums
 from fabric_fl.analyses.agreed import Agreed
 from fabric_fl.analyses.alike import BITS
 from fabric_fl.analyses.apart import People
-from fabric_fl.analyses.columns import Float64, Predictors, complete, in_units
+from fabric_fl.analyses.columns import Float64, Predictors, complete, how_many, in_units
 from fabric_fl.analyses.contrasts import Row
 from fabric_fl.analyses.course import AGAIN, CHECKS, COUNTS, FIRST, FIT, Course, Opened
 from fabric_fl.analyses.crude import Crude
@@ -26,7 +26,6 @@ from fabric_fl.analyses.examined import Examined, crude_spread, examined, only
 from fabric_fl.analyses.fitted import fit_of
 from fabric_fl.analyses.home import Records, added_up, checked
 from fabric_fl.analyses.likelihood import COX, LINEAR, POISSON
-from fabric_fl.analyses.regression import how_many
 from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.study import Model, Study, too_few
 from fabric_fl.data.block import Mask

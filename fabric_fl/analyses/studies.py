@@ -33,9 +33,9 @@ OTHERS = frozenset({"keras", "numpy-mlp", "torch", "counts", "worth", "crossed-l
 """Kinds of models that fabric-fl knows and that are no studies: no package adds them."""
 
 _FIRST: Mapping[str, str] = {
-    **dict.fromkeys(("linear", "logistic", "poisson", "cox"), "fabric_fl.analyses.regression:Regression"),
-    "survival": "fabric_fl.analyses.survival:Survival",
-    "summary": "fabric_fl.analyses.summary:Summary",
+    **dict.fromkeys(("linear", "logistic", "poisson", "cox"), "fabric_fl.analyses.first.regression:Regression"),
+    "survival": "fabric_fl.analyses.first.survival:Survival",
+    "summary": "fabric_fl.analyses.first.summary:Summary",
 }
 
 

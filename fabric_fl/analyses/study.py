@@ -21,6 +21,8 @@ from fabric_fl.data.threes import Chance
 Model = npt.NDArray[Any]
 """The numbers that a round has committed: everybody's digits, `[size]`."""
 Secret = npt.NDArray[np.uint8]
+STEP = "step"
+"""The metric by which an iterating analysis ends."""
 
 
 class Study(ABC):

@@ -17,7 +17,7 @@ from fabric_fl.analyses.columns import Float64
 from fabric_fl.analyses.linked.curve import logarithm
 from fabric_fl.analyses.linked.errors import CrossingError
 from fabric_fl.analyses.linked.moves import UInt64
-from fabric_fl.analyses.regression import sweep
+from fabric_fl.analyses.sweep import sweep
 
 Int64 = npt.NDArray[np.int64]
 

@@ -9,8 +9,8 @@ from studies import lifelines, run, schema, tables_of, told_in_threes
 
 from fabric_fl.analyses.curves import Curves
 from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.first.survival import Survival
 from fabric_fl.analyses.studies import new_study, read_study
-from fabric_fl.analyses.survival import Survival
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # of the program that is compared with
 

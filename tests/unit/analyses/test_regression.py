@@ -7,7 +7,7 @@ from studies import counted, example, lifelines, pooled, raw, schema, settled, s
 
 from fabric_fl.analyses.columns import Factor
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.regression import Regression
+from fabric_fl.analyses.first.regression import Regression
 from fabric_fl.analyses.studies import read_study
 from fabric_fl.data.schema import Number
 from fabric_fl.examples.pooled import pooled_hazards

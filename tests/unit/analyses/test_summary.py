@@ -6,7 +6,7 @@ import pytest
 from studies import example, pooled, run
 
 from fabric_fl.analyses.columns import in_units
-from fabric_fl.analyses.summary import Summary
+from fabric_fl.analyses.first.summary import Summary
 
 
 def test_a_summary_is_that_of_the_pooled_table():

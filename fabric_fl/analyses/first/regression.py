@@ -5,7 +5,6 @@ sums and nothing else: the next coefficients, their errors and every test are co
 same result.
 
 References:
-    Goodnight 1979, A Tutorial on the Sweep Operator.
     Pregibon 1980, Goodness of Link Tests for Generalized Linear Models: the square of the prediction, as one more
         column, must not add anything. It is sent along, and tested by its score.
 """
@@ -18,7 +17,6 @@ from dataclasses import dataclass
 from functools import cached_property
 
 import numpy as np
-import numpy.typing as npt
 
 from fabric_fl.analyses import sums
 from fabric_fl.analyses.columns import (
@@ -26,36 +24,41 @@ from fabric_fl.analyses.columns import (
     Float64,
     Predictors,
     complete,
+    how_many,
     in_large_groups,
     in_units,
-    levels,
     predictors,
 )
 from fabric_fl.analyses.distributions import chi_squared_p
-from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.likelihood import COX, LINEAR, LOGISTIC, POISSON, Sums, generalised, partial, parts
+from fabric_fl.analyses.likelihood import (
+    COX,
+    LINEAR,
+    LOGISTIC,
+    POISSON,
+    Sums,
+    check_answer,
+    generalised,
+    normal_likelihood,
+    partial,
+    parts,
+)
 from fabric_fl.analyses.options import Options
 from fabric_fl.analyses.report import Report
-from fabric_fl.analyses.study import Model, Study, too_few
-from fabric_fl.data.counts import Counts
-from fabric_fl.data.schema import Column, Number, Schema, YesNo
+from fabric_fl.analyses.study import STEP, Model, Study, too_few
+from fabric_fl.analyses.sweep import DEPENDENT, FOLLOWS, NOTHING, sweep
 from fabric_fl.data.table import Table
 
 KINDS = (LINEAR, LOGISTIC, POISSON, COX)
 ROUNDS = 25
 """At most. A study ends earlier when no coefficient moves by a hundred-thousandth of its standard error."""
 SETTLED = 1e-5
-STEP = "step"
-"""The metric of which the stop rule speaks."""
 
 _BITS = 40  # sums are sent in steps of 2^-40
-_DEPENDENT = 1e-12  # of its own square: what is left of a column that follows from the others
-_NOTHING = 1e-8  # what rounding can leave of it, however small its square is
 _BEYOND = 30.0  # standard errors of a scaled column; no data short of separation give such
 _STUCK = 300.0  # a coefficient that grows without end stays where its error is so large
 _SCALARS = 5  # records, log-likelihood, its constant, sums of answers and of their squares
 
-EMPTY, FOLLOWS, ALIKE = "too few in it", "follows from the others", "alike"
+EMPTY, ALIKE = "too few in it", "alike"
 
 
 @dataclass(frozen=True)
@@ -270,7 +273,7 @@ class Regression(Study):
 
     def report(self, model: Model) -> Report:
         """Return the table of coefficients."""
-        from fabric_fl.analyses.coefficients import coefficients
+        from fabric_fl.analyses.first.coefficients import coefficients
 
         return coefficients(self, model)
 
@@ -342,31 +345,6 @@ class Regression(Study):
         return {"yes": yes, "no": 1 - yes}
 
 
-def check_answer(kind: str, target: Column, time: str | None, schema: Schema) -> None:
-    """Refuse a target or a time that a kind of regression cannot have.
-
-    Raises:
-        StudyError: It says what the kind needs.
-    """
-    wanted = {LINEAR: Number, POISSON: Number}.get(kind, YesNo)
-    if not isinstance(target, wanted):
-        noun = "a number" if wanted is Number else "yes or no"
-        raise StudyError(f"the target {target.name} is of the kind {target.kind}; {kind} needs {noun}")
-    if kind == POISSON and isinstance(target, Number) and (target.decimals or float(target.low) < 0):
-        raise StudyError(f"the target {target.name} is not a count: poisson needs whole numbers from 0")
-    if kind == COX and time is None:
-        raise StudyError("cox needs `time`, the column with the time until the event or the end of observation")
-    known = {column.name: column for column in schema.features}
-    if time is not None and not isinstance(known.get(time), Number):
-        raise StudyError(f"time is {time!r}; expected a number among the schema's columns")
-
-
-def how_many(counts: Counts, factor: Factor) -> int:
-    """Return how many were counted who have a level, or lack a value."""
-    told = counts[factor.column.name]
-    return told[0] if factor.kind == "missing" else told[len(told) - levels(factor.column) + factor.level]
-
-
 class _Reader:
     """Take one part of the numbers after the other."""
 
@@ -387,52 +365,13 @@ class _Reader:
         return matrix + np.triu(matrix, 1).T
 
 
-def sweep(
-    information: Float64, moved: Float64, squares: float, wanted: npt.NDArray[np.bool_] | None = None
-) -> tuple[Float64, Float64, float, npt.NDArray[np.bool_]]:
-    """Solve A·β = b, without the columns that follow from those before them.
-
-    Each operation is elementwise float64, rounded by itself, so that every machine gets the same bytes.
-
-    Args:
-        information: A, `[columns, columns]`.
-        moved: b, `[columns]`.
-        squares: The sum of squared answers.
-        wanted: Which columns to use, `[columns]`; all if None.
-
-    Returns:
-        A⁻¹, β, the sum of squares that is left, and which columns were kept; the others have zeros.
-    """
-    columns = len(moved)
-    m = np.zeros((columns + 1, columns + 1))
-    m[:columns, :columns], m[:columns, -1], m[-1, :columns], m[-1, -1] = information, moved, moved, squares
-    kept = np.zeros(columns, np.bool_)
-    for j in range(columns):
-        d = m[j, j]
-        if d <= max(_NOTHING, _DEPENDENT * information[j, j]) or (wanted is not None and not wanted[j]):
-            continue
-        kept[j] = True
-        column, row = m[:, j].copy(), m[j] / d
-        m -= column[:, np.newaxis] * row
-        m[j] = row
-        m[:, j] = -column / d
-        m[j, j] = 1 / d
-    both = kept[:, np.newaxis] & kept
-    return np.where(both, m[:columns, :columns], 0.0), np.where(kept, m[:columns, -1], 0.0), float(m[-1, -1]), kept
-
-
 def _link(whole: Float64, slope: Float64, inverse: Float64) -> float:
     """Return the p-value of the last column's score, given all others."""
     others = inverse @ whole[:-1, -1]
     variance = float(whole[-1, -1] - whole[:-1, -1] @ others)
-    if variance <= max(_NOTHING, _DEPENDENT * float(whole[-1, -1])):
+    if variance <= max(NOTHING, DEPENDENT * float(whole[-1, -1])):
         return math.nan
     return chi_squared_p(float(slope[-1] - slope[:-1] @ others) ** 2 / variance, 1)
-
-
-def normal_likelihood(squares: float, records: int) -> float:
-    """Return the log-likelihood of normal residuals with this sum of squares."""
-    return -records / 2 * (math.log(2 * math.pi * squares / records) + 1) if squares > 0 else math.inf
 
 
 def _times_log(count: float, share: float) -> float:

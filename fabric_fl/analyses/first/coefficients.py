@@ -3,21 +3,19 @@
 from __future__ import annotations
 
 import math
-import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from typing import Any
 
 import numpy.typing as npt
 
-from fabric_fl.analyses.columns import Factor, Term, level_name
+from fabric_fl.analyses.columns import Term
 from fabric_fl.analyses.distributions import chi_squared_p, f_p, normal_p, quantile, t_p
+from fabric_fl.analyses.first.regression import ALIKE, SETTLED, Fit, Regression
+from fabric_fl.analyses.formula import cell, effect, exponential, prediction
 from fabric_fl.analyses.likelihood import COX, LINEAR, LOGISTIC, POISSON
-from fabric_fl.analyses.regression import ALIKE, SETTLED, Fit, Regression
 from fabric_fl.analyses.report import Report, counted, equals_p, measured, p_value, ratio
-from fabric_fl.data.schema import Column, Number
+from fabric_fl.data.schema import Number
 
-_EFFECTS = {LINEAR: "difference", LOGISTIC: "odds ratio", POISSON: "rate ratio", COX: "hazard ratio"}
-_SPECIAL, _ESCAPED = re.compile(r"([][#@'])"), r"'\1"
 _FIELDS = ("coefficient", "standard_error", "ratio", "low", "high", "p")
 
 
@@ -35,12 +33,6 @@ def coefficients(study: Regression, model: npt.NDArray[Any]) -> Report:
         formula=_formula(study, fit),
         picture="differences" if study.kind == LINEAR else "ratios",
     )
-
-
-def effect(kind: str, target: Column) -> str:
-    """Return what a coefficient of a kind of regression is called, with the target's unit where it has one."""
-    unit = target.unit if isinstance(target, Number) and kind == LINEAR else None
-    return f"{_EFFECTS[kind]}, {unit}" if unit else _EFFECTS[kind]
 
 
 def _records(study: Regression, fit: Fit) -> Iterator[dict[str, Any]]:
@@ -71,11 +63,6 @@ def _records(study: Regression, fit: Fit) -> Iterator[dict[str, Any]]:
             **about,
             "why": None,
         }
-
-
-def exponential(value: float) -> float:
-    """Return e to this power, or the largest one that is a number."""
-    return math.exp(min(value, 700.0))
 
 
 def _reason(study: Regression, fit: Fit, index: int, term: Term) -> str:
@@ -204,22 +191,3 @@ def _formula(study: Regression, fit: Fit) -> str:
         if index not in fit.why:
             parts.append("*".join([f"{float(beta[index]):+.12g}", *map(cell, term.factors)]))
     return prediction(study.kind, study.time, parts)
-
-
-def prediction(kind: str, time: str | None, parts: Iterable[str]) -> str:
-    """Return the formula that predicts from a sum, whose parts begin with their signs."""
-    text = "".join(parts).removeprefix("+") or "0"
-    if kind == LINEAR:
-        return f"={text}"
-    if kind == LOGISTIC:
-        return f"=1/(1+EXP(-({text})))"
-    return f"=[@[{time}]]*EXP({text})" if kind == POISSON and time else f"=EXP({text})"
-
-
-def cell(factor: Factor) -> str:
-    """Return a factor as a spreadsheet computes it; in names it wants an apostrophe before some letters."""
-    place = f"[@[{_SPECIAL.sub(_ESCAPED, factor.column.name)}]]"
-    if factor.kind == "number":
-        return f'IF({place}="",{factor.center:.12g},{place})' if factor.column.flagged else place
-    level = "" if factor.kind == "missing" else level_name(factor.column, factor.level).replace('"', '""')
-    return f'({place}="{level}")'

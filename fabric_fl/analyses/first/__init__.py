@@ -1,0 +1,1 @@
+"""The first generation of analyses, whose options have no version `v`. Their tasks must stay readable."""

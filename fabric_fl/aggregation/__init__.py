@@ -3,50 +3,55 @@
 Needs numpy alone; `masking` needs cryptography as well. What a validator calls is `AggregationWorker.aggregate`.
 """
 
-from fabric_fl.aggregation.aggregator import aggregate, leave_one_out_models
-from fabric_fl.aggregation.codec import (
-    Blob,
-    MaskedBlob,
-    MaskedUpdateBlob,
-    ModelBlob,
-    StateBlob,
-    UpdateBlob,
-    UpdateHeader,
-    decode,
-    decode_masked,
-    decode_masked_update,
-    decode_model,
-    decode_state,
-    decode_update,
-    digest,
-    encode,
-    model_size,
-    update_size,
-)
-from fabric_fl.aggregation.errors import (
-    REFUSALS,
-    AggregationError,
-    BlobError,
-    MaskingError,
-    NotFiniteError,
-    WorkerError,
-)
-from fabric_fl.aggregation.files import BlobFile, read_model, read_state, write
-from fabric_fl.aggregation.ring import quantise
-from fabric_fl.aggregation.rounds import AggregationResult, RoundInputs, UpdateInput, header_of
-from fabric_fl.aggregation.rules import NormBound, Rule, robust_rule
-from fabric_fl.aggregation.steps import (
-    FedAdagrad,
-    FedAdam,
-    FedAvg,
-    FedAvgM,
-    FedYogi,
-    ServerStep,
-    server_step,
-    state_size,
-)
-from fabric_fl.aggregation.tensors import Layout, Tensors
-from fabric_fl.aggregation.worker import AggregationWorker
+from typing import TYPE_CHECKING
+
+from fabric_fl._lazy import loader
+
+if TYPE_CHECKING:
+    from fabric_fl.aggregation.aggregator import aggregate, leave_one_out_models
+    from fabric_fl.aggregation.codec import (
+        Blob,
+        MaskedBlob,
+        MaskedUpdateBlob,
+        ModelBlob,
+        StateBlob,
+        UpdateBlob,
+        UpdateHeader,
+        decode,
+        decode_masked,
+        decode_masked_update,
+        decode_model,
+        decode_state,
+        decode_update,
+        digest,
+        encode,
+        model_size,
+        update_size,
+    )
+    from fabric_fl.aggregation.errors import (
+        REFUSALS,
+        AggregationError,
+        BlobError,
+        MaskingError,
+        NotFiniteError,
+        WorkerError,
+    )
+    from fabric_fl.aggregation.files import BlobFile, read_model, read_state, write
+    from fabric_fl.aggregation.ring import quantise
+    from fabric_fl.aggregation.rounds import AggregationResult, RoundInputs, UpdateInput, header_of
+    from fabric_fl.aggregation.rules import NormBound, Rule, robust_rule
+    from fabric_fl.aggregation.steps import (
+        FedAdagrad,
+        FedAdam,
+        FedAvg,
+        FedAvgM,
+        FedYogi,
+        ServerStep,
+        server_step,
+        state_size,
+    )
+    from fabric_fl.aggregation.tensors import Layout, Tensors
+    from fabric_fl.aggregation.worker import AggregationWorker
 
 __all__ = [
     "REFUSALS",
@@ -98,3 +103,45 @@ __all__ = [
     "update_size",
     "write",
 ]
+
+__getattr__ = loader(
+    __name__,
+    {
+        **dict.fromkeys(("aggregate", "leave_one_out_models"), "aggregator"),
+        **dict.fromkeys(
+            (
+                "Blob",
+                "MaskedBlob",
+                "MaskedUpdateBlob",
+                "ModelBlob",
+                "StateBlob",
+                "UpdateBlob",
+                "UpdateHeader",
+                "decode",
+                "decode_masked",
+                "decode_masked_update",
+                "decode_model",
+                "decode_state",
+                "decode_update",
+                "digest",
+                "encode",
+                "model_size",
+                "update_size",
+            ),
+            "codec",
+        ),
+        **dict.fromkeys(
+            ("REFUSALS", "AggregationError", "BlobError", "MaskingError", "NotFiniteError", "WorkerError"), "errors"
+        ),
+        **dict.fromkeys(("BlobFile", "read_model", "read_state", "write"), "files"),
+        "quantise": "ring",
+        **dict.fromkeys(("AggregationResult", "RoundInputs", "UpdateInput", "header_of"), "rounds"),
+        **dict.fromkeys(("NormBound", "Rule", "robust_rule"), "rules"),
+        **dict.fromkeys(
+            ("FedAdagrad", "FedAdam", "FedAvg", "FedAvgM", "FedYogi", "ServerStep", "server_step", "state_size"),
+            "steps",
+        ),
+        **dict.fromkeys(("Layout", "Tensors"), "tensors"),
+        "AggregationWorker": "worker",
+    },
+)

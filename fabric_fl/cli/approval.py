@@ -12,7 +12,7 @@ from fabric_fl.cli.files import new_file, require_files
 from fabric_fl.cli.output import Output, with_output
 from fabric_fl.cli.owndata import share_or_file
 from fabric_fl.cli.session import open_session, with_profile
-from fabric_fl.explain.duties import command_line
+from fabric_fl.commandline import command_line
 
 if TYPE_CHECKING:
     from fabric_fl.data import ReadingOptions

@@ -5,13 +5,15 @@ from __future__ import annotations
 import shlex
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
 from fabric_fl.cli.output import Output, with_output
 from fabric_fl.cli.pasting import home_option
-from fabric_fl.network.fabric.channelchange import ChannelChange
+
+if TYPE_CHECKING:
+    from fabric_fl.network.fabric.channelchange import ChannelChange
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -33,7 +35,7 @@ def _with_file(command: F) -> F:
 @_with_file
 def revoke(organisation: str, enrollment_id: str, file: Path, home: Path, out: Output) -> None:
     """Revoke an identity at its CA, and propose the CA's revocation list."""
-    _write(ChannelChange(home).revoke(organisation, enrollment_id), file, out, f"an administrator of {organisation}")
+    _write(_change(home).revoke(organisation, enrollment_id), file, out, f"an administrator of {organisation}")
 
 
 @channel.command()
@@ -41,7 +43,7 @@ def revoke(organisation: str, enrollment_id: str, file: Path, home: Path, out: O
 @_with_file
 def admit(organisation: str, file: Path, home: Path, out: Output) -> None:
     """Propose ORGANISATION of consortium.yaml as a new member."""
-    _write(ChannelChange(home).admit(organisation), file, out, "administrators of a majority of the members")
+    _write(_change(home).admit(organisation), file, out, "administrators of a majority of the members")
 
 
 @channel.command()
@@ -49,7 +51,7 @@ def admit(organisation: str, file: Path, home: Path, out: Output) -> None:
 @_with_file
 def dismiss(organisation: str, file: Path, home: Path, out: Output) -> None:
     """Propose that ORGANISATION is no longer a member."""
-    _write(ChannelChange(home).dismiss(organisation), file, out, "administrators of a majority of the members")
+    _write(_change(home).dismiss(organisation), file, out, "administrators of a majority of the members")
 
 
 @channel.command("renew-orderer")
@@ -57,7 +59,13 @@ def dismiss(organisation: str, file: Path, home: Path, out: Output) -> None:
 @_with_file
 def renew_orderer(orderer: str, file: Path, home: Path, out: Output) -> None:
     """Propose the new TLS certificate of ORDERER."""
-    _write(ChannelChange(home).renew_orderer(orderer), file, out, "administrators of a majority of those who order")
+    _write(_change(home).renew_orderer(orderer), file, out, "administrators of a majority of those who order")
+
+
+def _change(home: Path) -> ChannelChange:
+    from fabric_fl.network.fabric.channelchange import ChannelChange
+
+    return ChannelChange(home)
 
 
 def _write(proposal: bytes, file: Path, out: Output, signers: str) -> None:

@@ -9,7 +9,7 @@ import click
 from fabric_fl.cli import members
 from fabric_fl.cli.output import Output, with_output
 from fabric_fl.cli.session import open_session, with_profile
-from fl_chaincode.records import MOTIONS, ON_THE_CHANNEL
+from fl_chaincode.member_records import MOTIONS, ON_THE_CHANNEL
 
 _BY_VOTES = tuple(kind for kind in MOTIONS if kind not in ON_THE_CHANNEL)
 """The others need signatures, too: `agree` and `dismiss` make them."""

@@ -301,11 +301,11 @@ def match(file: Path, task: str, reading: ReadingOptions, profile: Path, out: Ou
 
     Look at what is a guess. Once everything fits, the next file with the same headers needs no answers.
     """
+    from fabric_fl.commandline import command_line
     from fabric_fl.data import ReadingOptions
     from fabric_fl.desk.choices import Choices
     from fabric_fl.desk.folder import Desk
     from fabric_fl.desk.looking import look
-    from fabric_fl.explain.duties import command_line
     from hlf.profile import ConnectionProfile
 
     loaded, terms = ConnectionProfile.load(profile), _terms(task, profile)

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import sys
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
 from fabric_fl.cli.output import Output, with_output
 from fabric_fl.cli.pasting import home_option, with_runnable
-from fabric_fl.network.doctor import Check, examine
+
+if TYPE_CHECKING:
+    from fabric_fl.network.doctor import Check
 
 
 @click.command()
@@ -17,6 +20,8 @@ from fabric_fl.network.doctor import Check, examine
 @with_output
 def doctor(home: Path, out: Output) -> None:
     """Examine a network; exit code 1 when something is the matter."""
+    from fabric_fl.network.doctor import examine
+
     checks = []
     for check in examine(home):
         checks.append(check)

@@ -19,8 +19,8 @@ from fabric_fl.cli.output import Output, with_output
 from fabric_fl.cli.pasting import home_option
 from fabric_fl.cli.session import open_session, with_profile
 from fabric_fl.errors import FabricFLError
+from fabric_fl.network.consortium import INVITATION_DAYS
 from fabric_fl.network.home import shown
-from fabric_fl.network.invitation import DAYS
 
 if TYPE_CHECKING:
     from fabric_fl.analyses.validation import Checked
@@ -34,7 +34,9 @@ if TYPE_CHECKING:
 @click.option("--contact", default="", help="Whom the newcomer may call: a name and a number.")
 @click.option("--model", "task", help="A task whose best model they can try on their own patients; they then have it.")
 @click.option("--page", default="", help="Address of your own pages, if the newcomer can reach them: it answers there.")
-@click.option("--days", default=DAYS, show_default=True, type=click.IntRange(1, 365), help="How long it is good.")
+@click.option(
+    "--days", default=INVITATION_DAYS, show_default=True, type=click.IntRange(1, 365), help="How long it is good."
+)
 @click.option(
     "--out",
     "target",

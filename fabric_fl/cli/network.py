@@ -12,8 +12,7 @@ import click
 from fabric_fl import network as networks
 from fabric_fl.cli.output import Output, aligned, with_output
 from fabric_fl.cli.pasting import home_option, runnable, with_runnable
-from fabric_fl.network import Consortium, ExternalChaincode, NetworkStatus
-from fabric_fl.network.fabric import exchange, renewal, sharing
+from fabric_fl.network import Consortium, ExternalChaincode
 from fabric_fl.network.home import Home, shown
 from fabric_fl.network.plan import Plan, load_asked
 
@@ -168,6 +167,8 @@ def service(home: Path, out: Output) -> None:
 @with_output
 def renew(home: Path, out: Output) -> None:
     """Renew every certificate that ends within a month, while the network serves."""
+    from fabric_fl.network.fabric import renewal
+
     done = renewal.renew(home, tell=lambda line: click.echo(line, err=True))
     lines = (
         [f"Renewed: {', '.join(done.certificates)}."] if done.certificates else ["No certificate ends within a month."]
@@ -183,6 +184,8 @@ def renew(home: Path, out: Output) -> None:
 @with_output
 def share(file: Path, home: Path, out: Output) -> None:
     """Write to FILE what the other organisations' machines need of this one: certificates, never a key."""
+    from fabric_fl.network.fabric import exchange, sharing
+
     content = sharing.share(home)
     file.write_bytes(content)
     fingerprint = exchange.fingerprint(content)
@@ -212,6 +215,8 @@ def package(folder: Path, out: Output) -> None:
 @with_output
 def import_(files: tuple[Path, ...], home: Path, out: Output) -> None:
     """Take what other organisations' machines have shared; compare the fingerprints with what they say."""
+    from fabric_fl.network.fabric import exchange, sharing
+
     for file in files:
         content = file.read_bytes()
         try:
@@ -236,7 +241,7 @@ def _consortium(path: Path | None, organisations: int | None, last: Plan | None)
     return Consortium.default() if last is None else last.consortium
 
 
-def _status_record(now: NetworkStatus) -> dict[str, object]:
+def _status_record(now: networks.NetworkStatus) -> dict[str, object]:
     return {
         "home": str(now.home),
         "engine": now.plan.engine,
@@ -258,7 +263,7 @@ def _status_record(now: NetworkStatus) -> dict[str, object]:
     }
 
 
-def _print_status(now: NetworkStatus) -> None:
+def _print_status(now: networks.NetworkStatus) -> None:
     rows = [("PROCESS", "STATE", "PID", "UP", "LOG")]
     rows += [
         (

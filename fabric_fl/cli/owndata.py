@@ -8,13 +8,13 @@ from __future__ import annotations
 import json
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import Self
+from typing import TYPE_CHECKING, Self
 
-from fabric_fl.data import ReadingOptions
-from fabric_fl.desk.seen import reading_of
 from fabric_fl.errors import FabricFLError
-from fabric_fl.jobs.journal import make_folder, writing
 from hlf.machine.wholefile import PRIVATE, write_whole
+
+if TYPE_CHECKING:
+    from fabric_fl.data import ReadingOptions
 
 _FILE = "data.json"
 
@@ -41,6 +41,8 @@ class OwnData:
         Raises:
             JournalError: It cannot be written.
         """
+        from fabric_fl.jobs.journal import make_folder, writing
+
         holdout = str(self.holdout.absolute()) if isinstance(self.holdout, Path) else self.holdout
         record = {"data": str(self.data.absolute()), "holdout": holdout, "reading": asdict(self.reading)}
         record |= {"is_log": True} if self.is_log else {}
@@ -59,6 +61,8 @@ class OwnData:
     @classmethod
     def kept(cls, private: Path, task: str) -> Self | None:
         """Return what was kept for a task; None where nothing was, or it cannot be read."""
+        from fabric_fl.desk.seen import reading_of
+
         try:
             record = json.loads((private / task / _FILE).read_text(encoding="utf-8"))
             holdout = record["holdout"]
@@ -78,6 +82,8 @@ def reading_in(file: Path) -> ReadingOptions:
     Raises:
         FabricFLError: It cannot be read, or holds something else.
     """
+    from fabric_fl.desk.seen import reading_of
+
     try:
         return reading_of(json.loads(file.read_text(encoding="utf-8")))
     except (OSError, ValueError, KeyError, TypeError) as error:

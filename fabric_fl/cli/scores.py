@@ -17,7 +17,7 @@ from fabric_fl.cli.output import Output, aligned, with_decimals, with_output
 from fabric_fl.cli.pasting import runnable
 from fabric_fl.cli.session import open_session, with_profile
 from fabric_fl.cli.shapley import NEWEST, show_values
-from fabric_fl.explain.duties import command_line
+from fabric_fl.commandline import command_line
 
 if TYPE_CHECKING:
     from fabric_fl.explain.contributions import Contributions

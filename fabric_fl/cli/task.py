@@ -16,7 +16,7 @@ from fabric_fl.cli.draft import draft
 from fabric_fl.cli.output import Output, with_decimals, with_output
 from fabric_fl.cli.pasting import runnable
 from fabric_fl.cli.session import open_session, with_profile
-from fabric_fl.explain.duties import command_line
+from fabric_fl.commandline import command_line
 from fabric_fl.ledger.names import all_of
 
 if TYPE_CHECKING:
@@ -66,7 +66,6 @@ def create(file: Path, wait: bool, plain: bool, accept: bool, profile: Path, out
     from fabric_fl.coordinator import count_data, create_task
     from fabric_fl.countingtask import counting_of
     from fabric_fl.explain.budgets import noise_told
-    from fabric_fl.explain.duties import command_line
     from fabric_fl.explain.reading import who_reads
     from fabric_fl.ledger.maskedtasks import MaskedTasks
     from fabric_fl.questions.creating import checked_draft

@@ -71,7 +71,7 @@ def _own(step: Step, private: Path, profile: Path) -> Step:
     from dataclasses import replace
 
     from fabric_fl.cli.owndata import OwnData
-    from fabric_fl.explain.duties import command_line
+    from fabric_fl.commandline import command_line
 
     command = step.command
     if command.startswith("fabric-fl participant run") and step.task is not None:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from fabric_fl.commandline import command_line
 from fabric_fl.countingtask import KIND, name_of, newest_record
 from fabric_fl.data import ReadingOptions, Terms
 from fabric_fl.data.filekinds import holds_arrays
@@ -18,7 +19,6 @@ from fabric_fl.desk.folder import Desk
 from fabric_fl.desk.leaving import Leaving, leaving
 from fabric_fl.desk.people import Actor
 from fabric_fl.desk.statement import Basis, statement
-from fabric_fl.explain.duties import command_line
 from fabric_fl.explain.leaving import REFUSED
 from fabric_fl.explain.outcome import terms_of
 from fabric_fl.jobs.plan import require_plan

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
 
+from fabric_fl.commandline import command_line
 from fabric_fl.errors import FabricFLError
 from fabric_fl.explain.budgets import meaning
-from fabric_fl.explain.duties import command_line
 from fabric_fl.explain.leaving import after_revocation, after_withdrawal
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.budgets import spent_of

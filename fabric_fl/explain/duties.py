@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import json
-import shlex
 from collections.abc import Container, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any
 
+from fabric_fl.commandline import command_line
 from fabric_fl.countingtask import KIND as COUNTS
 from fabric_fl.countingtask import in_threes, main_task
 from fabric_fl.learning.kinds import kind_of
@@ -182,11 +182,6 @@ def start_button(task: str) -> Button:
 def cancel_button(task: str, text: str = "End the task") -> Button:
     """Return what asks for a task's end."""
     return Button(text, "cancel", {"task": task})
-
-
-def command_line(*words: str) -> str:
-    """Return a command that may be pasted into a shell, whatever its words hold."""
-    return shlex.join(("fabric-fl", *words))
 
 
 def run_command(task: Mapping[str, Any], me: str | None = None) -> str:

@@ -6,7 +6,8 @@ import re
 from collections.abc import Collection
 from dataclasses import replace
 
-from fabric_fl.explain.duties import Button, command_line
+from fabric_fl.commandline import command_line
+from fabric_fl.explain.duties import Button
 from fabric_fl.learning.kinds import kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.client import LONGEST_ID

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from fabric_fl.commandline import command_line
 from fabric_fl.countingtask import name_of
-from fabric_fl.explain.duties import command_line
 from fabric_fl.explain.revoked import revoked_data
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.names import capitalised, listed

@@ -1,6 +1,19 @@
 """The contract `fl` as Python functions, and the records that they answer with."""
 
-from fabric_fl.ledger.calls import Contract, LedgerFormatError, LedgerRefused
-from fabric_fl.ledger.client import ChaincodeEvents, FLLedger, TaskEvents
+from typing import TYPE_CHECKING
+
+from fabric_fl._lazy import loader
+
+if TYPE_CHECKING:
+    from fabric_fl.ledger.calls import Contract, LedgerFormatError, LedgerRefused
+    from fabric_fl.ledger.client import ChaincodeEvents, FLLedger, TaskEvents
 
 __all__ = ["ChaincodeEvents", "Contract", "FLLedger", "LedgerFormatError", "LedgerRefused", "TaskEvents"]
+
+__getattr__ = loader(
+    __name__,
+    {
+        **dict.fromkeys(("Contract", "LedgerFormatError", "LedgerRefused"), "calls"),
+        **dict.fromkeys(("ChaincodeEvents", "FLLedger", "TaskEvents"), "client"),
+    },
+)

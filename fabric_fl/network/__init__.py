@@ -1,21 +1,26 @@
 """Networks to run on: started, watched and ended the same way whatever ledger stands below."""
 
-from fabric_fl.network.consortium import Address, Batch, Consortium, Organisation, Versions
-from fabric_fl.network.consortiumfile import load_consortium
-from fabric_fl.network.errors import (
-    ConsortiumError,
-    DockerError,
-    EngineError,
-    ExchangeError,
-    NetworkChangedError,
-    NetworkError,
-    NoNetworkError,
-    NotReadyError,
-    OthersAwaitedError,
-    PortTakenError,
-)
-from fabric_fl.network.lifecycle import NetworkStatus, RunningNetwork, down, log_command, restart, status, up
-from fabric_fl.network.plan import ExternalChaincode, Plan
+from typing import TYPE_CHECKING
+
+from fabric_fl._lazy import loader
+
+if TYPE_CHECKING:
+    from fabric_fl.network.consortium import Address, Batch, Consortium, Organisation, Versions
+    from fabric_fl.network.consortiumfile import load_consortium
+    from fabric_fl.network.errors import (
+        ConsortiumError,
+        DockerError,
+        EngineError,
+        ExchangeError,
+        NetworkChangedError,
+        NetworkError,
+        NoNetworkError,
+        NotReadyError,
+        OthersAwaitedError,
+        PortTakenError,
+    )
+    from fabric_fl.network.lifecycle import NetworkStatus, RunningNetwork, down, log_command, restart, status, up
+    from fabric_fl.network.plan import ExternalChaincode, Plan
 
 __all__ = [
     "Address",
@@ -44,3 +49,30 @@ __all__ = [
     "status",
     "up",
 ]
+
+__getattr__ = loader(
+    __name__,
+    {
+        **dict.fromkeys(("Address", "Batch", "Consortium", "Organisation", "Versions"), "consortium"),
+        "load_consortium": "consortiumfile",
+        **dict.fromkeys(
+            (
+                "ConsortiumError",
+                "DockerError",
+                "EngineError",
+                "ExchangeError",
+                "NetworkChangedError",
+                "NetworkError",
+                "NoNetworkError",
+                "NotReadyError",
+                "OthersAwaitedError",
+                "PortTakenError",
+            ),
+            "errors",
+        ),
+        **dict.fromkeys(
+            ("NetworkStatus", "RunningNetwork", "down", "log_command", "restart", "status", "up"), "lifecycle"
+        ),
+        **dict.fromkeys(("ExternalChaincode", "Plan"), "plan"),
+    },
+)

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 
 from fabric_fl.errors import FabricFLError
 from fabric_fl.network import lifecycle, strangers
+from fabric_fl.network.consortium import INVITATION_DAYS
 from fabric_fl.network.consortiumfile import load_consortium, read_consortium
 from fabric_fl.network.errors import InvitationError, NetworkError
 from fabric_fl.network.fabric import exchange
@@ -27,7 +28,7 @@ from fabric_fl.network.fabric.existing import open_network
 from fabric_fl.network.fabric.signing import ChannelMembers, is_signed, part_of_newcomer, sign
 from fabric_fl.network.fabric.topology import settled
 from fabric_fl.network.home import Home, shown
-from fabric_fl.network.invitation import DAYS, Invitation, Request, may_be_sent_to
+from fabric_fl.network.invitation import Invitation, Request, may_be_sent_to
 from fabric_fl.network.memberlist import with_member, without_member, written
 from fabric_fl.network.plan import load, load_asked
 from fl_chaincode.records import ACTIVE, ADMIT, DISMISS, ON_THE_CHANNEL, Motion
@@ -111,7 +112,7 @@ class Members:
         return ChannelMembers(self._home.root)
 
     def invite(
-        self, guest: str, contact: str = "", *, days: int = DAYS, model: bytes = b"", page: str = ""
+        self, guest: str, contact: str = "", *, days: int = INVITATION_DAYS, model: bytes = b"", page: str = ""
     ) -> Invitation:
         """Return an invitation, good for one newcomer; a copy stays in the profile's folder.
 

@@ -10,6 +10,8 @@ from typing import Any, Self
 from hlf.machine.ports import free_ports
 
 ORDERER_MSP_ID = "OrdererMSP"
+INVITATION_DAYS = 14
+"""How long an invitation is valid by default."""
 CHAINCODE_NAME = r"[A-Za-z0-9]+([-_][A-Za-z0-9]+)*"
 _LABEL = r"[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
 HOST_AND_PORT = rf"(?=[^:]{{1,253}}:){_LABEL}(\.{_LABEL})*:(0|[1-9][0-9]{{0,4}})"

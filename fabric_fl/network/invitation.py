@@ -27,8 +27,6 @@ from hlf.identity import Identity, InvalidIdentity, SigningIdentity
 from hlf.machine.outside import is_here
 
 SCHEMA = 1
-DAYS = 14
-"""How long an invitation is good, unless somebody says otherwise."""
 LARGEST = 64 * 1024
 """Bytes of a request's file at most."""
 ATTACHMENT = 4096

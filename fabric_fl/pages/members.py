@@ -8,7 +8,8 @@ from typing import Any
 from starlette.requests import Request
 from starlette.routing import Route
 
-from fabric_fl.explain.duties import Button, command_line, revoke, vote
+from fabric_fl.commandline import command_line
+from fabric_fl.explain.duties import Button, revoke, vote
 from fabric_fl.explain.leaving import after_withdrawal
 from fabric_fl.explain.motions import orderers_first, question, standing
 from fabric_fl.ledger.mirror import Reading, mirrored_ledger

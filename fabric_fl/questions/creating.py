@@ -6,8 +6,8 @@ import logging
 from collections.abc import Callable
 
 from fabric_fl.blobs import BlobStore
+from fabric_fl.commandline import command_line
 from fabric_fl.explain.contributions import creation_notices
-from fabric_fl.explain.duties import command_line
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.paying import entries_covering, pay_from
 from fabric_fl.questions.hidden import require_hidden

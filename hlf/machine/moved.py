@@ -8,17 +8,22 @@ from __future__ import annotations
 import sys
 from collections.abc import Mapping, Sequence
 from importlib import import_module
-from importlib.abc import InspectLoader, Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec
 from importlib.util import find_spec
 from types import CodeType, ModuleType
+from typing import TYPE_CHECKING, cast
+
+if TYPE_CHECKING:
+    from importlib.abc import InspectLoader, Loader
 
 
-class MovedModules(MetaPathFinder, Loader):
+class MovedModules:
     """Find modules by earlier paths.
 
     Python asks it before everything else. A package that has moved knows the folder that it is in now, and Python would
     load a module from there a second time, with classes of its own.
+
+    It is a finder and a loader, but does not inherit from `importlib.abc`, whose import would delay every command.
 
     Args:
         moved: Where each module or package is now, by the path that it had.
@@ -44,7 +49,8 @@ class MovedModules(MetaPathFinder, Loader):
         spec = find_spec(present) if present is not None else None
         if spec is None:
             return None
-        return ModuleSpec(fullname, self, origin=spec.origin, is_package=spec.submodule_search_locations is not None)
+        is_package = spec.submodule_search_locations is not None
+        return ModuleSpec(fullname, cast("Loader", self), origin=spec.origin, is_package=is_package)
 
     def create_module(self, spec: ModuleSpec) -> ModuleType:
         """Return the module from its new place, for `exec_module` to put under the old name as well."""
@@ -62,8 +68,7 @@ class MovedModules(MetaPathFinder, Loader):
         """Return what ``python -m`` runs."""
         spec = find_spec(self._present(fullname))
         assert spec is not None
-        assert isinstance(spec.loader, InspectLoader)
-        return spec.loader.get_code(spec.name)
+        return cast("InspectLoader", spec.loader).get_code(spec.name)
 
     def _present(self, name: str) -> str:
         present = self.present(name)

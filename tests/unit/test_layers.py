@@ -155,3 +155,16 @@ def test_only_the_coordinators_own_command_loads_what_its_pages_need() -> None:
     assert "fabric_fl.questions.creating" in loaded
     extra = ("fastapi", "pydantic", "jinja2", "prometheus_client", "fabric_fl.pages")
     assert [name for name in loaded if name.startswith(extra)] == []
+
+
+def test_the_help_of_every_command_loads_no_slow_library() -> None:
+    program = (
+        "import sys, click; from fabric_fl.cli import main; context = click.Context(main); "
+        "[main.get_command(context, name).get_help(context) for name in main.list_commands(context)]; "
+        "print(*sys.modules)"
+    )
+
+    loaded = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout.split()
+
+    assert "fabric_fl.cli.network" in loaded
+    assert {"grpc", "numpy", "cryptography", "google.protobuf", "yaml", "asyncio"} & set(loaded) == set()

@@ -43,8 +43,8 @@ def problems_of(ledger: FLLedger, msp_id: str, folder: Path, private: Path) -> I
         folder: Its folder, for `--profile`.
         private: Its private folder. A job that has never run from this folder is not reported.
     """
+    from fabric_fl.commandline import command_line
     from fabric_fl.countingtask import is_beside, name_of
-    from fabric_fl.explain.duties import command_line
     from fabric_fl.jobs.job import runs
     from fabric_fl.jobs.lastword import said
     from fabric_fl.ledger.waiting import declined, stopped, who_left

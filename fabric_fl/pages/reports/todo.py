@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import time
 
-from fabric_fl.explain.duties import Duty, command_line, duty_of, invited
+from fabric_fl.commandline import command_line
+from fabric_fl.explain.duties import Duty, duty_of, invited
 from fabric_fl.explain.leaving import who_left
 from fabric_fl.explain.nextstep import Step, next_steps
 from fabric_fl.ledger.mirror import Reading, mirrored_ledger

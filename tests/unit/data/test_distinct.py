@@ -21,8 +21,8 @@ def test_counting_agrees_with_sorting_also_with_missing_and_extreme_values(kind)
     for given in columns(kind):
         column = np.array(given, kind)
         values, places, counts = np.unique(column, return_inverse=True, return_counts=True)
-        found = distinct(column)
-        assert found.values.dtype == kind
-        assert found.values.tolist() == column[found.rows].tolist() == values.tolist()
-        assert found.counts.tolist() == counts.tolist()
-        assert found.places.tolist() == places.tolist()
+        counted = distinct(column)
+        assert counted.values.dtype == kind
+        assert counted.values.tolist() == column[counted.rows].tolist() == values.tolist()
+        assert counted.counts.tolist() == counts.tolist()
+        assert counted.places.tolist() == places.tolist()

@@ -11,6 +11,7 @@ from typing import Any
 from hlf.machine.strictyaml import Field
 
 _LINE, _TEXT = r"[^\x00-\x1f\x7f]{1,300}", r"[^\x00-\x09\x0b-\x1f\x7f]{1,2000}"
+_ID = r"[a-z0-9][a-z0-9-]{0,62}"
 
 
 @dataclass(frozen=True)
@@ -25,6 +26,7 @@ class Plan:
         trial: Whether that column was given by lot.
         until: The last day on which somebody joins who has not yet, as 2026-01-31; "" for any day.
         message: What the sponsor writes to the others.
+        replaces: The ID of an earlier question that this one corrects. It counts only if both have the same creator.
     """
 
     question: str
@@ -34,6 +36,7 @@ class Plan:
     until: str = ""
     message: str = ""
     curves: Mapping[str, Any] = field(default_factory=dict)
+    replaces: str = ""
 
     @property
     def has_lapsed(self) -> bool:
@@ -45,6 +48,7 @@ class Plan:
         """Return its fields as a task file has them, without those that say nothing."""
         said = {"question": self.question, "model": dict(self.model), "about": self.about, "trial": self.trial}
         said |= {"until": self.until, "message": self.message, "curves": dict(self.curves)}
+        said |= {"replaces": self.replaces}
         return {name: value for name, value in said.items() if value}
 
 
@@ -54,7 +58,7 @@ def plan_of(place: Field) -> Plan:
     Raises:
         Exception: As reading a field raises it; it names the field.
     """
-    fields = place.mapping(("question",), ("model", "about", "trial", "until", "message", "curves"))
+    fields = place.mapping(("question",), ("model", "about", "trial", "until", "message", "curves", "replaces"))
     trial = "trial" in fields and fields["trial"].boolean()
     if trial and "about" not in fields:
         raise fields["trial"].error("say with `about` which column was given by lot")
@@ -69,6 +73,7 @@ def plan_of(place: Field) -> Plan:
         until=until,
         message=fields["message"].string(_TEXT, "a text of up to 2,000 letters") if "message" in fields else "",
         curves=_curves(fields["curves"]) if "curves" in fields else {},
+        replaces=fields["replaces"].string(_ID, "the ID of an earlier question") if "replaces" in fields else "",
     )
 
 

@@ -1,4 +1,4 @@
-"""`python -m bench.privacy`: what updates and sums of updates give away. The tables stand in docs/privacy.md.
+"""`python -m bench.privacy`: what updates and sums of updates give away. See docs/privacy-details.md.
 
 The first layer of a dense network gives its input away: after one step on one patient, each of its weights has changed
 by the patient's measurement times the change of the bias beside it (Phong et al. 2018). What is recovered is compared

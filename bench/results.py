@@ -17,29 +17,18 @@ ROOT = Path(__file__).parent.parent
 PAGE = ROOT / "docs" / "measured.md"
 _WRITTEN = tuple(f":!{path.relative_to(ROOT)}" for path in (FILE, PAGE))  # by the parts before
 _MARKS = ("<!-- bench -->\n", "<!-- /bench -->")
-_SHOWN = (  # on the page beside what has a target
-    "submit to commit",
-    "Fabric: submit to commit",
-    "Fabric, a block every 0.5 s: submit to commit",
-    *(
-        f"Fabric: {phase} of a round, 0.1 MB"
-        for phase in ("train", "submit", "reveal", "aggregate", "attest", "commit")
-    ),
-    *(f"devnet: processor time of a round for each of {count} organisations" for count in (3, 8, 16, 32, 64)),
-    *(f"Fabric: processor time of a round for each of {count} organisations, 0.1 MB" for count in (3, 8)),
-    "devnet: 32 clients, 3 organisations",
-    "processor time of a transaction: contract in devnet / in processes",
-    *(
-        f"devices: {what}, {size} MB"
-        for size in (0.1, 1, 10)
-        for what in ("processor time of the service for each", "peak memory of the service")
-    ),
-    *(f"fetched in a round by {count} validators" for count in (7, 64)),
-    *(
-        f"{what} of a participant, data from {where}"
-        for what in ("peak", "processor time")
-        for where in ("memory", "files")
-    ),
+_SHOWN = (  # the rows of the page
+    *(f"round / TFF round, {size} MB" for size in (0.1, 10, 100)),
+    "masked round / plain round, 10 MB",
+    "mask an update of 100 MB for 5 organisations / Flower's SecAgg+ client",
+    "peak memory of aggregation / model",
+    "devnet: start to first commit, 3 organisations",
+    *(f"devnet: processor time of a round for each of {count} organisations" for count in (3, 64)),
+    *(f"{network}: round / its 4 transactions, 0.1 MB" for network in ("Fabric", "Fabric, a block every 0.5 s")),
+    "Fabric: processor time of a round for each of 8 organisations, 0.1 MB",
+    "devices: peak memory of the service, 0.1 MB",
+    "devices: peak memory of one, 1 MB",
+    "study: processor time for ten times the records",
 )
 
 
@@ -101,15 +90,15 @@ def _git(*arguments: str) -> str:
 
 
 def table_block() -> str:
-    """Return what stands on the page between its marks, with them."""
+    """Return the page's table, with the marks around it."""
     return f"{_MARKS[0]}{table(chief=True)}\n{_MARKS[1]}"
 
 
 def table(*, chief: bool = False) -> str:
-    """Return the saved results as a table in Markdown: all, or what has a target and what is shown beside it."""
+    """Return the saved results as a table in Markdown: all of them, or only the rows of the page."""
     lines = ["| measured | value | target | |", "|---|--:|--:|---|"]
     for result in (result for part in json.loads(FILE.read_text()).values() for result in part["results"]):
-        if chief and result["target"] is None and result["name"] not in _SHOWN:
+        if chief and result["name"] not in _SHOWN:
             continue
         mark = {True: "holds", False: "**missed**", None: ""}[result["holds"]]
         value = f"{result['value']:g} {result['unit']}".strip()

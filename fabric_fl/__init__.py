@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from fabric_fl.sdk.result import Result
 
 __all__ = ["CommittedModel", "FabricFLError", "LocalNetwork", "Participant", "Result", "connect", "local_network"]
-__version__ = "0.2.0"
+__version__ = "0.3.0"
 
 moved.install(MOVED)
 __getattr__ = loader(

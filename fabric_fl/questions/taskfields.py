@@ -90,7 +90,7 @@ FIELDS: Mapping[str, TaskField] = {
         "`{groups: 1}`: nobody reads an update, only the sum of a group", otherwise="validators read each update"
     ),
     "privacy": TaskField(
-        "`{epsilon: 3}`: noise hides single records, and [budgets](privacy.md#noise-and-budgets) for the purpose pay",
+        "`{epsilon: 3}`: noise protects single records, and is charged to [privacy budgets](privacy.md)",
         otherwise="no noise",
     ),
     "rounds": TaskField("after how many models the task ends", 20, private=6),

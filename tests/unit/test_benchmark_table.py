@@ -17,6 +17,7 @@ def test_saving_results_renews_the_pages_table_and_nothing_else(tmp_path, monkey
     page.write_text("before\n<!-- bench -->\nold\n<!-- /bench -->\nafter\n")
     monkeypatch.setattr(results, "FILE", tmp_path / "results.json")
     monkeypatch.setattr(results, "PAGE", page)
+    monkeypatch.setattr(results, "_SHOWN", ("a",))
     results.save("first", [results.Result("a", 1.5, 1), results.Result("b", 2, unit="ms")])
     text = page.read_text()
     assert text.startswith("before\n<!-- bench -->\n| measured |")

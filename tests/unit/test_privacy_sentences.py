@@ -1,4 +1,4 @@
-"""docs/privacy.md lists the sentences about privacy that people read, each with the test that holds it."""
+"""tests/privacy_sentences.md lists the statements about privacy that people read, each with its test."""
 
 import ast
 import re
@@ -9,19 +9,17 @@ import pytest
 
 pytestmark = pytest.mark.text
 
-DOCS = Path(__file__).parents[2] / "docs"
-HEADING = "## What people are told, and what holds it"
-BEFORE, TABLE = (DOCS / "privacy.md").read_text().split(HEADING)
-TABLE, _, AFTER = TABLE.partition("\n## ")
+TESTS = Path(__file__).parents[1]
+TABLE = (TESTS / "privacy_sentences.md").read_text()
 CELLS = [[cell.strip() for cell in line.strip("| ").split(" | ")] for line in TABLE.splitlines() if line[:2] == "| "]
 ROWS = [cells for cells in CELLS[1:] if len(cells) == 3]
 LINK = re.compile(r"\[([^]]+)\]\(([^)#]+)[^)]*\)")
-PAGES = [DOCS.parent / "fabric_fl/pages/templates" / f"{name}.html" for name in ("preview", "purpose")]
+PAGES = [TESTS.parent / "fabric_fl/pages/templates" / f"{name}.html" for name in ("preview", "purpose")]
 SAID = [
-    DOCS.parent / "fabric_fl" / "explain" / f"{name}.py"
+    TESTS.parent / "fabric_fl" / "explain" / f"{name}.py"
     for name in ("reading", "crossed", "leaving", "proven", "departed")
 ]
-SAID.append(DOCS.parent / "fabric_fl" / "desk" / "statement.py")
+SAID.append(TESTS.parent / "fabric_fl" / "desk" / "statement.py")
 
 
 def plain(text):
@@ -48,8 +46,6 @@ def filled(node, names):
 @cache
 def texts(path):
     """Return what a file says to people: its strings, or the words of a page."""
-    if path == DOCS / "privacy.md":
-        return [plain(LINK.sub(r"\1", BEFORE + AFTER))]  # what only the table says does not count
     text = path.read_text()
     if path.suffix == ".py":
         nodes = list(ast.walk(ast.parse(text)))
@@ -66,11 +62,11 @@ def texts(path):
 def test_a_sentence_stands_where_the_table_says_and_its_test_exists(row):
     sentence, where, held = row
     [(_, source)] = LINK.findall(where)
-    assert any(plain(sentence) in text for text in texts((DOCS / source).resolve())), f"{source} says it no longer"
+    assert any(plain(sentence) in text for text in texts((TESTS / source).resolve())), f"{source} says it no longer"
     tests = [(name.replace(" ", "_"), path) for name, path in LINK.findall(held) if path.endswith(".py")]
     assert tests or held.startswith("a warning: ")
     for name, path in tests:
-        assert f"def test_{name}(" in (DOCS / path).read_text(), f"{path} has no such test"
+        assert f"def test_{name}(" in (TESTS / path).read_text(), f"{path} has no such test"
 
 
 def phrases(path):

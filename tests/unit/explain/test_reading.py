@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 import specifications
@@ -14,7 +13,6 @@ from fabric_fl.ledger.maskedtasks import MaskedTasks
 from fabric_fl.ledger.memory import MemoryLedger
 from fl_chaincode.records import MASKING, MaskingSpec, Task
 
-PAGE = (Path(__file__).parents[3] / "docs" / "privacy.md").read_text()
 SIX = tuple(f"Org{number}MSP" for number in range(1, 7))
 
 
@@ -25,24 +23,33 @@ def task(kind: str = "numpy-mlp", members: int = 3, *, masked: bool = True, name
     return replace(whole, trainers=SIX[:members], validators=SIX[:3], model=model, masking=masking)
 
 
+TWO = "any two of these together can read what the third one sends"
+THREE = "Org1MSP, Org2MSP, Org3MSP"
+
+
 @pytest.mark.parametrize(
-    ("named", "asked"),
+    ("asked", "expected"),
     [
-        ("plain", task(masked=False)),
-        ("masked", task()),
-        ("a study", task("logistic")),
-        ("counts before a task", task("counts")),
+        (task(masked=False), (f"the validators {THREE} read each of your updates; your data stays here",)),
+        (task(), (f"nobody reads your updates, only the sum of those of {THREE}", TWO)),
+        (
+            task("logistic"),
+            (f"everybody on the channel reads the sums of {THREE} together, and nobody yours alone", TWO),
+        ),
+        (
+            task("counts"),
+            (f"everybody on the channel reads the counts of {THREE} together, and nobody yours alone", TWO),
+        ),
     ],
 )
-def test_the_page_on_privacy_has_the_sentences_that_a_member_reads(named: str, asked: Task) -> None:
-    assert f"| {named} | {'; '.join(who_reads(asked, 'Org1MSP'))} |" in PAGE
+def test_a_member_learns_who_reads_what_it_sends(asked: Task, expected: tuple[str, ...]) -> None:
+    assert who_reads(asked, "Org1MSP") == expected
 
 
 def test_two_who_act_together_are_told_of_where_several_tasks_leave_three() -> None:
     known = MaskedTasks(MemoryLedger(SIX).client("Org1MSP"), [task(name="earlier", members=6)])
     *_, last = who_reads(task(), "Org1MSP", known)
     assert last == "from several tasks, any two of Org4MSP, Org5MSP, Org6MSP together can read what the third one sends"
-    assert last in PAGE
     assert who_reads(task(members=6), "Org1MSP", known) == who_reads(task(members=6), "Org1MSP")
 
 

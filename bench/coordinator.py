@@ -21,6 +21,7 @@ from typing import Any, cast
 from fabric_fl.ledger.mirror import Call, CopiedBlock, Mirror
 from fabric_fl.pages.home import home_route
 from fabric_fl.pages.members import member_routes
+from fabric_fl.pages.network import network_routes
 from fabric_fl.pages.organisation import Organisation
 from fabric_fl.pages.service import Service
 from fabric_fl.pages.site import Pages
@@ -88,7 +89,8 @@ async def asked(service: Service, pages: Pages, path: str) -> float:
         sent.append(message)
 
     reader = cast(Organisation, SimpleNamespace(signs=False, members=None))  # all that these pages ask for
-    for route in (home_route(service, pages, reader, None), *member_routes(service, pages, reader), *pages.routes()):
+    others = (*member_routes(service, pages, reader), *network_routes(service, pages), *pages.routes())
+    for route in (home_route(service, pages, reader, None), *others):
         match, matched = route.matches({"type": "http", "method": "GET", "path": path, "root_path": ""})
         if match.value == 2:
             scope = {"type": "http", "method": "GET", "path": path, "query_string": b"", "headers": [], "state": {}}

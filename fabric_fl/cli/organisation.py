@@ -20,8 +20,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.outage import Outage
 from fabric_fl.learning.comparison import Comparison
 from fabric_fl.models import CommittedModels
-from fabric_fl.pages.join import Members
-from fabric_fl.pages.organisation import Devices, Recomputed
+from fabric_fl.pages.organisation import Devices, Members, Recomputed
 from hlf.gateway import GatewayError
 from hlf.gateway.retry import is_outage
 

@@ -29,6 +29,7 @@ from fabric_fl.pages.join import join_routes
 from fabric_fl.pages.login import login_routes
 from fabric_fl.pages.members import member_routes
 from fabric_fl.pages.metrics import metrics
+from fabric_fl.pages.network import network_routes
 from fabric_fl.pages.news import changes
 from fabric_fl.pages.organisation import Organisation
 from fabric_fl.pages.ourdata import data_routes
@@ -91,8 +92,9 @@ def create_app(
         *([] if desk is None else [files_route(desk)]),
         *([] if desk is None else approval_routes(service, people, pages, rules, organisation, desk, taking)),
         *([] if taking is None else part_routes(service, pages, organisation, taking)),
+        *network_routes(service, pages),
         *pages.routes(),
-        device_route(service, pages, organisation),
+        device_route(pages, organisation),
         changes(service),
         metrics(service),
         *pay_tables(service),

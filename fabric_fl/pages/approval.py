@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import base64
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 
 from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
-from starlette.responses import HTMLResponse, RedirectResponse, Response
+from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 
-from fabric_fl.desk.approvals import APPROVED, BY_CERTIFICATE, BY_PASSKEY, Approvals, Asked, Decision
+from fabric_fl.desk.approvals import APPROVED, BY_CERTIFICATE, BY_PASSKEY, ApprovalError, Approvals, Asked, Decision
 from fabric_fl.desk.decisions import declare_approved
 from fabric_fl.desk.folder import Desk
 from fabric_fl.desk.people import APPROVER, DATA_MANAGER
@@ -19,10 +20,61 @@ from fabric_fl.pages.door import Rules, posted
 from fabric_fl.pages.organisation import Organisation
 from fabric_fl.pages.part import Participating
 from fabric_fl.pages.people import People, Person
-from fabric_fl.pages.rendering import environment
+from fabric_fl.pages.rendering import StillPage, environment
 from fabric_fl.pages.roles import for_role, held
 from fabric_fl.pages.service import Service
 from fabric_fl.pages.site import Pages, logged_in
+
+
+@dataclass(frozen=True)
+class Signing:
+    """What a colleague's passkey signs; all empty for a person who logs in with a certificate.
+
+    Attributes:
+        number: Is used once, so that a signature cannot be sent twice.
+        challenge: For an approval of this table.
+        challenge_newer: For an approval that also covers newer exports.
+        keys: The IDs of the colleague's passkeys.
+    """
+
+    number: str = ""
+    challenge: str = ""
+    challenge_newer: str = ""
+    keys: str = ""
+
+
+@dataclass(frozen=True, kw_only=True)
+class ApprovalPage(StillPage):
+    """What would leave the organisation, for an approver to decide."""
+
+    template = "approval.html"
+
+    task: str
+    """The question's name."""
+    asked: Asked | None
+    """The request for approval; None if there is none."""
+    decisions: Sequence[Decision]
+    """All decisions about this question, the newest first."""
+    standing: Decision | None
+    """The approval that is in force."""
+    has_ended: bool
+    """Whether the question needs no more data."""
+    is_decided: bool
+    """Whether this request needs no further decision."""
+    before: Decision | None
+    """The newest approval, also of an earlier table."""
+    changes: tuple[str, ...]
+    """What has changed in the table since then."""
+    decides: bool
+    """Whether the reader is an approver."""
+    objection: ApprovalError | None
+    """Why this reader cannot approve it."""
+    signing: Signing
+    """What the reader's passkey signs."""
+    refused: str = REFUSED
+    """What the other organisations learn of a decision to decline."""
+    taken_back: str = TAKEN_BACK
+    """What happens when an approval is withdrawn."""
 
 
 def approval_routes(
@@ -41,24 +93,20 @@ def approval_routes(
         task = request.path_params["task"]
         asked, decisions, who = approvals.asked(task), approvals.decisions(task), logged_in(request)
         before = next((decision for decision in decisions if decision.what == APPROVED), None)
-        values = {
-            "live": False,
-            "task": task,
-            "asked": asked,
-            "decisions": decisions,
-            "standing": approvals.stands(task),
-            "has_ended": service.has_ended(task),
-            "is_decided": asked is not None and (approvals.is_decided(asked) or approvals.consent_to(asked).allows),
-            "changes": _changes(asked, before),
-            "before": before,
-            "decides": APPROVER in held(request),
-            "objection": asked and approvals.objection(asked, who.actor, _how(who)),
-            "signs": organisation.signs,
-            "refused": REFUSED,
-            "taken_back": TAKEN_BACK,
-            **_question(people, who, asked),
-        }
-        return HTMLResponse(pages.render("approval.html", request, values))
+        shown = ApprovalPage(
+            task=task,
+            asked=asked,
+            decisions=decisions,
+            standing=approvals.stands(task),
+            has_ended=service.has_ended(task),
+            is_decided=asked is not None and (approvals.is_decided(asked) or approvals.consent_to(asked).allows),
+            changes=_changes(asked, before),
+            before=before,
+            decides=APPROVER in held(request),
+            objection=None if asked is None else approvals.objection(asked, who.actor, _how(who)),
+            signing=_signing(people, who, asked),
+        )
+        return pages.show(request, shown)
 
     def approve(request: Request, sent: Mapping[str, str]) -> None:
         task, who = request.path_params["task"], logged_in(request)
@@ -125,12 +173,11 @@ def _changes(asked: Asked | None, before: Decision | None) -> tuple[str, ...]:
     return asked.statement.changes(before.asked.statement) if (old.plan, old.match) == (new.plan, new.match) else ()
 
 
-def _question(people: People, who: Person, asked: Asked | None) -> dict[str, str]:
-    """Return what a colleague's passkey is to sign; nothing for whoever has a certificate."""
+def _signing(people: People, who: Person, asked: Asked | None) -> Signing:
     if not who.id or asked is None:
-        return {"number": "", "challenge": "", "challenge_newer": "", "keys": ""}
+        return Signing()
     number = people.number()
     plain, newer = (
         base64.urlsafe_b64encode(asked.challenge(number, newer=newer)).decode().rstrip("=") for newer in (False, True)
     )
-    return {"number": number, "challenge": plain, "challenge_newer": newer, "keys": " ".join(people.keys(who))}
+    return Signing(number, plain, newer, " ".join(people.keys(who)))

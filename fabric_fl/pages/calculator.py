@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass
-from typing import Any
 
+from markupsafe import Markup
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, Response
 from starlette.routing import Route
@@ -22,6 +22,7 @@ from fabric_fl.ledger.mirror import Reading, mirrored_ledger
 from fabric_fl.ledger.names import capitalised
 from fabric_fl.pages.alone import alone, embedded
 from fabric_fl.pages.organisation import Organisation
+from fabric_fl.pages.rendering import Page, StillPage
 from fabric_fl.pages.reports import number_to_use
 from fabric_fl.pages.reports.records import needed
 from fabric_fl.pages.service import Service
@@ -49,9 +50,14 @@ class Ward:
     people: str
     checked: str
 
+    @property
+    def data(self) -> Markup:
+        """The model as JSON, for calculator.js."""
+        return embedded(asdict(self.it))
+
     def to_html(self) -> str:
         """Return the file for the ward."""
-        return alone("calculator_file.html", "calculator.js", asdict(self.it), vars(self))
+        return alone("calculator_file.html", "calculator.js", asdict(self.it), {"ward": self})
 
 
 def ward(task: Task, model: Model, blob: ModelBlob, validations: Iterable[Validation]) -> Ward:
@@ -78,6 +84,20 @@ def ward(task: Task, model: Model, blob: ModelBlob, validations: Iterable[Valida
     return Ward(it, task.id, model.j, model.digest, f"{people}.", checked_by_others(task, model.digest, validations))
 
 
+@dataclass(frozen=True, kw_only=True)
+class CalculatorPage(StillPage):
+    """A task's calculator on a page of its own."""
+
+    template = "calculator.html"
+
+    task: str
+    """The task's ID."""
+    ward: Ward | None = None
+    """The calculator; None if the task has none."""
+    why: str = ""
+    """Why it has none."""
+
+
 def calculator_routes(service: Service, pages: Pages, organisation: Organisation) -> list[Route]:
     """Return the page with a task's calculator, and the file."""
 
@@ -91,15 +111,15 @@ def calculator_routes(service: Service, pages: Pages, organisation: Organisation
         blob = organisation.model(task, number)
         return ward(task, ledger.model(name, number), blob, ledger.validations(name))
 
-    def answer(reading: Reading, request: Request) -> dict[str, Any]:
+    def answer(reading: Reading, request: Request) -> Page:
         name = request.path_params["task"]
         try:
             calculator = made(reading, name)
         except FabricFLError as error:
             if error.code != "FL-CALCULATOR":
                 raise
-            return {"task": name, "it": None, "why": f"{capitalised(error.message)}.", "live": False}
-        return {**vars(calculator), "data": embedded(asdict(calculator.it)), "live": False}
+            return CalculatorPage(task=name, why=f"{capitalised(error.message)}.")
+        return CalculatorPage(task=name, ward=calculator)
 
     def download(request: Request) -> Response:
         name = request.path_params["task"]
@@ -108,6 +128,6 @@ def calculator_routes(service: Service, pages: Pages, organisation: Organisation
         return HTMLResponse(text, headers={"Content-Disposition": f'attachment; filename="{name}-calculator.html"'})
 
     return [
-        pages.page("/tasks/{task}/calculator", "calculator.html", answer),
+        pages.route("/tasks/{task}/calculator", answer),
         Route("/tasks/{task}/calculator.html", download),
     ]

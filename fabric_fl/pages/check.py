@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 
 from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
-from starlette.responses import HTMLResponse, RedirectResponse, Response
+from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 
 from fabric_fl.aggregation import encode
@@ -29,11 +29,48 @@ from fabric_fl.pages import reports
 from fabric_fl.pages.door import posted
 from fabric_fl.pages.organisation import Organisation
 from fabric_fl.pages.part import said
+from fabric_fl.pages.rendering import StillPage
 from fabric_fl.pages.reports.records import needed
 from fabric_fl.pages.roles import for_role, held, require_signing
 from fabric_fl.pages.service import Service
 from fabric_fl.pages.site import Pages, logged_in
 from fl_chaincode.records import Model, Task
+
+
+@dataclass(frozen=True, kw_only=True)
+class CheckPage(StillPage):
+    """The page on which an organisation checks a model on its own patients."""
+
+    template = "check.html"
+
+    task: str
+    """The task's ID."""
+    here: str
+    """This page's address."""
+    problem: FabricFLError | None
+    """Why the table cannot be used."""
+    check: Check | None
+    """The result for the model that people use; None until there is one."""
+    others: str
+    """A sentence about the other organisations that have checked it."""
+    trained: bool
+    """Whether this organisation has helped to train the model."""
+    brings: bool
+    """Whether the reader is a data manager."""
+    approves: bool
+    """Whether the reader is an approver."""
+    seen: Seen | None
+    """How the table is understood; None without a table."""
+    file: BroughtFile | None
+    """The table."""
+    look_again: bool
+    """Whether the reader has just saved answers about the table."""
+    told: str = SIGNED
+    """What the other organisations learn from a signed check."""
+    shown: str = ""
+    """Always empty: no plan has to be confirmed here."""
+    begin: str = "check_begin.html"
+    """The template of the form's buttons."""
 
 
 def check_routes(service: Service, pages: Pages, organisation: Organisation, desk: Desk) -> list[Route]:
@@ -52,26 +89,20 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, des
         task, model, others = model_of(name)
         check = checks.of(name)
         choice = choices.of(_matching(name))
-        values = {
-            "live": False,
-            "task": name,
-            "here": f"/tasks/{name}/check",
-            "model": model,
-            "problem": problem,
-            "check": check if check is not None and check.digest == model.digest else None,
-            "others": others,
-            "trained": service.caller.msp_id in task.trainers,
-            "told": SIGNED,
-            "brings": DATA_MANAGER in may,
-            "approves": APPROVER in may,
-            "signs": organisation.signs,
-            "seen": table,
-            "file": files.find(choice.file) if table is not None else None,
-            "shown": "",
-            "look_again": "again" in request.query_params,
-            "begin": "check_begin.html",
-        }
-        return HTMLResponse(pages.render("check.html", request, values), 200 if problem is None else 422)
+        shown = CheckPage(
+            task=name,
+            here=f"/tasks/{name}/check",
+            problem=problem,
+            check=check if check is not None and check.digest == model.digest else None,
+            others=others,
+            trained=service.caller.msp_id in task.trainers,
+            brings=DATA_MANAGER in may,
+            approves=APPROVER in may,
+            seen=table,
+            file=files.find(choice.file) if table is not None else None,
+            look_again="again" in request.query_params,
+        )
+        return pages.show(request, shown, 200 if problem is None else 422)
 
     def looked(name: str) -> tuple[Task, Model, BroughtFile | None, Seen | None]:
         """Return how the table is understood that somebody has brought; None where none was."""

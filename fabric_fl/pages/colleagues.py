@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import datetime
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
-from starlette.responses import HTMLResponse, RedirectResponse, Response
+from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 
 from fabric_fl.desk.approvals import Approvals, needed
@@ -18,6 +18,7 @@ from fabric_fl.pages import passkeys
 from fabric_fl.pages.door import Rules, posted
 from fabric_fl.pages.login import invitation_path
 from fabric_fl.pages.people import People
+from fabric_fl.pages.rendering import StillPage
 from fabric_fl.pages.roles import for_role
 from fabric_fl.pages.site import Pages, logged_in
 
@@ -29,6 +30,36 @@ MAY = {
     "asker": "asks questions of the group",
     ADMINISTRATOR: "lets people in, invites members, votes",
 }
+
+
+@dataclass(frozen=True, kw_only=True)
+class PeoplePage(StillPage):
+    """The organisation's people and their roles."""
+
+    template = "people.html"
+
+    colleagues: tuple[Colleague, ...]
+    """All who were invited."""
+    log: Sequence[Mapping[str, str]]
+    """The newest lines of the log, the last one first."""
+    may: Mapping[str, str]
+    """What each role may do."""
+    days: int
+    """How long an invitation is valid."""
+    new: Colleague | None
+    """Who was invited just now."""
+    link: str
+    """That colleague's link; "" if there is none."""
+    alone: bool
+    """Whether only this computer can reach the pages."""
+    passkeys: bool
+    """Whether browsers offer passkeys at this address."""
+    needed: bool | None
+    """Whether approvals are required; None if this page cannot change that."""
+    is_new: bool
+    """Whether no colleague was ever invited."""
+    ending: Actor | None
+    """Who has proposed to end approvals."""
 
 
 def people_routes(people: People, pages: Pages, rules: Rules, profile: Path | None = None) -> list[Route]:
@@ -44,22 +75,20 @@ def people_routes(people: People, pages: Pages, rules: Rules, profile: Path | No
 
     def page(request: Request, new: tuple[Colleague, str] | None = None) -> Response:
         origin = rules.origin(request.headers["host"])
-        values = {
-            "live": False,
-            "colleagues": people.house.colleagues(),
-            "log": people.house.logged(_LOGGED),
-            "may": MAY,
-            "days": INVITED_SECONDS // 86400,
-            "link": origin + invitation_path(new[1]) if new else "",
-            "new": new[0] if new else None,
-            "alone": rules.open,
-            "passkeys": passkeys.works_at(origin),
-            "needed": None if profile is None else needed(profile),
-            "is_new": people.house.is_new,
-            "ending": approvals and approvals.ending_proposed_by(),
-            "until": lambda colleague: datetime.datetime.fromtimestamp(colleague.until).astimezone(),
-        }
-        return HTMLResponse(pages.render("people.html", request, values))
+        shown = PeoplePage(
+            colleagues=people.house.colleagues(),
+            log=people.house.logged(_LOGGED),
+            may=MAY,
+            days=INVITED_SECONDS // 86400,
+            link=origin + invitation_path(new[1]) if new else "",
+            new=new[0] if new else None,
+            alone=rules.open,
+            passkeys=passkeys.works_at(origin),
+            needed=None if profile is None else needed(profile),
+            is_new=people.house.is_new,
+            ending=None if approvals is None else approvals.ending_proposed_by(),
+        )
+        return pages.show(request, shown)
 
     async def invite(request: Request) -> Response:
         sent = await posted(request)

@@ -7,13 +7,15 @@ from __future__ import annotations
 
 import json
 import secrets
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
 from starlette.concurrency import run_in_threadpool
 from starlette.datastructures import QueryParams
 from starlette.requests import Request
-from starlette.responses import HTMLResponse, JSONResponse, RedirectResponse, Response
+from starlette.responses import JSONResponse, RedirectResponse, Response
 from starlette.routing import Route
 
 from fabric_fl.countingtask import KIND as COUNTS
@@ -26,7 +28,8 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.mirror import Reading
 from fabric_fl.pages.organisation import Organisation
 from fabric_fl.pages.proposals import IMAGES, TABLE, Verdict, form_of, judge, packed, proposal
-from fabric_fl.pages.reports import members, names, voters
+from fabric_fl.pages.rendering import StillPage
+from fabric_fl.pages.reports import Member, members, voters
 from fabric_fl.pages.reports.records import find, records_under, under
 from fabric_fl.pages.roles import RoleMissing, for_role, held, require_signing
 from fabric_fl.pages.service import Service
@@ -51,6 +54,30 @@ _DEFAULTS = {
     "channels": "1",
     **form_of(),
 }
+
+
+@dataclass(frozen=True, kw_only=True)
+class NewTaskPage(StillPage):
+    """The form for a training task."""
+
+    template = "new.html"
+
+    form: Mapping[str, Any]
+    """The value of each field."""
+    participants: Sequence[Member]
+    """The organisations that can take part."""
+    tasks: Sequence[str]
+    """Earlier tasks that can serve as a template."""
+    rules: Sequence[tuple[str, str]]
+    """Each aggregation rule with its label."""
+    started: bool
+    """Whether the task has a name yet."""
+    verdict: Verdict
+    """Whether the contract would accept the task, and why not."""
+    spec: Mapping[str, Any] | None
+    """The task that would be created; None if it would be rejected."""
+    may_create: bool
+    """Whether the reader can create it here."""
 
 
 def creation_routes(service: Service, pages: Pages, organisation: Organisation) -> list[Route]:
@@ -78,23 +105,17 @@ def creation_routes(service: Service, pages: Pages, organisation: Organisation) 
                 filled, spec, problem = _filled(reading, sent), None, error
                 verdict = Verdict(False, False, error.code, error.message, error.remedy)
             listed = members(reading).participants
-            values = {
-                "names": names(reading),
-                "live": False,  # or the page would take back what somebody types
-                "watched": True,
-                "form": filled,
-                "participants": [participant for participant in listed if participant.status == ACTIVE],
-                "tasks": [task["id"] for task in under(reading, Task) if task["model"]["kind"] != COUNTS][-50:],
-                "templates": (TABLE, IMAGES),
-                "rules": [(rule, rule.replace("-", " ")) for rule in RULES],
-                "started": bool(filled["id"]),
-                "verdict": verdict,
-                "spec": spec if verdict.accepted and problem is None else None,
-                "signs": organisation.signs,
-                "may_create": _may_create(request, organisation),
-                "query": str(sent),
-            }
-        return HTMLResponse(pages.render("new.html", request, values))
+            page = NewTaskPage(
+                form=filled,
+                participants=[participant for participant in listed if participant.status == ACTIVE],
+                tasks=[task["id"] for task in under(reading, Task) if task["model"]["kind"] != COUNTS][-50:],
+                rules=[(rule, rule.replace("-", " ")) for rule in RULES],
+                started=bool(filled["id"]),
+                verdict=verdict,
+                spec=spec if verdict.accepted and problem is None else None,
+                may_create=_may_create(request, organisation),
+            )
+        return pages.show(request, page)
 
     def files(request: Request) -> Response:
         with service.reading() as reading:

@@ -11,7 +11,7 @@ import threading
 from collections import OrderedDict
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import parse_qs, parse_qsl, urlencode, urlsplit
 
 from starlette.concurrency import run_in_threadpool
@@ -23,14 +23,12 @@ from fabric_fl.desk import decisions
 from fabric_fl.desk.decisions import Done
 from fabric_fl.desk.people import ADMINISTRATOR, APPROVER, ASKER, DATA_MANAGER, House
 from fabric_fl.errors import FabricFLError
-from fabric_fl.pages import join
+from fabric_fl.ledger.names import called
+from fabric_fl.pages.organisation import Members, Organisation
 from fabric_fl.pages.people import Person
 from fabric_fl.pages.roles import for_role, held, require_signing
-from fl_chaincode.records import Participant, Task
-
-if TYPE_CHECKING:
-    from fabric_fl.pages.organisation import Organisation
-    from fabric_fl.pages.service import Service
+from fabric_fl.pages.service import Service
+from fl_chaincode.records import Motion, Participant, Task
 
 _PART = "part"
 """Taking part has a page of its own."""
@@ -114,6 +112,59 @@ def _go_on(own: Organisation, given: Given) -> Done[Task]:
     return decisions.go_on(own.connected, task, name, without=without, including=including, plain=plain)
 
 
+def members_of(organisation: Organisation, *, signs: bool = True) -> Members:
+    """Return who changes the members here.
+
+    Raises:
+        FabricFLError: The network was not started from here, or the page does not sign where it is to.
+    """
+    if signs:
+        require_signing(organisation)
+    if organisation.members is None:
+        raise FabricFLError(
+            "the network was not started from here, so this page cannot change who belongs to it",
+            code="FL-PAGE-MEMBERS",
+            remedy="Whoever runs your organisation's peer does it, or name the network's directory with --home.",
+        )
+    return organisation.members
+
+
+def _admit(members: Members, who: str, words: str, *, inside: bool) -> Done[Motion]:
+    """Agree that a newcomer joins.
+
+    Args:
+        members: Who changes them.
+        who: The motion's request_id.
+        words: "same" where the newcomer has read the same six words.
+        inside: Whether somebody has confirmed addresses of the own network.
+
+    Raises:
+        FabricFLError: The words differ.
+    """
+    question = members.question(who)
+    if words != "same":
+        raise FabricFLError(
+            "the six words differ: a file was changed on its way",
+            code="FL-PAGE-WORDS",
+            remedy=f"Do not agree. Call {question.name}, and have the files sent again.",
+        )
+    motion = members.agree(question, inside=inside)
+    return Done(f"We have agreed that {question.name} joins. {_rest(motion, question.needed)}", motion)
+
+
+def _dismiss(members: Members, who: str) -> Done[Motion]:
+    """Agree that somebody is no longer a member."""
+    motion = members.dismiss(who)
+    rest = _rest(motion, members.question(who).needed)
+    return Done("We have agreed that " + called(who) + f" leaves the network. {rest}", motion)
+
+
+def _rest(motion: Motion, needed: int) -> str:
+    if motion.carried:
+        return "That was enough: the rest happens by itself."
+    return f"{len(motion.votes)} of {needed} have agreed."
+
+
 def _leave(own: Organisation) -> Done[Participant]:
     """End the participation for good, and ask the others to take the organisation off the channel."""
     if own.members is not None:
@@ -134,11 +185,11 @@ DECISIONS: Mapping[str, Decision] = {
     ),
     "admit": Decision(
         ADMINISTRATOR,
-        lambda own, given: join.admit(
-            join.members_of(own), given.text("who"), given.text("words"), inside=given.ticked("inside")
+        lambda own, given: _admit(
+            members_of(own), given.text("who"), given.text("words"), inside=given.ticked("inside")
         ),
     ),
-    "dismiss": Decision(ADMINISTRATOR, lambda own, given: join.dismiss(join.members_of(own), given.text("who"))),
+    "dismiss": Decision(ADMINISTRATOR, lambda own, given: _dismiss(members_of(own), given.text("who"))),
     "retract": Decision(
         ADMINISTRATOR, lambda own, given: decisions.retract(own.connected.ledger, given.text("request_id"))
     ),

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Sequence
 from dataclasses import dataclass
 
-from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
-from starlette.responses import HTMLResponse, Response
+from starlette.responses import Response
 from starlette.routing import Route
 
+from fabric_fl.devices import LastRound
 from fabric_fl.devices.register import Device, ago
-from fabric_fl.pages import reports
 from fabric_fl.pages.organisation import Devices, Organisation
-from fabric_fl.pages.service import Service
+from fabric_fl.pages.rendering import Page
 from fabric_fl.pages.site import Pages
 from fl_device.errors import REMEDIES
 
@@ -33,33 +33,49 @@ class ShownDevice:
     remedy: str
 
 
-def device_route(service: Service, pages: Pages, organisation: Organisation) -> Route:
+@dataclass(frozen=True, kw_only=True)
+class DevicesPage(Page):
+    """The organisation's own devices."""
+
+    template = "devices.html"
+
+    devices: Sequence[ShownDevice]
+    """Those that need attention first; at most 500."""
+    number: int
+    """How many are registered."""
+    problems: Sequence[ShownDevice]
+    """Those that have reported a problem."""
+    silent: int
+    """How many have stopped calling."""
+    largest: float
+    """The largest share that one device had in the last round."""
+    last: LastRound | None
+    """The last round in which they took part."""
+    ended: str
+    """How long ago that round ended."""
+
+
+def device_route(pages: Pages, organisation: Organisation) -> Route:
     """Return the page's address. It is made anew for each reader: the ledger does not tell when a device has called."""
 
-    def page(request: Request) -> Response:
-        devices = organisation.devices()
-        with service.reading() as reading:
-            names = reports.names(reading)
-        return HTMLResponse(pages.render("devices.html", request, {"names": names, **_values(devices, time.time())}))
+    def show(request: Request) -> Response:
+        return pages.show(request, _page(organisation.devices(), time.time()))
 
-    async def endpoint(request: Request) -> Response:
-        return await run_in_threadpool(page, request)
-
-    return Route("/devices", endpoint)
+    return Route("/devices", show)
 
 
-def _values(registered: Devices, now: float) -> dict[str, object]:
+def _page(registered: Devices, now: float) -> DevicesPage:
     devices, last = [_shown(device, now) for device in registered.all], registered.last
     needy = sorted((device for device in devices if device.state != "ready"), key=lambda device: device.state)
-    return {
-        "devices": [*needy, *(device for device in devices if device.state == "ready")][:_SHOWN],
-        "number": len(devices),
-        "problems": [device for device in needy if device.state == "problem"],
-        "silent": sum(device.state == "silent" for device in devices),
-        "largest": max((device.share for device in devices), default=0),
-        "last": last,
-        "ended": ago(last.ended, now) if last else "",
-    }
+    return DevicesPage(
+        devices=[*needy, *(device for device in devices if device.state == "ready")][:_SHOWN],
+        number=len(devices),
+        problems=[device for device in needy if device.state == "problem"],
+        silent=sum(device.state == "silent" for device in devices),
+        largest=max((device.share for device in devices), default=0),
+        last=last,
+        ended=ago(last.ended, now) if last else "",
+    )
 
 
 def _shown(device: Device, now: float) -> ShownDevice:

@@ -5,9 +5,7 @@ Who belongs to the network is changed by `fabric_fl.network`, which the command 
 
 from __future__ import annotations
 
-import datetime
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Protocol
+from dataclasses import dataclass
 from urllib.parse import parse_qs, quote
 
 from starlette.concurrency import run_in_threadpool
@@ -15,159 +13,46 @@ from starlette.requests import Request
 from starlette.responses import PlainTextResponse, RedirectResponse, Response
 from starlette.routing import Route
 
-from fabric_fl.desk.decisions import Done
 from fabric_fl.desk.people import ADMINISTRATOR
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.checking import can_be_checked
 from fabric_fl.learning.savedmodel import SavedModel
-from fabric_fl.ledger.names import called
+from fabric_fl.ledger.mirror import Reading
+from fabric_fl.pages.decisions import members_of
 from fabric_fl.pages.door import ANSWERS, Rules
+from fabric_fl.pages.organisation import MemberQuestion, Organisation
+from fabric_fl.pages.rendering import Page, StillPage
 from fabric_fl.pages.reports import number_to_use
 from fabric_fl.pages.reports.records import find_record, needed, under
-from fabric_fl.pages.roles import for_role, require_signing
-from fl_chaincode.records import Motion, Participant, Task
-
-if TYPE_CHECKING:
-    from fabric_fl.ledger.mirror import Reading
-    from fabric_fl.pages.organisation import Organisation
-    from fabric_fl.pages.service import Service
-    from fabric_fl.pages.site import Pages
+from fabric_fl.pages.roles import for_role
+from fabric_fl.pages.service import Service
+from fabric_fl.pages.site import Pages
+from fl_chaincode.records import Participant, Task
 
 _LARGEST = 64 * 1024
 """Bytes of a newcomer's file at most."""
 
 
-class Invitation(Protocol):
-    """A file that invites one organisation."""
+@dataclass(frozen=True, kw_only=True)
+class InvitePage(StillPage):
+    """The form that makes an invitation."""
 
-    @property
-    def ends(self) -> datetime.date: ...
+    template = "invite.html"
 
-    def to_bytes(self) -> bytes: ...
-
-
-class Called(Protocol):
-    """An address that the own programs will call."""
-
-    @property
-    def what(self) -> str: ...
-
-    @property
-    def address(self) -> str: ...
-
-    @property
-    def inside(self) -> bool: ...
-
-    @property
-    def is_unknown(self) -> bool: ...
+    models: tuple[str, ...]
+    """Tasks whose model the new organisation can try."""
+    contact: str
+    """Whom the new organisation should call, as this organisation has published it."""
 
 
-class Question(Protocol):
-    """Whether an organisation is to join, or to go."""
+@dataclass(frozen=True, kw_only=True)
+class JoinRequestPage(StillPage):
+    """A request to join or leave, on which each member votes."""
 
-    @property
-    def motion(self) -> Motion | None: ...
+    template = "asks.html"
 
-    @property
-    def motion_id(self) -> str: ...
-
-    @property
-    def subject(self) -> str: ...
-
-    @property
-    def name(self) -> str: ...
-
-    @property
-    def words(self) -> Sequence[str]: ...
-
-    @property
-    def addresses(self) -> Sequence[Called]: ...
-
-    @property
-    def needed(self) -> int: ...
-
-
-class Members(Protocol):
-    """What `fabric_fl.network` does for the organisation about who belongs to the network."""
-
-    def invite(self, guest: str, contact: str = "", *, model: bytes = b"", page: str = "") -> Invitation:
-        """Return an invitation, with a model to try, and the page to which the newcomer's program answers."""
-        ...
-
-    def asked(self, content: str | bytes, *, by_stranger: bool = False) -> Question:
-        """Return what a newcomer's file asks."""
-        ...
-
-    def unanswered(self) -> Sequence[Question]:
-        """Return who has answered an invitation, on which nobody has voted yet."""
-        ...
-
-    def question(self, who: str) -> Question:
-        """Return the newest question about somebody."""
-        ...
-
-    def agree(self, question: Any, *, inside: bool = False) -> Motion:
-        """Vote for it, with the administrator's signature."""
-        ...
-
-    def dismiss(self, msp_id: str) -> Motion:
-        """Vote that somebody is no longer a member."""
-        ...
-
-    def runs_orderers(self) -> bool:
-        """Return whether this organisation runs orderers, which others must take over before it leaves."""
-        ...
-
-    def leave(self) -> None:
-        """Vote that one is no longer a member oneself."""
-        ...
-
-
-def members_of(organisation: Organisation, *, signs: bool = True) -> Members:
-    """Return who changes the members here.
-
-    Raises:
-        FabricFLError: The network was not started from here, or the page does not sign where it is to.
-    """
-    if signs:
-        require_signing(organisation)
-    if organisation.members is None:
-        raise FabricFLError(
-            "the network was not started from here, so this page cannot change who belongs to it",
-            code="FL-PAGE-MEMBERS",
-            remedy="Whoever runs your organisation's peer does it, or name the network's directory with --home.",
-        )
-    return organisation.members
-
-
-def admit(members: Members, who: str, words: str, *, inside: bool) -> Done[Motion]:
-    """Agree that a newcomer joins.
-
-    Args:
-        members: Who changes them.
-        who: The motion's request_id.
-        words: "same" where the newcomer has read the same six words.
-        inside: Whether somebody has confirmed addresses of the own network.
-
-    Raises:
-        FabricFLError: The words differ.
-    """
-    question = members.question(who)
-    if words != "same":
-        raise FabricFLError(
-            "the six words differ: a file was changed on its way",
-            code="FL-PAGE-WORDS",
-            remedy=f"Do not agree. Call {question.name}, and have the files sent again.",
-        )
-    motion = members.agree(question, inside=inside)
-    return Done(f"We have agreed that {question.name} joins. {_rest(motion, question.needed)}", motion)
-
-
-def dismiss(members: Members, who: str) -> Done[Motion]:
-    """Agree that somebody is no longer a member."""
-    motion = members.dismiss(who)
-    rest = _rest(motion, members.question(who).needed)
-    return Done("We have agreed that " + called(who) + f" leaves the network. {rest}", motion)
+    it: MemberQuestion
+    """Who it is about, and the votes so far."""
 
 
 async def _sent(request: Request) -> dict[str, str]:
@@ -175,19 +60,13 @@ async def _sent(request: Request) -> dict[str, str]:
     return {name: values[0] for name, values in fields.items()}
 
 
-def _rest(motion: Motion, needed: int) -> str:
-    if motion.carried:
-        return "That was enough: the rest happens by itself."
-    return f"{len(motion.votes)} of {needed} have agreed."
-
-
 def join_routes(service: Service, pages: Pages, organisation: Organisation, rules: Rules) -> list[Route]:
     """Return the pages on which a member invites, and reads who asks to join."""
 
-    def form(reading: Reading, _request: Request) -> dict[str, Any]:
+    def form(reading: Reading, _request: Request) -> Page:
         tasks = [task for task in under(reading, Task) if can_be_checked(task) and number_to_use(reading, task)]
         own = find_record(reading, Participant, service.caller.msp_id)
-        return {"live": False, "models": [task["id"] for task in tasks], "contact": (own and own.contact) or ""}
+        return InvitePage(models=tuple(task["id"] for task in tasks), contact=(own and own.contact) or "")
 
     def model(name: str) -> bytes:
         with service.reading() as reading:
@@ -195,8 +74,8 @@ def join_routes(service: Service, pages: Pages, organisation: Organisation, rule
             task, number = Task.from_json(record), number_to_use(reading, record)
         return SavedModel(task, number, organisation.model(task, number)).to_bytes()
 
-    def asks(_reading: Reading, request: Request) -> dict[str, Any]:
-        return {"live": False, "it": members_of(organisation, signs=False).question(request.path_params["who"])}
+    def asks(_reading: Reading, request: Request) -> Page:
+        return JoinRequestPage(it=members_of(organisation, signs=False).question(request.path_params["who"]))
 
     async def invite(request: Request) -> Response:
         sent = await _sent(request)
@@ -237,8 +116,8 @@ def join_routes(service: Service, pages: Pages, organisation: Organisation, rule
 
     return [
         Route(ANSWERS, answer, methods=["POST"]),
-        pages.page("/members/invite", "invite.html", form),
+        pages.route("/members/invite", form),
         Route("/members/invite", for_role(ADMINISTRATOR, invite), methods=["POST"]),
         Route("/members/asks", for_role(ADMINISTRATOR, take), methods=["POST"]),
-        pages.page("/members/asks/{who}", "asks.html", asks),
+        pages.route("/members/asks/{who}", asks),
     ]

@@ -4,21 +4,58 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
-from typing import Any
+from dataclasses import dataclass
 from urllib.parse import urlencode, urlsplit
 
 from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
-from starlette.responses import HTMLResponse, JSONResponse, RedirectResponse, Response
+from starlette.responses import JSONResponse, RedirectResponse, Response
 from starlette.routing import Route
 
-from fabric_fl.desk.people import too_old
+from fabric_fl.desk.people import Colleague, too_old
 from fabric_fl.errors import FabricFLError
 from fabric_fl.pages import passkeys
 from fabric_fl.pages.door import Rules, cookie_name, local_user, posted
 from fabric_fl.pages.people import SESSION_SECONDS, People
+from fabric_fl.pages.rendering import StillPage
 from fabric_fl.pages.site import Pages
 from fabric_fl.pages.tickets import LoginError
+
+
+@dataclass(frozen=True, kw_only=True)
+class LoginPage(StillPage):
+    """The ways to log in."""
+
+    template = "login.html"
+
+    ticket: str
+    """The ticket in a link that an earlier version of `fabric-fl login` printed; "" if there is none."""
+    reads: bool
+    """Whether the reader may read the pages without logging in."""
+    address: str
+    """The address by which the browser called this page."""
+    passkeys: bool
+    """Whether browsers offer passkeys at this address."""
+    elsewhere: str
+    """Another address at which passkeys work; "" if none is needed or known."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class WelcomePage(StillPage):
+    """The page on which an invited colleague makes a passkey."""
+
+    template = "login_invited.html"
+
+    word: str
+    """The secret of the invitation."""
+    link: str
+    """The invitation's link, without its host."""
+    colleague: Colleague
+    """Who was invited."""
+    passkeys: bool
+    """Whether browsers offer passkeys at this address."""
+    elsewhere: str
+    """Another address at which passkeys work; "" if none is needed or known."""
 
 
 def invitation_path(word: str) -> str:
@@ -49,15 +86,18 @@ def login_routes(people: People, pages: Pages, rules: Rules) -> list[Route]:
         return JSONResponse(reply)
 
     async def show(request: Request) -> Response:
-        ticket = request.query_params.get("ticket", "")  # as earlier versions of `fabric-fl login` print it
-        values = {"ticket": ticket, "reads": request.state.reads, **about(request)}
-        return HTMLResponse(pages.render("login.html", request, values))
+        page = LoginPage(
+            ticket=request.query_params.get("ticket", ""),
+            reads=request.state.reads,
+            address=origin(request),
+            passkeys=passkeys.works_at(origin(request)),
+            elsewhere=elsewhere(request),
+        )
+        return pages.show(request, page)
 
-    def about(request: Request) -> dict[str, Any]:
+    def elsewhere(request: Request) -> str:
         here = origin(request)
-        other = f"http://localhost:{urlsplit(here).port or 80}" if rules.open else ""
-        works = passkeys.works_at(here)
-        return {"live": False, "address": here, "passkeys": works, "elsewhere": "" if works else other}
+        return f"http://localhost:{urlsplit(here).port or 80}" if rules.open and not passkeys.works_at(here) else ""
 
     def invited(request: Request) -> Response:
         """Open a link of an earlier version. A proxy may have logged its word, so a new one replaces it."""
@@ -67,8 +107,14 @@ def login_routes(people: People, pages: Pages, rules: Rules) -> list[Route]:
         colleague = people.house.invited(word)
         if colleague is None:
             return pages.failure(request, too_old(), 403)
-        values = {"word": word, "link": invitation_path(word), "colleague": colleague, **about(request)}
-        return HTMLResponse(pages.render("login_invited.html", request, values))
+        page = WelcomePage(
+            word=word,
+            link=invitation_path(word),
+            colleague=colleague,
+            passkeys=passkeys.works_at(origin(request)),
+            elsewhere=elsewhere(request),
+        )
+        return pages.show(request, page)
 
     async def come_in(request: Request) -> Response:
         sent = await posted(request)

@@ -2,69 +2,141 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from typing import Any
 
 from starlette.requests import Request
 from starlette.routing import Route
 
 from fabric_fl.commandline import command_line
-from fabric_fl.explain.duties import Button, revoke, vote
+from fabric_fl.explain.duties import Button, vote
 from fabric_fl.explain.leaving import after_withdrawal
 from fabric_fl.explain.motions import orderers_first, question, standing
 from fabric_fl.ledger.mirror import Reading, mirrored_ledger
 from fabric_fl.pages import reports
 from fabric_fl.pages.decisions import OWN_STORE
-from fabric_fl.pages.organisation import Organisation
+from fabric_fl.pages.organisation import MemberQuestion, Organisation
+from fabric_fl.pages.rendering import Page
 from fabric_fl.pages.service import Service
 from fabric_fl.pages.site import Pages
-from fl_chaincode.records import ACTIVE, ADD, REINSTATE, REMOVE, SUSPEND, WITHDRAWN
+from fl_chaincode.records import ACTIVE, ADD, REINSTATE, REMOVE, SUSPEND, WITHDRAWN, Declaration
+
+
+@dataclass(frozen=True)
+class OpenVote:
+    """A motion as a question to this organisation.
+
+    Attributes:
+        asked: The question.
+        votes: The organisations in favour.
+        against: Those against.
+        standing: A sentence with the number of votes that it still needs.
+        buttons: To vote, or to withdraw the vote.
+        command: The same on the command line.
+    """
+
+    asked: str
+    votes: Sequence[str]
+    against: Sequence[str]
+    standing: str
+    buttons: tuple[Button, ...]
+    command: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class MembersPage(Page):
+    """All organisations, and the open votes."""
+
+    template = "members.html"
+
+    it: reports.MemberList
+    """The organisations."""
+    own: reports.Member | None
+    """This one; None until it has registered."""
+    asks: Sequence[MemberQuestion]
+    """Requests to join on which no member has voted yet."""
+    votes: Sequence[OpenVote]
+    """The open motions."""
+    may_vote: bool
+    """Whether this organisation has a vote."""
+    pause: tuple[Button, ...] = (Button("Stop for a while", "suspend", {}),)
+    """Suspends this organisation."""
+    resume: tuple[Button, ...] = (Button("Go on", "reinstate", {}),)
+    """Ends its suspension."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class MemberPage(Page):
+    """One organisation."""
+
+    template = "participant.html"
+
+    it: reports.Member
+    """What the ledger says about it."""
+    proposals: Sequence[tuple[str, Button]]
+    """Each motion that can be made about it, with its button."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class LeavePage(Page):
+    """What happens if this organisation leaves."""
+
+    template = "leave.html"
+
+    told: Sequence[str]
+    """The consequences, in sentences."""
+    declarations: Sequence[Declaration]
+    """Its declarations that are still in force."""
+    own: reports.Member
+    """What the ledger says about it."""
+    orderers: tuple[str, tuple[str, ...]] | None
+    """Why others must take over its orderers first, and how; None if it runs none."""
+    leaves: str
+    """The command that does the same."""
 
 
 def member_routes(service: Service, pages: Pages, organisation: Organisation) -> list[Route]:
     """Return the page of all members, also under its earlier address, and the one on which an organisation leaves."""
     me = service.caller.msp_id
 
-    def members(reading: Reading, _: Request) -> dict[str, Any]:
+    def members(reading: Reading, _: Request) -> Page:
         it = reports.members(reading)
         own = next((participant for participant in it.participants if participant.msp_id == me), None)
-        return {
-            "it": it,
-            "own": own,
-            "asks": organisation.members.unanswered() if organisation.members and organisation.signs else (),
-            "votes": [_vote(motion, me, it.majority) for motion in it.motions],
-            "may_vote": own is not None and own.member and own.status == ACTIVE,
-            "pause": (Button("Stop for a while", "suspend", {}),),
-            "resume": (Button("Go on", "reinstate", {}),),
-        }
+        return MembersPage(
+            it=it,
+            own=own,
+            asks=organisation.members.unanswered() if organisation.members and organisation.signs else (),
+            votes=[_vote(motion, me, it.majority) for motion in it.motions],
+            may_vote=own is not None and own.member and own.status == ACTIVE,
+        )
 
-    def member(reading: Reading, request: Request) -> dict[str, Any]:
+    def member(reading: Reading, request: Request) -> Page:
         it = reports.member(reading, request.path_params["msp_id"])
-        return {"it": it, "proposals": [] if it.msp_id == me else list(_proposals(it))}
+        return MemberPage(it=it, proposals=() if it.msp_id == me else tuple(_proposals(it)))
 
-    def leave(reading: Reading, _: Request) -> dict[str, Any]:
+    def leave(reading: Reading, _: Request) -> Page:
         ledger = mirrored_ledger(reading, service.caller)
         told = [sentence for sentence, _ in after_withdrawal(ledger, me, OWN_STORE) if sentence]
         valid = [declaration for declaration in ledger.declarations(me) if not declaration.revoked]
         stays = organisation.members is not None and organisation.members.runs_orderers()
-        return {
-            "told": told,
-            "declarations": valid,
-            "own": reports.member(reading, me),
-            "revoke": revoke,
-            "orderers": orderers_first(me) if stays else None,
-            "leaves": "participant withdraw" if organisation.members is None else "consortium leave",
-        }
+        return LeavePage(
+            told=told,
+            declarations=valid,
+            own=reports.member(reading, me),
+            orderers=orderers_first(me) if stays else None,
+            leaves="participant withdraw" if organisation.members is None else "consortium leave",
+        )
 
     return [
-        pages.page("/members", "members.html", members),
-        pages.page("/participants", "members.html", members),
-        pages.page("/participants/{msp_id}", "participant.html", member),
-        pages.page("/members/leave", "leave.html", leave),
+        pages.route("/members", members),
+        pages.route("/participants", members),
+        pages.route("/participants/{msp_id}", member),
+        pages.route("/members/leave", leave),
     ]
 
 
-def _vote(motion: dict[str, Any], me: str, majority: int) -> dict[str, Any]:
+def _vote(motion: dict[str, Any], me: str, majority: int) -> OpenVote:
     """Return a motion as a question, with what answers it or takes the answer back."""
     kind, subject, request = motion["kind"], motion["subject"], motion["request_id"]
     against = motion.get("against", ())
@@ -72,14 +144,14 @@ def _vote(motion: dict[str, Any], me: str, majority: int) -> dict[str, Any]:
     if me in (*motion["votes"], *against):
         command = command_line("consortium", "retract", request)
         buttons = (Button("Take our vote back", "retract", {"request_id": request}),)
-    return {
-        "asked": question(kind, subject),
-        "votes": motion["votes"],
-        "against": against,
-        "standing": standing(len(motion["votes"]), majority),
-        "buttons": buttons,
-        "command": command,
-    }
+    return OpenVote(
+        asked=question(kind, subject),
+        votes=motion["votes"],
+        against=against,
+        standing=standing(len(motion["votes"]), majority),
+        buttons=buttons,
+        command=command,
+    )
 
 
 def _proposals(member: reports.Member) -> Iterator[tuple[str, Button]]:

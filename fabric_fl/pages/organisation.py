@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
+import datetime
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol
+from typing import Any, Protocol
 
 from fabric_fl.aggregation import ModelBlob
 from fabric_fl.desk.decisions import Connected
 from fabric_fl.devices import Device, LastRound
-from fabric_fl.pages.join import Members
 from fabric_fl.questions.taskfile import TaskDraft
-from fl_chaincode.records import Task
+from fl_chaincode.records import Motion, Task
 
 
 @dataclass(frozen=True)
@@ -44,6 +44,92 @@ class Devices:
 
     all: Sequence[Device] = ()
     last: LastRound | None = None
+
+
+class Invitation(Protocol):
+    """A file that invites one organisation."""
+
+    @property
+    def ends(self) -> datetime.date: ...
+
+    def to_bytes(self) -> bytes: ...
+
+
+class Called(Protocol):
+    """An address that the own programs will call."""
+
+    @property
+    def what(self) -> str: ...
+
+    @property
+    def address(self) -> str: ...
+
+    @property
+    def inside(self) -> bool: ...
+
+    @property
+    def is_unknown(self) -> bool: ...
+
+
+class MemberQuestion(Protocol):
+    """Whether an organisation is to join, or to go."""
+
+    @property
+    def motion(self) -> Motion | None: ...
+
+    @property
+    def motion_id(self) -> str: ...
+
+    @property
+    def subject(self) -> str: ...
+
+    @property
+    def name(self) -> str: ...
+
+    @property
+    def words(self) -> Sequence[str]: ...
+
+    @property
+    def addresses(self) -> Sequence[Called]: ...
+
+    @property
+    def needed(self) -> int: ...
+
+
+class Members(Protocol):
+    """What `fabric_fl.network` does for the organisation about who belongs to the network."""
+
+    def invite(self, guest: str, contact: str = "", *, model: bytes = b"", page: str = "") -> Invitation:
+        """Return an invitation, with a model to try, and the page to which the newcomer's program answers."""
+        ...
+
+    def asked(self, content: str | bytes, *, by_stranger: bool = False) -> MemberQuestion:
+        """Return what a newcomer's file asks."""
+        ...
+
+    def unanswered(self) -> Sequence[MemberQuestion]:
+        """Return who has answered an invitation, on which nobody has voted yet."""
+        ...
+
+    def question(self, who: str) -> MemberQuestion:
+        """Return the newest question about somebody."""
+        ...
+
+    def agree(self, question: Any, *, inside: bool = False) -> Motion:
+        """Vote for it, with the administrator's signature."""
+        ...
+
+    def dismiss(self, msp_id: str) -> Motion:
+        """Vote that somebody is no longer a member."""
+        ...
+
+    def runs_orderers(self) -> bool:
+        """Return whether this organisation runs orderers, which others must take over before it leaves."""
+        ...
+
+    def leave(self) -> None:
+        """Vote that one is no longer a member oneself."""
+        ...
 
 
 class Organisation(Protocol):

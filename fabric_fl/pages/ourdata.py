@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+from dataclasses import dataclass
 
 from starlette.requests import Request
 from starlette.routing import Route
@@ -11,25 +11,55 @@ from starlette.routing import Route
 from fabric_fl.desk import decisions
 from fabric_fl.desk.decisions import Done
 from fabric_fl.desk.drafts import Drafts
-from fabric_fl.desk.files import BroughtFile, Files, spoken
+from fabric_fl.desk.files import BroughtFile, Files
 from fabric_fl.desk.folder import Desk
 from fabric_fl.desk.parts import Parts
 from fabric_fl.desk.people import ADMINISTRATOR, APPROVER, DATA_MANAGER, READER, ROLES
 from fabric_fl.errors import FabricFLError
-from fabric_fl.explain.budgets import likelier, meaning, statement
-from fabric_fl.explain.departed import CALLS, Span, departed, on_days
-from fabric_fl.explain.duties import revoke
+from fabric_fl.explain.budgets import Payment, likelier, meaning, statement
+from fabric_fl.explain.departed import CALLS, Departed, Span, departed
 from fabric_fl.ledger.mirror import Reading, mirrored_ledger
 from fabric_fl.pages.decisions import Buttons, Decision, Given
 from fabric_fl.pages.organisation import Organisation
+from fabric_fl.pages.rendering import Page
 from fabric_fl.pages.roles import for_role, held
 from fabric_fl.pages.service import Service
 from fabric_fl.pages.site import Pages
 from fl_chaincode.codec import Record
-from fl_chaincode.records import Declaration
+from fl_chaincode.records import Budget, Declaration
 
 _EPSILONS = ("0.5", "1", "2", "3", "5", "8")
 """Budgets that the page proposes."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class OurDataPage(Page):
+    """The organisation's tables, disclosures, declarations and privacy budgets."""
+
+    template = "ourdata.html"
+
+    tables: tuple[BroughtFile, ...]
+    """The tables on this computer."""
+    used: Mapping[str, str]
+    """By a table's ID, the task that uses it."""
+    drafted: Mapping[str, str]
+    """By a table's ID, the unsent question that uses it."""
+    may_declare: bool
+    """Whether the reader can declare a table for a purpose here."""
+    may_manage: bool
+    """Whether the reader is a data manager."""
+    keeps: bool
+    """Whether the pages know the private folder."""
+    declarations: tuple[Declaration, ...]
+    """What the organisation has declared."""
+    purposes: Sequence[str]
+    """The purposes of the tasks in which it trains."""
+    departed: tuple[Departed, ...]
+    """What has left the organisation."""
+    budgets: Sequence[tuple[Budget, tuple[Payment, ...], str]]
+    """Each privacy budget, what was spent of it, and what it means."""
+    epsilons: Sequence[tuple[str, str]]
+    """The privacy budgets to choose from, each with its meaning."""
 
 
 def data_routes(
@@ -63,7 +93,7 @@ def data_routes(
         is_private = number in drafted() and ADMINISTRATOR not in given.person.may
         return files.of(given.person.actor, number) if is_private else files.find(number)
 
-    def answer(reading: Reading, request: Request) -> dict[str, Any]:
+    def answer(reading: Reading, request: Request) -> Page:
         ledger = mirrored_ledger(reading, service.caller)
         sent = _sent(reading, me)
         first: dict[str, int] = {}
@@ -76,22 +106,19 @@ def data_routes(
             return (min(begin for begin, _ in spans), max(end for _, end in spans)) if spans else None
 
         trained = {task.purpose for task in ledger.tasks() if task.purpose and me in task.trainers}
-        return {
-            "tables": tables(),
-            "used": used(),
-            "drafted": drafted(),
-            "spoken": spoken,
-            "may_declare": files is not None and organisation.signs and APPROVER in held(request),
-            "may_manage": DATA_MANAGER in held(request),
-            "keeps": organisation.private is not None,
-            "declarations": ledger.declarations(me),
-            "revoke": revoke,
-            "purposes": sorted(trained),
-            "departed": departed(ledger, me, when),
-            "on_days": on_days,
-            "budgets": [(budget, statement(ledger, budget, first), meaning(budget)) for budget in ledger.budgets(me)],
-            "epsilons": [(epsilon, likelier(epsilon)) for epsilon in _EPSILONS],
-        }
+        return OurDataPage(
+            tables=tables(),
+            used=used(),
+            drafted=drafted(),
+            may_declare=files is not None and organisation.signs and APPROVER in held(request),
+            may_manage=DATA_MANAGER in held(request),
+            keeps=organisation.private is not None,
+            declarations=ledger.declarations(me),
+            purposes=sorted(trained),
+            departed=departed(ledger, me, when),
+            budgets=[(budget, statement(ledger, budget, first), meaning(budget)) for budget in ledger.budgets(me)],
+            epsilons=[(epsilon, likelier(epsilon)) for epsilon in _EPSILONS],
+        )
 
     def declare(own: Organisation, given: Given) -> Done[Declaration]:
         table = named(given)
@@ -114,7 +141,7 @@ def data_routes(
             raise FabricFLError("this page knows no private folder", remedy="`fabric-fl data forget NAME` deletes him.")
         return decisions.forget_patient(own.connected.ledger, own.private, given.text("name"))
 
-    page = pages.page("/data", "ourdata.html", answer, beside=lambda: (tables(), *used().items(), *drafted().items()))
+    page = pages.route("/data", answer, beside=lambda _: (tables(), *used().items(), *drafted().items()))
     house = tuple(role for role in ROLES if role != READER)  # a sponsor reads the group's answers, and not this
     routes = [
         Route("/data", for_role(house, page.endpoint, local=True)),

@@ -17,8 +17,10 @@ from starlette.responses import FileResponse, RedirectResponse, Response
 from starlette.routing import Route
 
 from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger.mirror import Reading
 from fabric_fl.pages.door import posted
 from fabric_fl.pages.organisation import Organisation, Recomputed
+from fabric_fl.pages.rendering import Page
 from fabric_fl.pages.reports.records import needed, needed_record
 from fabric_fl.pages.service import Service
 from fabric_fl.pages.site import Pages, person
@@ -45,6 +47,20 @@ class Recomputation:
     done: tuple[Recomputed, ...] = ()
     running: bool = True
     problem: str = ""
+
+
+@dataclass(frozen=True, kw_only=True)
+class ProofPage(Page):
+    """The page on which a task's rounds are recomputed."""
+
+    template = "proof.html"
+
+    task: str
+    """The task's ID."""
+    state: str
+    """Running, finished or cancelled."""
+    it: Recomputation | None
+    """The newest recomputation; None if there has been none."""
 
 
 class Recomputations:
@@ -108,10 +124,10 @@ def proof_routes(service: Service, pages: Pages, organisation: Organisation) -> 
     recomputations = Recomputations(organisation, service.news.tell, lambda: service.news.tell(at_once=True))
     exporting = threading.Lock()
 
-    def answer(reading: Any, request: Request) -> dict[str, Any]:
+    def answer(reading: Reading, request: Request) -> Page:
         task = request.path_params["task"]
         state = needed_record(reading, Head, task).status
-        return {"task": task, "state": state, "it": recomputations.of(task)}
+        return ProofPage(task=task, state=state, it=recomputations.of(task))
 
     async def begin(request: Request) -> Response:
         task = request.path_params["task"]
@@ -145,7 +161,7 @@ def proof_routes(service: Service, pages: Pages, organisation: Organisation) -> 
         )
 
     return [
-        pages.page("/tasks/{task}/proof", "proof.html", answer),
+        pages.route("/tasks/{task}/proof", answer),
         Route("/tasks/{task}/proof", begin, methods=["POST"]),
         Route("/tasks/{task}/audit", download, methods=["GET"]),
     ]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Hashable
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, field, fields
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -13,6 +13,9 @@ import jinja2
 from markupsafe import Markup
 from starlette.concurrency import run_in_threadpool
 
+from fabric_fl.desk.files import spoken
+from fabric_fl.explain.departed import on_days
+from fabric_fl.explain.duties import revoke
 from fabric_fl.explain.proven import NOT_PROVEN
 from fabric_fl.explain.taskwords import sentences, thousands
 from fabric_fl.ledger.names import capitalised, date_in_words, organisations
@@ -31,10 +34,21 @@ class Page:
     """
 
     template: ClassVar[str]
+    __pydantic_config__: ClassVar = {"use_attribute_docstrings": True}  # so that the JSON API has the same help
+
+    live: bool = field(default=True, kw_only=True)
+    """Whether the page refreshes itself when the ledger changes."""
 
     def values(self) -> dict[str, Any]:
         """Return the fields by name."""
-        return {field.name: getattr(self, field.name) for field in fields(self)}
+        return {each.name: getattr(self, each.name) for each in fields(self)}
+
+
+@dataclass(frozen=True)
+class StillPage(Page):
+    """A page that does not refresh itself, because that would undo what people type."""
+
+    live: bool = field(default=False, kw_only=True)
 
 
 def environment() -> jinja2.Environment:
@@ -60,6 +74,7 @@ def environment() -> jinja2.Environment:
     )
     made.globals["not_proven"] = NOT_PROVEN
     made.filters |= {function.__name__: function for function in filters} | {"python": repr, "sentence": capitalised}
+    made.filters |= {"file_size": spoken, "local_time": words.local_time, "on_days": on_days, "revoke": revoke}
     return made
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 import inspect
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
@@ -13,10 +13,8 @@ from starlette.responses import Response
 
 from fabric_fl.desk.people import READER, ROLES
 from fabric_fl.errors import FabricFLError
+from fabric_fl.pages.organisation import Organisation
 from fabric_fl.pages.people import Person
-
-if TYPE_CHECKING:
-    from fabric_fl.pages.organisation import Organisation
 
 Endpoint = Callable[[Request], Any]
 

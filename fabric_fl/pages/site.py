@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Mapping
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Any
 
 from starlette.concurrency import run_in_threadpool
@@ -18,18 +19,18 @@ from fabric_fl.analyses.studies import is_study
 from fabric_fl.countingtask import counting_ids, in_threes, name_of
 from fabric_fl.curvestask import curves_id
 from fabric_fl.data import Terms
+from fabric_fl.desk.decisions import Done
 from fabric_fl.errors import FabricFLError
 from fabric_fl.explain.checked import checked_by_others
 from fabric_fl.explain.duties import run_command
 from fabric_fl.explain.headline import Headline
 from fabric_fl.explain.outcome import guesses, terms_of
 from fabric_fl.explain.planned import planned
-from fabric_fl.explain.purpose import purpose_report
 from fabric_fl.explain.revoked import revoked_data
 from fabric_fl.learning.checking import can_be_checked
 from fabric_fl.learning.kinds import kind_of
 from fabric_fl.learning.savedmodel import example_record, predicts
-from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.mirror import Following, Reading, mirrored_ledger
 from fabric_fl.pages import reports
 from fabric_fl.pages.answer import answer_of, checks_of, report_of
 from fabric_fl.pages.closing import ClosingReport, committed_sums, copied_report, study_table
@@ -38,7 +39,7 @@ from fabric_fl.pages.downloads import file_name
 from fabric_fl.pages.organisation import Organisation
 from fabric_fl.pages.people import Person
 from fabric_fl.pages.plot import contribution_plot, plots
-from fabric_fl.pages.rendering import Page, Remembered, environment
+from fabric_fl.pages.rendering import Page, Remembered, StillPage, environment
 from fabric_fl.pages.reports.records import find, find_record, needed, needed_record
 from fabric_fl.pages.results import KindResult, KindResults, use_command
 from fabric_fl.pages.service import CopyMissing, Service
@@ -52,6 +53,54 @@ Answer = Callable[[Reading, Request], dict[str, Any]]
 _MAX_NUMBER = 99_999_999
 _PAID = 100
 """Paid rounds on a page, where those that paid the same are one line."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Frame:
+    """What every template can use, beside the fields of its `Page`."""
+
+    path: str
+    """The page's address, with its query."""
+    section: str
+    """The first part of that address, which chooses the entry of the menu."""
+    organisation: str
+    """The MSP ID of the organisation whose pages these are."""
+    names: Mapping[str, str]
+    """The name of each organisation, by MSP ID."""
+    us: str
+    """This organisation's name."""
+    has_devices: bool
+    """Whether devices take part for it."""
+    profile: str
+    """Its folder, quoted for a shell; "" if readers may not know it."""
+    signs: bool
+    """Whether the pages can sign in its name."""
+    person: Person | None
+    """Who is logged in."""
+    form_token: str
+    """What this session's forms must send."""
+    may_decide: Callable[[str], bool]
+    """Returns whether the reader can make a decision here, given its name."""
+    done: Done[Any] | None
+    """The outcome of the button that the reader has just pressed."""
+    following: Following
+    """How far the copy of the ledger is."""
+    news: int
+    """The number of the last change that the page includes."""
+    counts_for: Callable[[str], str | None]
+    """Returns the question whose initial counts a task collects; None for any other task."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class ErrorPage(StillPage):
+    """What went wrong, and what to do."""
+
+    template = "error.html"
+
+    error: FabricFLError
+    """The cause and the remedy."""
+    again: bool
+    """Whether trying again may help."""
 
 
 class Pages:
@@ -72,7 +121,6 @@ class Pages:
 
     def routes(self) -> list[Route]:
         return [
-            self.page("/network", "overview.html", self._overview),
             self.page("/tasks", "tasks.html", self._tasks),
             self.page("/tasks/{task}", "task.html", self._task),
             self.page("/tasks/{task}/rounds/{number:int}", "round.html", self._round),
@@ -81,9 +129,6 @@ class Pages:
             Route("/tasks/{task}/report.html", self._report_file),
             self.page("/tasks/{task}/pay", "pay.html", self._pay),
             self.page("/tasks/{task}/pay/{msp_id}", "explained.html", self._explained),
-            self.page("/purposes/{purpose}", "purpose.html", self._purpose),
-            self.page("/todo", "todo.html", self._todo),
-            self.page("/tokens", "tokens.html", self._tokens),
         ]
 
     def show(self, request: Request, page: Page, status: int = 200) -> Response:
@@ -92,27 +137,31 @@ class Pages:
 
     def render(self, template: str, request: Request, values: dict[str, Any]) -> str:
         """Return a page with what all pages share."""
-        service = self._service
-        shared: dict[str, Any] = {
-            "path": request.url.path + (f"?{request.url.query}" if request.url.query else ""),
-            "section": request.url.path.split("/")[1],
-            "organisation": service.caller.msp_id,
-            "has_devices": self._organisation is not None and self._organisation.has_devices,
-            "profile": shlex.quote(service.profile) if service.profile else "",
-            "person": person(request),
-            "form_token": form_token(request),
-            "signs": self._organisation is not None and self._organisation.signs,
-            "may_decide": lambda decision: may_decide(request, self._organisation, decision),
-            "done": self.outcomes.of(request),
-            "following": service.following,
-            "seen": service.news.number,
-            "live": True,
-            "watched": False,
-            "counts_for": lambda _: None,
-        }
-        names = values["names"] if "names" in values else self._names()
-        us = names.get(service.caller.msp_id, service.caller.msp_id)
-        return self._templates.get_template(template).render(shared | values | {"names": names, "us": us})
+        return self._templates.get_template(template).render(vars(self._frame(request)) | {"live": True} | values)
+
+    def _frame(self, request: Request) -> Frame:
+        service, organisation, names = self._service, self._organisation, self._names()
+        return Frame(
+            path=request.url.path + (f"?{request.url.query}" if request.url.query else ""),
+            section=request.url.path.split("/")[1],
+            organisation=service.caller.msp_id,
+            names=names,
+            us=names.get(service.caller.msp_id, service.caller.msp_id),
+            has_devices=organisation is not None and organisation.has_devices,
+            profile=shlex.quote(service.profile) if service.profile else "",
+            signs=organisation is not None and organisation.signs,
+            person=person(request),
+            form_token=form_token(request),
+            may_decide=lambda decision: may_decide(request, organisation, decision),
+            done=self.outcomes.of(request),
+            following=service.following,
+            news=service.news.number,
+            counts_for=self._counts_for,
+        )
+
+    def _counts_for(self, task: str) -> str | None:
+        with self._service.reading() as reading:
+            return reports.counts_for(reading, task)
 
     def _names(self) -> dict[str, str]:
         """Return what organisations are called; nobody has a name while the copy is being made."""
@@ -122,9 +171,36 @@ class Pages:
 
     def failure(self, request: Request, error: FabricFLError, status: int) -> Response:
         """Return a page that says what went wrong, and what to do."""
-        values = {"error": error, "live": False, "again": status == 503}
-        headers = {"Retry-After": "1"} if status == 503 else {}
-        return HTMLResponse(self.render("error.html", request, values), status, headers)
+        response = self.show(request, ErrorPage(error=error, again=status == 503), status)
+        if status == 503:
+            response.headers["Retry-After"] = "1"
+        return response
+
+    def route(
+        self,
+        path: str,
+        make: Callable[[Reading, Request], Page],
+        beside: Callable[[Request], Hashable] = lambda _: None,
+    ) -> Route:
+        """Return the address of a page that is made again only when something has changed.
+
+        Args:
+            path: The address.
+            make: Returns what the page shows.
+            beside: Returns all that the page shows which is not on the ledger.
+        """
+
+        def text(request: Request) -> str:
+            with self._service.reading() as reading:
+                page = make(reading, request)
+            return self.render(page.template, request, page.values())
+
+        async def endpoint(request: Request) -> Response:
+            news, local = self._service.news.number, await run_in_threadpool(beside, request)
+            key = (request.url.path, request.url.query, news, form_token(request), local)
+            return HTMLResponse(await self._remembered.get(key, lambda: text(request)))
+
+        return Route(path, endpoint)
 
     def page(self, path: str, template: str, answer: Answer, beside: Callable[[], Hashable] = lambda: None) -> Route:
         """Return a page that is made anew when something has changed.
@@ -159,11 +235,6 @@ class Pages:
                 **answer(reading, request),
             }
             return self.render(values.pop("template", template), request, values)
-
-    def _overview(self, reading: Reading, _: Request) -> dict[str, Any]:
-        service = self._service
-        it = reports.overview(reading, service.caller, service.following, service.findings)
-        return {"it": it, "steps": reports.steps(reading, service.caller)}
 
     def _tasks(self, reading: Reading, request: Request) -> dict[str, Any]:
         it = reports.task_list(reading, before(request))
@@ -284,10 +355,6 @@ class Pages:
     def _not_created(self, task: str | None) -> str:
         return "" if task is None or self._organisation is None else self._organisation.not_created(task)
 
-    def _purpose(self, reading: Reading, request: Request) -> dict[str, Any]:
-        ledger = mirrored_ledger(reading, self._service.caller)
-        return {"it": purpose_report(ledger, request.path_params["purpose"])}
-
     def _round(self, reading: Reading, request: Request) -> dict[str, Any]:
         return {"it": reports.round_report(reading, request.path_params["task"], request.path_params["number"])}
 
@@ -309,13 +376,6 @@ class Pages:
         lines = reports.explained(reading, self._service.caller, task, msp_id)
         paid = reading.rows("SELECT coalesce(sum(paid), 0) FROM reward WHERE task = ? AND msp_id = ?", task, msp_id)
         return {"task": task, "msp_id": msp_id, "lines": lines, "paid": paid[0][0]}
-
-    def _todo(self, reading: Reading, _: Request) -> dict[str, Any]:
-        caller = self._service.caller
-        return {"it": reports.duties(reading, caller), "steps": reports.steps(reading, caller)}
-
-    def _tokens(self, reading: Reading, _: Request) -> dict[str, Any]:
-        return {"it": reports.market(reading)}
 
 
 def _asked(terms: Terms | None) -> dict[str, str]:

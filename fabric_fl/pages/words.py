@@ -119,6 +119,11 @@ def day(time_ms: int | None) -> str:
     return moment(time_ms).partition(" ")[0]
 
 
+def local_time(seconds: float) -> datetime.datetime:
+    """Return seconds since 1970 as this computer's time."""
+    return datetime.datetime.fromtimestamp(seconds).astimezone()
+
+
 def duration(seconds: float | None) -> str:
     """Return a time span as people say it: "40 s", "3 min", "2 h 5 min", "4 days"."""
     if seconds is None:

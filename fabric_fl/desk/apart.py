@@ -7,7 +7,9 @@ import multiprocessing
 import tempfile
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from multiprocessing.connection import Connection
+from multiprocessing.process import BaseProcess
 from typing import Any, TypeVar
 
 from fabric_fl.data.errors import TableError
@@ -54,12 +56,8 @@ def seconds_for(size: int) -> float:
 
 def _await(seconds: float, work: tuple[Any, ...]) -> Any:
     """Return what `_run` sends from a new process, and end that process."""
-    context: Any = multiprocessing.get_context("forkserver" if system.is_posix() else "spawn")
-    if system.is_posix():
-        context.set_forkserver_preload(_MODULES)  # so that a process begins at once
-    receiver, sender = context.Pipe(duplex=False)
-    process = context.Process(target=_run, args=(sender, *work), daemon=True)
-    process.start()
+    receiver, sender = multiprocessing.Pipe(duplex=False)
+    process = _start((sender, *work))
     sender.close()
     try:
         if not receiver.poll(seconds):
@@ -71,6 +69,22 @@ def _await(seconds: float, work: tuple[Any, ...]) -> Any:
         receiver.close()
         process.kill()
         process.join()
+
+
+def _start(arguments: tuple[Any, ...]) -> BaseProcess:
+    """Start `_run` from a server that has loaded its modules already, or else in a new Python, which takes longer."""
+    process: BaseProcess
+    if system.is_posix():
+        server = multiprocessing.get_context("forkserver")
+        server.set_forkserver_preload(_MODULES)
+        # The server's socket is in the temporary folder, whose path may be too long for one, or which was emptied.
+        with suppress(OSError):
+            process = server.Process(target=_run, args=arguments, daemon=True)
+            process.start()
+            return process
+    process = multiprocessing.get_context("spawn").Process(target=_run, args=arguments, daemon=True)
+    process.start()
+    return process
 
 
 def _run(sender: Connection, most: int, folder: str, function: Callable[..., Any], arguments: tuple[Any, ...]) -> None:

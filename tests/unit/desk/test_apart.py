@@ -1,6 +1,8 @@
 """What a table does to the process that reads it, it does to that process alone."""
 
 import os
+import subprocess
+import sys
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -31,6 +33,26 @@ def test_a_process_that_takes_too_much_or_never_ends_is_refused():
 
 def test_temporary_files_are_deleted_whatever_the_process_did():
     assert not os.path.lexists(apart(tempfile.mkdtemp))
+
+
+@pytest.mark.parametrize(
+    ("folder", "meanwhile"), [("t" * 110, "pass"), ("t", "shutil.rmtree(*Path(tempfile.gettempdir()).iterdir())")]
+)
+def test_tables_are_read_if_the_temporary_folder_has_a_long_path_or_was_emptied(tmp_path, folder, meanwhile):
+    (tmp_path / folder).mkdir()
+    program = f"""
+import shutil, tempfile
+from pathlib import Path
+from fabric_fl.desk.apart import apart
+print(apart(abs, -1))
+{meanwhile}
+print(apart(abs, -2))
+"""
+
+    environment = os.environ | {"TMPDIR": str(tmp_path / folder)}
+    ended = subprocess.run([sys.executable, "-c", program], env=environment, capture_output=True, check=True)
+
+    assert ended.stdout.split() == [b"1", b"2"]
 
 
 def busy(seconds):

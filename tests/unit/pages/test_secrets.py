@@ -17,6 +17,7 @@ from visitors import Visitor
 
 from fabric_fl.cli.coordinator import login
 from fabric_fl.data import reading
+from fabric_fl.desk.apart import apart
 from fabric_fl.desk.folder import Desk
 from hlf.devnet.identity import Organization
 from hlf.profile import ConnectionProfile
@@ -59,6 +60,7 @@ def test_each_secret_appears_only_where_the_table_allows_it(pages, tmp_path, mon
     caplog.set_level(logging.DEBUG)
     folder, opened, addresses, ask = tmp_path / "org1", [], [], pages.ask
     (tmp_path / "tmp").mkdir()
+    apart(int)  # starts the server for table readers, whose socket must outlive this test's temporary folder
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "tmp"))
     monkeypatch.setattr(webbrowser, "open", opened.append)
     profile = SimpleNamespace(folder=folder, identity=ORGANISATION.client)

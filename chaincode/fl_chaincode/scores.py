@@ -1,5 +1,6 @@
 """Scores: committed to with the attestation, opened after the commit, so that no scorer sees another's first."""
 
+from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -84,6 +85,11 @@ def list_task(state: Reader, task_id: str) -> ScoreBoard:
     settlements = {settlement.round: settlement for settlement in state.scan(Settlement, task_id)}
     rounds = list(state.scan(Round, task_id))
     models = {model.round: model for model in state.scan(Model, task_id)}
+    selected = Counter(trainer for round_ in rounds for trainer in round_.selected)
+    missed = Counter(trainer for round_ in rounds for trainer in round_.missed)
+    accepted = Counter(trainer for model in models.values() for trainer in model.included)
+    refused = Counter(trainer for round_ in rounds for trainer in round_.refused)
+    refused.update(trainer for model in models.values() for trainer in model.refused)
     return ScoreBoard(
         task.id,
         tuple(
@@ -93,11 +99,10 @@ def list_task(state: Reader, task_id: str) -> ScoreBoard:
         ),
         {
             trainer: Participation(
-                selected=sum(1 for round_ in rounds if trainer in round_.selected),
-                accepted=sum(1 for model in models.values() if trainer in model.included),
-                refused=sum(1 for model in models.values() if trainer in model.refused)
-                + sum(1 for round_ in rounds if trainer in round_.refused),
-                missed=sum(1 for round_ in rounds if trainer in round_.missed),
+                selected=selected[trainer],
+                accepted=accepted[trainer],
+                refused=refused[trainer],
+                missed=missed[trainer],
                 paid=sum(settlement.payments.get(trainer, 0) for settlement in settlements.values()),
             )
             for trainer in task.trainers

@@ -9,13 +9,12 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from html.parser import HTMLParser
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any
 
 from markupsafe import Markup
 
 from fabric_fl.aggregation.millionths import NUM_EXAMPLES
 from fabric_fl.analyses.studies import is_study
-from fabric_fl.curvestask import curves_id
 from fabric_fl.data.plan import Plan
 from fabric_fl.explain.best import BestModel, best_model
 from fabric_fl.explain.headline import Headline, headline
@@ -25,15 +24,15 @@ from fabric_fl.explain.revoked import revoked_data
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.kinds import kind_of, part_of
 from fabric_fl.ledger import FLLedger
-from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.mirror import Reading
 from fabric_fl.ledger.names import named
-from fabric_fl.ledger.status import Contribution, ScoreBoard
+from fabric_fl.ledger.status import Contribution
 from fabric_fl.pages.plot import Plot, plots
-from fabric_fl.pages.reports import Curve, medians, pay, question, task_outcome
-from fabric_fl.pages.reports.records import needed
+from fabric_fl.pages.reports import Curve, question
 from fabric_fl.pages.reports.results import shown
 from fabric_fl.pages.results import KindResult
-from fl_chaincode.caller import Caller
+from fabric_fl.question import Question, curves_id
+from fabric_fl.questions.judging import left_out
 from fl_chaincode.records import Head, Task
 
 if TYPE_CHECKING:
@@ -163,61 +162,39 @@ def seal(page: str) -> str:
     return hashlib.sha256(re.sub(r"[ \t\r\n\f]+", "", "".join(texts)).encode()).hexdigest()
 
 
-@dataclass(frozen=True)
-class Course:
-    """How a task went.
-
-    Attributes:
-        settled: Metrics in millionths, by round.
-        best: The best model; None where nobody measured a loss.
-        parts: What each organisation has contributed, by MSP id.
-    """
-
-    settled: Mapping[int, Mapping[str, int]]
-    best: BestModel | None
-    parts: Mapping[str, Contribution]
-
-    @classmethod
-    def of(cls, board: ScoreBoard) -> Self:
-        """Return the course of a task whose scores were read from the ledger."""
-        settled = {scored.round: scored.settlement.metrics for scored in board.rounds if scored.settlement is not None}
-        return cls(settled, best_model(board), board.participants)
-
-
 def closing_report(
     ledger: FLLedger,
     task: str,
+    read: Callable[[Task, int], ModelBlob] | None,
     *,
-    course: Course | None = None,
-    table: Report | None = None,
     own: str = "",
-    worth: str = "",
     began_ms: int | None = None,
     ended_ms: int | None = None,
-    sums: Sums | None = None,
-    curves: Report | None = None,
 ) -> ClosingReport:
-    """Return the report of a task.
+    """Return the report of a task, for the command and for the page.
 
     Args:
-        ledger: The contract; a copy will do.
-        task: Its id.
-        course: How it went, where somebody has read that already.
-        table: What a study has found.
-        own: What the organisation found that took part.
-        worth: What the models are worth to all together.
+        ledger: On a network or on a copy.
+        task: ID of the task.
+        read: Fetches a task's committed model by its number; None if no store can be reached.
+        own: The result of this organisation's own comparison.
         began_ms: When the task was created: milliseconds since 1970.
         ended_ms: When its newest model was committed.
-        sums: From which a study can be solved again.
-        curves: Those that were drawn beside its answer.
 
     Raises:
         LedgerRefused: There is no such task.
     """
-    status = ledger.status(task)
-    record = status.task
-    course = course or Course.of(ledger.scores(task))
-    settled = course.settled
+
+    def result_of(part: Task | None) -> tuple[Report, ModelBlob] | tuple[None, None]:
+        newest = ledger.head(part.id).j if part is not None and kind_of(part.model.kind).results else 0
+        if part is None or read is None or not newest:
+            return None, None
+        model = read(part, newest)
+        return part_of(part.model.kind, "results")(TrainingTask.from_spec(part), model), model
+
+    record, parts, board = ledger.task(task), Question(ledger, task), ledger.scores(task)
+    (table, model), (benefit, _), (curves, _) = map(result_of, (record, parts.benefit, parts.curves))
+    settled = {scored.round: scored.settlement.metrics for scored in board.rounds if scored.settlement is not None}
     terms = terms_of(record.data)
     answers = table is not None or kind_of(record.model.kind).answers
     result = None if answers else outcome(record.model.loss, record.data, settled)
@@ -231,102 +208,42 @@ def closing_report(
     names = {participant.msp_id: participant.name for participant in ledger.participants()}
     return ClosingReport(
         task=record,
-        head=status.head,
+        head=ledger.head(task),
         question=question(terms) if terms else "",
         outcome=result,
-        best=None if answers else course.best,
+        best=None if answers else best_model(board),
         plot=drawn[0] if drawn else None,
-        parts=tuple(sorted(course.parts.items(), key=lambda part: -part[1].paid)),
+        parts=tuple(sorted(board.participants.items(), key=lambda part: -part[1].paid)),
         names=names,
         table=table,
         own=own,
-        worth=worth,
+        worth=benefit.title if benefit else left_out(ledger, record),
         began=_day(began_ms),
         ended=_day(ended_ms),
         revoked=tuple(named(data.sentence, names, ids=False) for data in revoked_data(ledger, task)),
-        sums=sums,
+        sums=None if table is None or model is None else _committed_sums(record, model, table),
         curves=curves,
     )
 
 
-def copied_report(
-    reading: Reading,
-    caller: Caller,
-    task: str,
-    table: Report | None = None,
-    worth: str = "",
-    sums: Sums | None = None,
-    curves: Report | None = None,
-) -> ClosingReport:
-    """Return the report of a task from the copy of the ledger, where thousands of rounds take no time.
-
-    Args:
-        reading: One moment of the copy.
-        caller: Who asks.
-        task: Its id.
-        table: What a study has found.
-        worth: What the models are worth to all together.
-        sums: From which it can be solved again.
-        curves: Those that were drawn beside its answer.
-
-    Raises:
-        LedgerRefused: There is no such task.
-    """
-    record = needed(reading, Task, task)
-    result, settled = task_outcome(reading, record), medians(reading, task)
-    best = None
-    if result is not None and "loss" in settled[result.outcome.best]:
-        best = BestModel(result.best, settled[result.outcome.best]["loss"], result.later)
-    parts = {
-        share.msp_id: Contribution(share.selected, share.accepted, share.refused, share.missed, share.paid)
-        for share in pay(reading, task, limit=1).shares
-    }
+def times_of(reading: Reading, task: str) -> tuple[int | None, int | None]:
+    """Return when a task was created and when its newest model was committed, in milliseconds since 1970."""
     # the plus has SQLite look among the calls that create tasks, and not among all of this one
     began = reading.rows("SELECT time_ms FROM call WHERE function = 'tasks:Create' AND +task = ?", task)
     ended = reading.rows(
         "SELECT time_ms FROM call WHERE task = ? AND function = 'rounds:Commit' ORDER BY round DESC LIMIT 1", task
     )
-    return closing_report(
-        mirrored_ledger(reading, caller),
-        task,
-        course=Course(settled, best, parts),
-        table=table,
-        worth=worth,
-        began_ms=began[0][0] if began else None,
-        ended_ms=ended[0][0] if ended else None,
-        sums=sums,
-        curves=curves,
-    )
+    return began[0][0] if began else None, ended[0][0] if ended else None
 
 
-def study_table(task: Task, read: Callable[[], ModelBlob]) -> Report | None:
-    """Return what a study has found; None of other kinds.
-
-    Args:
-        task: The study.
-        read: Fetches its newest model.
-    """
-    if not kind_of(task.model.kind).results:
-        return None
-    report: Report = part_of(task.model.kind, "results")(TrainingTask.from_spec(task), read())
-    return report
-
-
-def committed_sums(task: Task, read: Callable[[], ModelBlob], table: Report | None) -> Sums | None:
-    """Return what a browser needs to solve a study again; None where there is nothing to solve.
-
-    Args:
-        task: The study.
-        read: Fetches its newest model.
-        table: What it has found.
-    """
+def _committed_sums(task: Task, blob: ModelBlob, table: Report) -> Sums | None:
+    """Return what a browser needs to recompute an analysis from its newest model; None if it cannot."""
     from fabric_fl.aggregation import encode
     from fabric_fl.analyses.recomputing import solvable
     from fabric_fl.learning.studies import committed_numbers, study_of
 
-    if table is None or not is_study(task.model.kind, task.model.architecture):
+    if not is_study(task.model.kind, task.model.architecture):
         return None
-    blob = read()
     study = solvable(study_of(TrainingTask.from_spec(task)), committed_numbers(blob), table)
     return None if study is None else Sums(encode(blob), study)
 

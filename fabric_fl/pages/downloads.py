@@ -13,14 +13,13 @@ from starlette.responses import Response, StreamingResponse
 from starlette.routing import Route
 
 from fabric_fl.data.spreadsheet import XLSX, csv_line, write_workbook
+from fabric_fl.explain.marks import worth
 from fabric_fl.learning.savedmodel import SUFFIX, SavedModel
 from fabric_fl.pages.organisation import Organisation
 from fabric_fl.pages.reports import number_to_use
-from fabric_fl.pages.reports.records import needed, records_under
+from fabric_fl.pages.reports.records import needed, needed_record, records_under
 from fabric_fl.pages.service import Service
-from fl_chaincode.records import Participant, Task
-
-_ROWS = 1000
+from fl_chaincode.records import Participant, Settlement, Task
 
 
 def pay_tables(service: Service) -> list[Route]:
@@ -30,11 +29,13 @@ def pay_tables(service: Service) -> list[Route]:
         with service.reading() as reading:
             names = {participant.msp_id: participant.name for participant in records_under(reading, Participant)}
             yield [("round", "organisation", "name", "score", "paid")]
-            query = "SELECT round, msp_id, score, paid FROM reward WHERE task = ? ORDER BY round, msp_id"
-            cursor = 0
-            while some := reading.rows(f"{query} LIMIT ? OFFSET ?", task, _ROWS, cursor):
-                yield [(number, who, names.get(who, ""), _decimal(score), paid) for number, who, score, paid in some]
-                cursor += len(some)
+            record = needed_record(reading, Task, task)
+            for settled in records_under(reading, Settlement, task):
+                scores = {who: work.mark for who, work in worth(record, settled).items()}
+                yield [
+                    (settled.round, who, names.get(who, ""), _decimal(scores.get(who)), settled.payments.get(who, 0))
+                    for who in sorted({*scores, *settled.payments})
+                ]
 
     def attachment(request: Request, suffix: str) -> tuple[str, dict[str, str]]:
         task = request.path_params["task"]

@@ -6,6 +6,7 @@ import shlex
 from collections.abc import Callable, Hashable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from starlette.concurrency import run_in_threadpool
@@ -33,7 +34,7 @@ from fabric_fl.learning.savedmodel import example_record, predicts
 from fabric_fl.ledger.mirror import Following, Reading, mirrored_ledger
 from fabric_fl.pages import reports
 from fabric_fl.pages.answer import answer_of, checks_of, report_of
-from fabric_fl.pages.closing import ClosingReport, committed_sums, copied_report, study_table
+from fabric_fl.pages.closing import ClosingReport, closing_report, times_of
 from fabric_fl.pages.decisions import Outcomes, may_decide
 from fabric_fl.pages.downloads import file_name
 from fabric_fl.pages.organisation import Organisation
@@ -336,17 +337,12 @@ class Pages:
         return HTMLResponse(text, headers={"Content-Disposition": f'attachment; filename="{task}-report.html"'})
 
     def _closing(self, reading: Reading, name: str) -> ClosingReport:
-        record, organisation = Task.from_json(needed(reading, Task, name)), self._organisation
-        newest = needed_record(reading, Head, name).j
-        table = sums = None
-        if organisation is not None and newest:
+        began_ms, ended_ms = times_of(reading, name)
+        report = partial(closing_report, mirrored_ledger(reading), name, began_ms=began_ms, ended_ms=ended_ms)
+        if self._organisation is not None:
             with suppress(FabricFLError):  # no store can be reached: all else is there
-                table = study_table(record, lambda: organisation.model(record, newest))
-                sums = committed_sums(record, lambda: organisation.model(record, newest), table)
-        worth = self._worth(reading, name)
-        told = left_out(mirrored_ledger(reading, self._service.caller), record) if worth is None else worth.title
-        curves = report_of(self._curves(reading, name))
-        return copied_report(reading, self._service.caller, name, table, told, sums, curves)
+                return report(self._organisation.model)
+        return report(None)
 
     def _compared(self, task: str | None) -> str:
         """Return what this organisation found when it compared a task's model with its own; "" where it has not."""
@@ -374,8 +370,8 @@ class Pages:
     def _explained(self, reading: Reading, request: Request) -> dict[str, Any]:
         task, msp_id = request.path_params["task"], request.path_params["msp_id"]
         lines = reports.explained(reading, self._service.caller, task, msp_id)
-        paid = reading.rows("SELECT coalesce(sum(paid), 0) FROM reward WHERE task = ? AND msp_id = ?", task, msp_id)
-        return {"task": task, "msp_id": msp_id, "lines": lines, "paid": paid[0][0]}
+        paid = next((share.paid for share in reports.pay(reading, task, limit=1).shares if share.msp_id == msp_id), 0)
+        return {"task": task, "msp_id": msp_id, "lines": lines, "paid": paid}
 
 
 def _asked(terms: Terms | None) -> dict[str, str]:

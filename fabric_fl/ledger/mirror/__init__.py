@@ -1,8 +1,8 @@
 """What the ledger holds, copied into SQLite so that many people can read it quickly.
 
-A follower reads the channel's blocks and writes what the contract wrote into one file. Whoever reads asks the
-contract's own queries over the copy, or SQL where a page shows thousands of records. The file may be deleted at any
-moment: it is made again from the ledger.
+A follower reads the channel's blocks and writes what the contract wrote into one file. Readers use `mirrored_ledger`,
+which runs the contract's own queries over the copy. SQL only finds records and times; it computes no second answer.
+The file may be deleted at any moment: it is made again from the ledger.
 """
 
 from fabric_fl.ledger.mirror.blocks import Call, CopiedBlock, read_block

@@ -6,9 +6,13 @@ from collections.abc import Sequence
 
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.mirror.database import Mirror, Reading
+from fabric_fl.ledger.mirror.records import decoded
+from fabric_fl.ledger.status import ScoreBoard
 from fl_chaincode import dispatch
 from fl_chaincode.caller import Caller
 from fl_chaincode.errors import FLError
+from fl_chaincode.kinds import KINDS
+from fl_chaincode.records import Head, Task
 from fl_chaincode.state import Entries, Modifications
 
 
@@ -25,7 +29,7 @@ class MirrorState:
         return self._reading.get(key)
 
     def get_many(self, keys: Sequence[str]) -> list[bytes | None]:
-        return [self._reading.get(key) for key in keys]
+        return [self.get(key) for key in keys]
 
     def put(self, key: str, value: bytes) -> None:
         pass
@@ -38,6 +42,22 @@ class MirrorState:
 
     def history(self, key: str) -> Modifications:
         raise FLError("FL-RECORD-UNKNOWN", f"the copy keeps no history of {key}; the ledger does")
+
+
+class _KnownState(MirrorState):
+    """The same without the fields that only a newer contract knows, which this program's contract would reject."""
+
+    def get(self, key: str) -> bytes | None:
+        value = super().get(key)
+        return None if value is None else self._known(key, value)
+
+    def scan(self, start: str, end: str) -> Entries:
+        yield from ((key, self._known(key, value)) for key, value in super().scan(start, end))
+
+    @staticmethod
+    def _known(key: str, value: bytes) -> bytes:
+        kind = KINDS.get(key.partition("/")[0])
+        return value if kind is None else decoded(kind, value).encode()
 
 
 class MirrorContract:
@@ -68,11 +88,49 @@ class MirrorContract:
 
     def _dispatch(self, reading: Reading, name: str, args: Sequence[str]) -> bytes:
         try:
-            return dispatch(MirrorState(reading), self._caller, name, args).payload
+            try:
+                return dispatch(MirrorState(reading), self._caller, name, args).payload
+            except FLError as error:
+                if error.code != "FL-RECORD-SCHEMA":
+                    raise
+                return dispatch(_KnownState(reading), self._caller, name, args).payload
         except FLError as error:
             raise LedgerRefused(error.code, error.message) from error
 
 
-def mirrored_ledger(mirror: Mirror | Reading, caller: Caller) -> FLLedger:
-    """Return the typed contract over the copy."""
+class _LedgerAtOneMoment(FLLedger):
+    """The ledger over one moment of the copy. It gives the contract's answers, and the most frequent ones faster."""
+
+    def __init__(self, reading: Reading, caller: Caller) -> None:
+        super().__init__(MirrorContract(reading, caller), patience=0)
+        self._reading = reading
+
+    def find_task(self, task: str) -> Task | None:
+        value = self._reading.get(Task.key_of(task))
+        return None if value is None else decoded(Task, value)
+
+    def task(self, task: str) -> Task:
+        return self.find_task(task) or super().task(task)
+
+    def head(self, task: str) -> Head:
+        value = self._reading.get(Head.key_of(task))
+        return super().head(task) if value is None else decoded(Head, value)
+
+    def scores(self, task: str) -> ScoreBoard:
+        if ("scores", task) not in self._reading.answers:
+            self._reading.answers["scores", task] = super().scores(task)
+        board: ScoreBoard = self._reading.answers["scores", task]
+        return board
+
+
+def mirrored_ledger(mirror: Mirror | Reading, caller: Caller | None = None) -> FLLedger:
+    """Return the ledger over the copy, with the same interface as over a network.
+
+    Args:
+        mirror: The copy, or one moment of it.
+        caller: Who asks; only needed for answers that depend on it, such as `status` and `todo`.
+    """
+    caller = caller or Caller("")
+    if isinstance(mirror, Reading):
+        return _LedgerAtOneMoment(mirror, caller)
     return FLLedger(MirrorContract(mirror, caller), patience=0)

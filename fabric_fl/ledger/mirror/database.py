@@ -1,4 +1,4 @@
-"""The SQLite file with the copy: the contract's records as they stand, the calls that wrote them, and sums for pages.
+"""The SQLite file with the copy: the contract's records as they stand, the calls that wrote them, and their metrics.
 
 Several processes may write one file. Each block is applied in one transaction, and only by whoever finds the copy at
 the block before it.
@@ -13,11 +13,10 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from fabric_fl.explain.marks import worth
 from fabric_fl.ledger.mirror.blocks import Call, CopiedBlock
-from fl_chaincode.records import Settlement, Task
+from fl_chaincode.records import Opening, Settlement
 
-SCHEMA = 2
+SCHEMA = 3
 """The version of the tables below. A file with another one is made again from the ledger."""
 
 _TABLES = """
@@ -30,10 +29,6 @@ CREATE INDEX call_of_round ON call (task, round);
 CREATE INDEX call_that_creates ON call (block, position) WHERE function = 'tasks:Create';
 CREATE TABLE metric (task TEXT, name TEXT, msp_id TEXT, round INTEGER, value INTEGER NOT NULL,
     PRIMARY KEY (task, name, msp_id, round)) WITHOUT ROWID;
-CREATE TABLE reward (task TEXT, msp_id TEXT, round INTEGER, score INTEGER, paid INTEGER NOT NULL,
-    PRIMARY KEY (task, msp_id, round)) WITHOUT ROWID;
-CREATE TABLE part (task TEXT, msp_id TEXT, selected INTEGER NOT NULL, accepted INTEGER NOT NULL,
-    refused INTEGER NOT NULL, missed INTEGER NOT NULL, PRIMARY KEY (task, msp_id)) WITHOUT ROWID;
 """
 MEDIAN = ""
 """Stands for an organisation where a metric is the median of all that opened one."""
@@ -45,6 +40,7 @@ class Reading:
     def __init__(self, connection: sqlite3.Connection) -> None:
         self._connection = connection
         self.height = int(self.meta("height") or 0)
+        self.answers: dict[tuple[object, ...], Any] = {}  # slow ones, which hold for as long as this moment does
 
     def rows(self, query: str, *values: Any) -> list[Any]:
         return self._connection.execute(query, values).fetchall()
@@ -195,66 +191,15 @@ def _apply(connection: sqlite3.Connection, block: int, position: int, call: Call
         if value is None:
             connection.execute("DELETE FROM record WHERE key = ?", (key,))
             continue
-        before = connection.execute("SELECT value FROM record WHERE key = ?", (key,)).fetchone()
         connection.execute("INSERT OR REPLACE INTO record VALUES (?, ?)", (key, value))
-        summed = _SUMS.get(key.partition("/")[0])
-        if summed is not None:
-            summed(connection, json.loads(value), json.loads(before[0]) if before else None)
+        if key.partition("/")[0] in (Opening.PREFIX, Settlement.PREFIX):
+            _index_metrics(connection, json.loads(value))
 
 
-def _opened(connection: sqlite3.Connection, opening: dict[str, Any], _: Any) -> None:
-    _metrics(connection, opening, opening["organisation"])
-
-
-def _settled(connection: sqlite3.Connection, settlement: dict[str, Any], _: Any) -> None:
-    _metrics(connection, settlement, MEDIAN)
-    (task,) = connection.execute(
-        "SELECT value FROM record WHERE key = ?", (Task.key_of(settlement["task"]),)
-    ).fetchone()
-    marks = {who: work.mark for who, work in worth(Task.decode(task), Settlement.from_json(settlement)).items()}
-    payments = settlement["payments"]
-    connection.executemany(
-        "INSERT OR REPLACE INTO reward VALUES (?, ?, ?, ?, ?)",
-        [
-            (settlement["task"], msp_id, settlement["round"], marks.get(msp_id), payments.get(msp_id, 0))
-            for msp_id in {**marks, **payments}
-        ],
-    )
-
-
-def _metrics(connection: sqlite3.Connection, record: dict[str, Any], msp_id: str) -> None:
+def _index_metrics(connection: sqlite3.Connection, record: dict[str, Any]) -> None:
+    """Copy a record's metrics into an index. Without it, a long task's curves would take seconds to read."""
+    whose = record.get("organisation", MEDIAN)
     connection.executemany(
         "INSERT OR REPLACE INTO metric VALUES (?, ?, ?, ?, ?)",
-        [(record["task"], name, msp_id, record["round"], value) for name, value in record["metrics"].items()],
+        [(record["task"], name, whose, record["round"], value) for name, value in record["metrics"].items()],
     )
-
-
-def _ended(connection: sqlite3.Connection, round_: dict[str, Any], before: dict[str, Any] | None) -> None:
-    """Count who was selected and who was missed, once, when a round ends."""
-    if round_["status"] not in _FINAL or (before is not None and before["status"] in _FINAL):
-        return
-    missed = set(round_["missed"])
-    _count(
-        connection,
-        round_["task"],
-        {participant: (1, 0, 0, int(participant in missed)) for participant in round_["selected"]},
-    )
-
-
-def _committed(connection: sqlite3.Connection, model: dict[str, Any], before: Any) -> None:
-    if before is None and model["j"]:
-        parts = dict.fromkeys(model["included"], (0, 1, 0, 0)) | dict.fromkeys(model["refused"], (0, 0, 1, 0))
-        _count(connection, model["task"], parts)
-
-
-def _count(connection: sqlite3.Connection, task: str, parts: dict[str, tuple[int, int, int, int]]) -> None:
-    connection.executemany(
-        "INSERT INTO part VALUES (?, ?, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET selected = selected + excluded.selected,"
-        " accepted = accepted + excluded.accepted, refused = refused + excluded.refused,"
-        " missed = missed + excluded.missed",
-        [(task, msp_id, *counts) for msp_id, counts in parts.items()],
-    )
-
-
-_FINAL = ("committed", "aborted")
-_SUMS = {"opening": _opened, "settlement": _settled, "round": _ended, "model": _committed}

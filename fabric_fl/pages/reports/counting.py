@@ -1,4 +1,4 @@
-"""Counting and training are one task to people, and two on the ledger."""
+"""Questions on pages: one line for all their tasks, and how far their initial counts are."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import Any
 
-from fabric_fl.countingtask import KIND, counted_task, counting_ids, is_beside
 from fabric_fl.ledger.mirror import Reading, mirrored_ledger
 from fabric_fl.ledger.waiting import declined, missing
-from fabric_fl.pages.reports.records import find, find_record, needed_record
-from fabric_fl.pages.reports.tasks import TaskLine, has_ended
+from fabric_fl.pages.reports.records import find_record
+from fabric_fl.pages.reports.tasks import TaskLine
+from fabric_fl.question import Question, follows_result, name_of
 from fl_chaincode.caller import Caller
-from fl_chaincode.records import CANCELLED, Task
+from fl_chaincode.records import Task
 
 
 @dataclass(frozen=True)
@@ -35,33 +35,29 @@ class BeingCounted:
 
 
 def counts_for(reading: Reading, task: str) -> str | None:
-    """Return the task for which this one counts; None where it is a task of its own."""
-    main = counted_task(task)
-    record = None if main == task else find_record(reading, Task, task)
-    return main if record and record.model.kind == KIND else None
+    """Return the name of the question whose initial counts this task collects; None for any other task."""
+    record = find_record(reading, Task, task)
+    return None if record is None or follows_result(record) or name_of(record) == task else name_of(record)
 
 
 def as_people_see(reading: Reading, lines: Iterable[TaskLine]) -> tuple[TaskLine, ...]:
-    """Return tasks without those that follow another one, or count its data unless it is still missing."""
-    seen = []
-    for line in lines:
-        if is_beside(needed_record(reading, Task, line.id)):
-            continue
-        main = counts_for(reading, line.id)
-        if main is None:
-            seen.append(line)
-        elif find(reading, Task, main) is None:
-            seen.append(replace(line, id=main, state=CANCELLED if has_ended(reading, main) else "counting"))
-    return tuple(seen)
+    """Return one line for each question, with its name and state."""
+    ledger = mirrored_ledger(reading)
+    questions = ((line, Question.of(ledger, line.id)) for line in lines)
+    return tuple(
+        replace(line, id=question.name, state=question.state)
+        for line, question in questions
+        if question.exists and question.current.id == line.id
+    )
 
 
 def being_counted(reading: Reading, caller: Caller, task: str) -> BeingCounted | None:
-    """Return how far the counting for a task is; None where the task itself is there, or nobody counts for it."""
-    name = next((name for name in counting_ids(task) if counts_for(reading, name) is not None), None)
-    if name is None or find(reading, Task, task) is not None:
-        return None
+    """Return how far a question's initial counts are; None if it has none, or its own task exists."""
     ledger = mirrored_ledger(reading, caller)
-    status = ledger.status(name)
-    if has_ended(reading, task):
+    question = Question(ledger, task)
+    if question.task is not None or question.counts is None:
+        return None
+    status = ledger.status(question.counts.id)
+    if question.has_ended:
         return BeingCounted(status.task.to_json(), (), counted=False, has_ended=True)
     return BeingCounted(status.task.to_json(), missing(status), status.head.j > 0, declined(ledger, status))

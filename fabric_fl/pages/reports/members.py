@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from fabric_fl.ledger.mirror import Reading
+from fabric_fl.ledger.mirror import Reading, mirrored_ledger
 from fabric_fl.ledger.names import distinct
 from fabric_fl.pages.reports.records import find_record, needed_record, records_under, under
-from fl_chaincode.records import Consortium, Declaration, Motion, Participant
+from fl_chaincode.records import Consortium, Declaration, Motion, Participant, Task
 
 
 @dataclass(frozen=True)
@@ -82,14 +82,10 @@ def member(reading: Reading, msp_id: str) -> Member:
     """
     record = needed_record(reading, Participant, msp_id)
     voting = voters(reading)
-    rows = reading.rows(
-        "SELECT part.task, selected, accepted, refused, missed,"
-        " (SELECT coalesce(sum(paid), 0) FROM reward WHERE reward.task = part.task AND reward.msp_id = part.msp_id)"
-        " FROM part WHERE msp_id = ? ORDER BY part.task",
-        msp_id,
-    )
-    names = ("task", "selected", "accepted", "refused", "missed", "paid")
-    tasks = tuple(dict(zip(names, row, strict=True)) for row in rows)
+    ledger = mirrored_ledger(reading)
+    trained = (task.id for task in records_under(reading, Task) if msp_id in task.trainers)
+    parts = {task: ledger.scores(task).participants[msp_id] for task in trained}
+    tasks = tuple({"task": task, **part.to_json()} for task, part in parts.items() if part.selected)
     return _member(record, voting, tuple(under(reading, Declaration, msp_id)), tasks)
 
 

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
+from fabric_fl.explain import best
 from fabric_fl.explain.outcome import Outcome, outcome
 from fabric_fl.learning.kinds import kind_of
-from fabric_fl.ledger.mirror import Reading
-from fabric_fl.ledger.mirror.database import MEDIAN
-from fabric_fl.pages.reports.records import needed_record, typed
-from fl_chaincode.records import Head, Round, Task
+from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.mirror.records import typed
+from fabric_fl.pages.reports.records import needed_record, records_under
+from fl_chaincode.records import Opening, Round, Task
 
 
 @dataclass(frozen=True)
@@ -41,45 +41,24 @@ def task_outcome(reading: Reading, task: dict[str, Any]) -> TaskOutcome | None:
     result = outcome(spec.model.loss, spec.data, settled)
     if result is None:
         return None
-    best, newest = (needed_record(reading, Round, name, number).j for number in (result.best, result.last))
-    worse = []
-    for msp_id in dict.fromkeys((*spec.validators, *spec.trainers)):
-        ends = dict(_values(reading, name, "loss", msp_id, (min(settled), result.last)))
-        if len(ends) > 1 and ends[result.last] > ends[min(settled)]:
-            worse.append(msp_id)
-    return TaskOutcome(result, best, newest - best, tuple(worse))
+    number, newest = (needed_record(reading, Round, name, round_).j for round_ in (result.best, result.last))
+    first, last = _losses(reading, name, min(settled)), _losses(reading, name, result.last)
+    members = dict.fromkeys((*spec.validators, *spec.trainers))
+    worse = tuple(msp_id for msp_id in members if msp_id in first and msp_id in last and last[msp_id] > first[msp_id])
+    return TaskOutcome(result, number, newest - number, worse)
 
 
 def number_to_use(reading: Reading, task: dict[str, Any]) -> int:
-    """Return the number of the model that people should use: the best one, or the newest where nobody measured any."""
-    result = task_outcome(reading, task)
-    if result is None or "loss" not in medians(reading, task["id"])[result.outcome.best]:
-        return needed_record(reading, Head, task["id"]).j
-    return result.best
+    """Return the number of the model that people should use, as `explain.best.number_to_use` does."""
+    return best.number_to_use(mirrored_ledger(reading), task["id"])
 
 
 def medians(reading: Reading, task: str) -> dict[int, dict[str, int]]:
-    """Return a task's metrics in millionths, by round: the medians of what everybody measured."""
-    settled: dict[int, dict[str, int]] = {}
-    for metric in _metrics(reading, task):
-        for round_, value in _values(reading, task, metric, MEDIAN):
-            settled.setdefault(round_, {})[metric] = value
-    return settled
+    """Return a task's metrics in millionths, by round: the medians of what the validators measured."""
+    rounds = mirrored_ledger(reading).scores(task).rounds
+    return {each.round: dict(each.settlement.metrics) for each in rounds if each.settlement and each.settlement.metrics}
 
 
-def _metrics(reading: Reading, task: str) -> Iterator[str]:
-    """Yield the names of a task's metrics, each found by itself: a task may have a million values."""
-    name = ""
-    while name is not None:
-        ((name,),) = reading.rows("SELECT min(name) FROM metric WHERE task = ? AND name > ?", task, name)
-        if name is not None:
-            yield name
-
-
-def _values(
-    reading: Reading, task: str, metric: str, msp_id: str, rounds: tuple[int, int] | None = None
-) -> list[tuple[int, int]]:
-    query = "SELECT round, value FROM metric WHERE task = ? AND name = ? AND msp_id = ?"
-    if rounds is None:
-        return reading.rows(query, task, metric, msp_id)
-    return reading.rows(f"{query} AND round IN (?, ?)", task, metric, msp_id, *rounds)
+def _losses(reading: Reading, task: str, round_: int) -> dict[str, int]:
+    openings = records_under(reading, Opening, task, round_)
+    return {opening.organisation: opening.metrics["loss"] for opening in openings if "loss" in opening.metrics}

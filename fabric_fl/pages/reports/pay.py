@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -11,6 +12,7 @@ from fabric_fl.explain.marks import Worth, worth
 from fabric_fl.explain.pay import pay_rounds
 from fabric_fl.explain.pay_sentences import explain
 from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.status import Contribution, ScoreBoard
 from fabric_fl.pages.reports.records import find_record, needed
 from fl_chaincode.caller import Caller
 from fl_chaincode.records import Escrow, Settlement, Task
@@ -20,6 +22,7 @@ _EXPLAINED = 30
 """Rounds whose calculation a page shows; the command line shows any number."""
 _DRAWN = 200
 """The newest settled rounds that a page reads for contributions, so that it stays fast in a long task."""
+_NO_PART = Contribution(0, 0, 0, 0, 0)
 PAGE = 25
 """Settled rounds on a page."""
 
@@ -139,7 +142,7 @@ def explained(reading: Reading, caller: Caller, task: str, msp_id: str) -> tuple
     """
     ledger = mirrored_ledger(reading, caller)
     record = ledger.task(task)
-    settled = reading.rows("SELECT count(DISTINCT round) FROM reward WHERE task = ?", task)[0][0]
+    settled = len(reading.newest(*span(Settlement, task), _EXPLAINED + 1))
     if record.scoring.rule == "none" or settled > _EXPLAINED:
         return None
     return tuple(explain(record, msp_id, tuple(pay_rounds(ledger, record, msp_id))))
@@ -169,26 +172,34 @@ def pay(reading: Reading, task: str, before: int | None = None, limit: int = PAG
     """
     spec = needed(reading, Task, task)
     specification = Task.from_json(spec)
-    rows = reading.rows(
-        "SELECT msp_id, sum(selected), sum(accepted), sum(refused), sum(missed), sum(score), sum(paid) FROM ("
-        " SELECT msp_id, selected, accepted, refused, missed, NULL AS score, 0 AS paid FROM part WHERE task = ?"
-        " UNION ALL SELECT msp_id, 0, 0, 0, 0, score, paid FROM reward WHERE task = ?) GROUP BY msp_id",
-        *(task, task),
-    )
     start, end = span(Settlement, task)
     settled = reading.newest(start, Settlement.key_of(task, before) if before else end, limit + 1)
     shown = settled[:limit]
-    shares = {msp_id: Share(msp_id, *numbers) for msp_id, *numbers in rows}
-    everybody = dict.fromkeys((*specification.trainers, *shares))
     rounds = tuple(_paid(specification, settlement) for settlement in shown)
     return Pay(
         task=task,
         budget=specification.budget,
         unpaid=unpaid(reading, task),
         scoring=spec["scoring"],
-        shares=tuple(shares.get(participant) or Share(participant, 0, 0, 0, 0, None, 0) for participant in everybody),
+        shares=_shares(specification, mirrored_ledger(reading).scores(task)),
         rounds=rounds,
         older=rounds[-1].number if len(settled) > limit else None,
+    )
+
+
+def _shares(task: Task, board: ScoreBoard) -> tuple[Share, ...]:
+    scores: dict[str, int] = {}
+    paid: Counter[str] = Counter()
+    for settlement in (scored.settlement for scored in board.rounds if scored.settlement is not None):
+        paid.update(settlement.payments)
+        for msp_id, work in worth(task, settlement).items():
+            if work.mark is not None:
+                scores[msp_id] = scores.get(msp_id, 0) + work.mark
+    # Validators that do not train are paid, too.
+    parts = {**board.participants} | {who: _NO_PART for who in sorted(paid) if who not in board.participants}
+    return tuple(
+        Share(who, part.selected, part.accepted, part.refused, part.missed, scores.get(who), paid[who])
+        for who, part in parts.items()
     )
 
 

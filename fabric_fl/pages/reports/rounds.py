@@ -7,8 +7,9 @@ from typing import Any
 
 from fabric_fl.explain.marks import Worth, worth
 from fabric_fl.ledger.mirror import Reading
+from fabric_fl.ledger.mirror.records import typed
 from fabric_fl.ledger.refusals import refusals
-from fabric_fl.pages.reports.records import find, find_record, needed, records_under, typed, under
+from fabric_fl.pages.reports.records import find, find_record, needed, records_under, under
 from fl_chaincode.records import (
     COMMITTED,
     Attestation,

@@ -5,8 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from fabric_fl.countingtask import counting_ids
-from fabric_fl.curvestask import curves_id
 from fabric_fl.learning.kinds import kind_of
 from fabric_fl.ledger.mirror import Reading, mirrored_ledger
 from fabric_fl.ledger.mirror.database import MEDIAN
@@ -14,7 +12,7 @@ from fabric_fl.ledger.waiting import Wait, declined, waits_or_stop
 from fabric_fl.pages.reports.pay import unpaid
 from fabric_fl.pages.reports.records import find_record, needed, needed_record
 from fabric_fl.pages.reports.rounds import RoundLine, round_lines
-from fabric_fl.worthtask import worth_id
+from fabric_fl.question import Question
 from fl_chaincode.caller import Caller
 from fl_chaincode.records import RUNNING, Head, Settlement, Task
 
@@ -114,12 +112,7 @@ def task_list(reading: Reading, before: int | None = None, limit: int = PAGE) ->
 
 def has_ended(reading: Reading, task: str) -> bool:
     """Return whether a question needs no more data: all of its tasks have ended, and none is still to be created."""
-    head = find_record(reading, Head, task)
-    if head is None:
-        counting = next((found for name in counting_ids(task) if (found := find_record(reading, Head, name))), None)
-        return counting is not None and counting.status != RUNNING and not counting.j
-    following = (find_record(reading, Head, name) for name in (curves_id(task), worth_id(task)))
-    return all(each is None or each.status != RUNNING for each in (head, *following))
+    return Question(mirrored_ledger(reading), task).has_ended
 
 
 def task_report(reading: Reading, caller: Caller, task: str, before: int | None = None) -> TaskReport:

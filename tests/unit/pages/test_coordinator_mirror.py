@@ -61,24 +61,17 @@ def test_the_copy_judges_a_call_as_the_contract_would_and_writes_nothing(played,
     assert mirror.path.read_bytes() == before
 
 
-def test_sums_for_pages_equal_those_of_the_contract(played, tmp_path):
+def test_one_moment_of_the_copy_answers_as_the_contract_does(played, tmp_path):
     mirror = copy(played.ledger, tmp_path / "copy.sqlite")
-    board = mirrored_ledger(mirror, caller(ORG1)).scores(TASK)
+    contract = mirrored_ledger(mirror, caller(ORG1))
 
     with mirror.reading() as reading:
-        parts = reading.rows("SELECT msp_id, selected, accepted, refused, missed FROM part ORDER BY msp_id")
-        paid = dict(reading.rows("SELECT msp_id, sum(paid) FROM reward GROUP BY msp_id"))
-    assert parts == [
-        (
-            msp_id,
-            participation.accepted + participation.refused + participation.missed,
-            participation.accepted,
-            participation.refused,
-            participation.missed,
-        )
-        for msp_id, participation in board.participants.items()
-    ]
-    assert paid == {msp_id: participation.paid for msp_id, participation in board.participants.items()}
+        fast = mirrored_ledger(reading)
+        for name in ("task", "find_task", "head", "scores"):
+            assert getattr(fast, name)(TASK) == getattr(contract, name)(TASK)
+        assert [fast.find_task(name) for name in ("none", "x" * 64, "a/b")] == [None] * 3
+        with pytest.raises(LedgerRefused, match="FL-TASK-UNKNOWN"):
+            fast.task("none")
 
 
 def test_the_report_of_a_round_says_why_an_update_was_refused(tmp_path):
@@ -116,7 +109,7 @@ def test_a_block_is_applied_once_whoever_brings_it(played, tmp_path):
     assert len(applied) == 3 * len(played.ledger.blocks)
     with Mirror(path).reading() as reading:
         assert dict(reading.scan("", "~")) == dict(played.ledger.state().scan("", "~"))
-        assert reading.rows("SELECT sum(selected) FROM part") == [(3,)]
+        assert reading.rows("SELECT count(*) FROM call") == [(sum(len(block.calls) for block in played.ledger.blocks),)]
 
 
 def test_a_file_of_another_schema_or_of_no_database_is_made_again(played, tmp_path):

@@ -1,0 +1,168 @@
+"""A question: what people ask, with all tasks that the ledger has for it.
+
+    NAME-data, NAME-data-2    the initial counts, exact or rounded to multiples of three
+    NAME                      the task that gives the result
+    NAME-curves               survival curves beside the result, if the plan asks for them
+    NAME-worth                the benefit: whether the common model is better than each organisation's own
+
+These IDs are on stored ledgers and never change. No other module knows their endings.
+"""
+
+from __future__ import annotations
+
+import json
+from functools import cached_property
+from typing import Protocol, Self
+
+from fl_chaincode.records import CANCELLED, RUNNING, Head, Task
+
+COUNTS, CURVES, BENEFIT = "counts", "survival", "worth"
+"""The kinds of model of the tasks around a result."""
+COUNTING = "counting"
+"""The state of a question whose own task does not exist yet."""
+
+_COUNTS_ENDINGS = {2: "-data-2", 1: "-data"}  # by version, the newest first
+_CURVES_ENDING, _BENEFIT_ENDING = "-curves", "-worth"
+
+
+class Tasks(Protocol):
+    """What a question needs of a ledger: `FLLedger`, on a network or on a copy."""
+
+    def find_task(self, task: str, /) -> Task | None: ...
+
+    def task(self, task: str, /) -> Task: ...
+
+    def head(self, task: str, /) -> Head: ...
+
+
+class Question:
+    """A question as the ledger has it now. Each part is read once, when it is first used.
+
+    Args:
+        ledger: Where its tasks are.
+        name: The name that people use: the ID of the task that gives the result.
+    """
+
+    def __init__(self, ledger: Tasks, name: str) -> None:
+        self._ledger = ledger
+        self.name = name
+
+    @classmethod
+    def of(cls, ledger: Tasks, task: Task | str) -> Self:
+        """Return the question to which a task belongs, given by its record or its ID."""
+        record = ledger.find_task(task) if isinstance(task, str) else task
+        return cls(ledger, str(task) if record is None else name_of(record))
+
+    def __repr__(self) -> str:
+        return f"Question({self.name!r})"
+
+    @cached_property
+    def task(self) -> Task | None:
+        """The task that gives the result; None until it is created."""
+        return self._ledger.find_task(self.name)
+
+    @cached_property
+    def counts(self) -> Task | None:
+        """The task of the initial counts; None if there is none."""
+        return self._own(*(counts_id(self.name, version) for version in _COUNTS_ENDINGS))
+
+    @cached_property
+    def curves(self) -> Task | None:
+        """The task of the survival curves beside the result; None if there is none."""
+        return self._own(curves_id(self.name))
+
+    @cached_property
+    def benefit(self) -> Task | None:
+        """The task that compares the common model with each organisation's own; None if there is none."""
+        return self._own(benefit_id(self.name))
+
+    @property
+    def tasks(self) -> tuple[Task, ...]:
+        """All of its tasks, in the order in which they run."""
+        return tuple(task for task in (self.counts, self.task, self.curves, self.benefit) if task is not None)
+
+    @property
+    def exists(self) -> bool:
+        """Whether it has been asked."""
+        return self.task is not None or self.counts is not None
+
+    @property
+    def current(self) -> Task:
+        """The task that gives the result, or that of the initial counts until the other is created.
+
+        Raises:
+            LedgerRefused: There is neither.
+        """
+        return self.task or self.counts or self._ledger.task(self.name)
+
+    @cached_property
+    def state(self) -> str:
+        """One of counting, running, finished and cancelled.
+
+        Raises:
+            LedgerRefused: It has not been asked.
+        """
+        head = self._ledger.head(self.current.id)
+        if self.task is not None:
+            return head.status
+        return COUNTING if head.status == RUNNING or head.j else CANCELLED
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether it needs no more data: all of its tasks have ended, and none is still to be created."""
+        if not self.exists or self.state in (COUNTING, RUNNING):
+            return False
+        return not any(self._ledger.head(task.id).status == RUNNING for task in (self.curves, self.benefit) if task)
+
+    def _own(self, *ids: str) -> Task | None:
+        """Return the first of these tasks that belongs here: anyone can give another task such an ID."""
+        tasks = map(self._ledger.find_task, ids)
+        return next((task for task in tasks if task is not None and name_of(task) == self.name), None)
+
+
+def name_of(task: Task) -> str:
+    """Return the name of the question to which a task belongs."""
+    return question_name(task.id, task.model.kind, task.data)
+
+
+def question_name(task: str, kind: str, data: str | None = None) -> str:
+    """Return the name of the question to which a task belongs, from the task's ID, kind of model and `data`."""
+    if kind == COUNTS:
+        return task.removesuffix(next((ending for ending in _COUNTS_ENDINGS.values() if task.endswith(ending)), ""))
+    if kind == BENEFIT:
+        return task.removesuffix(_BENEFIT_ENDING)
+    if kind == CURVES and task.endswith(_CURVES_ENDING) and _plans_curves(data):
+        return task.removesuffix(_CURVES_ENDING)
+    return task
+
+
+def follows_result(task: Task) -> bool:
+    """Return whether a task starts automatically after a result: that of its curves or its benefit."""
+    return task.model.kind != COUNTS and name_of(task) != task.id
+
+
+def has_rounded_counts(counts: str | None) -> bool:
+    """Return whether the initial counts of the task with this ID are rounded to multiples of three."""
+    return counts is not None and counts.endswith(_COUNTS_ENDINGS[2])
+
+
+def counts_id(name: str, version: int = 1) -> str:
+    """Return the ID for a question's initial counts. Version 1 publishes small counts as 0; version 2 rounds all."""
+    return name + _COUNTS_ENDINGS[version]
+
+
+def curves_id(name: str) -> str:
+    """Return the ID for a question's survival curves."""
+    return name + _CURVES_ENDING
+
+
+def benefit_id(name: str) -> str:
+    """Return the ID for the comparison of a question's common model with each organisation's own."""
+    return name + _BENEFIT_ENDING
+
+
+def _plans_curves(data: str | None) -> bool:
+    try:
+        return isinstance(json.loads(data or "{}")["plan"]["curves"], dict)
+    except (ValueError, LookupError, TypeError, RecursionError):  # another member wrote this text
+        return False

@@ -44,7 +44,7 @@ def participants(network):
     people[0].ledger.init_consortium()
     for number, person in enumerate(people, start=1):
         person.register(f"Hospital {number}")
-    people[2]._worker = FlippedBit(people[2]._worker)
+    people[2]._member.worker = FlippedBit(people[2]._member.worker)
     yield people
     for person in people:
         person.close()
@@ -55,7 +55,7 @@ def first_task(participants, tmp_path, network):
     """A task that serves as a template; nobody takes part in it."""
     spec = task_specification(
         tmp_path,
-        participants[0]._store,
+        participants[0]._member.store,
         id="first",
         k=3,
         min_updates=2,

@@ -34,7 +34,9 @@ def participants(tmp_path_factory):
         for number, person in enumerate(people, start=1):
             person.register(f"Hospital {number}")
         everybody = {"trainers": list(network.msp_ids), "validators": list(network.msp_ids), "q": 2}
-        spec = task_specification(tmp_path_factory.mktemp("model"), people[0]._store, id="first", budget=0, **everybody)
+        spec = task_specification(
+            tmp_path_factory.mktemp("model"), people[0]._member.store, id="first", budget=0, **everybody
+        )
         people[0].ledger.create_task(spec)
         yield network.organization("org1"), people
         for person in people:

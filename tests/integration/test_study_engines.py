@@ -95,7 +95,7 @@ def test_a_study_commits_what_follows_from_the_files(profiles: list[Path], name:
     for number, (folder, file) in enumerate(zip(profiles, files, strict=True)):
         me = Participant.connect(folder, trainer=NumpyTrainer(file))
         me.register(f"Site {number + 1}")
-        keep_key(me._private, number)
+        keep_key(me._member.private, number)
         participants.append(me)
     threads = [threading.Thread(target=me.run, args=(name,), daemon=True) for me in participants]
     draft = read_task_file(tmp_path / "task.yaml")

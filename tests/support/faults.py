@@ -205,11 +205,17 @@ class Forger(Participant):
 
     forge: Callable[[UpdateBlob, bytes], bytes]
 
-    def _participation(self, task: str, accept: bool = False, approval: str | None = None) -> Participation:
-        part = super()._participation(task, accept, approval)
-        part.journal = ForgingJournal(self._private, task)
-        part.journal.forge = self.forge
-        return part
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        honest = self._member.participation
+
+        def forging(task: str, accept: bool = False, approval: str | None = None) -> Participation:
+            part = honest(task, accept, approval)
+            part.journal = ForgingJournal(self._member.private, task)
+            part.journal.forge = self.forge
+            return part
+
+        self._member.participation = forging
 
 
 def with_header(**changes: Any) -> Callable[[UpdateBlob, bytes], bytes]:

@@ -1,6 +1,6 @@
 """Dependencies point one way.
 
-cli → participant, pages, audit → desk → questions → explain, jobs → ledger, learning, scoring, aggregation → hlf.
+cli → participant, pages, audit → desk → jobs → questions → explain → ledger, learning, scoring, aggregation → hlf.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ FORBIDDEN = {
     "ledger": ABOVE | {"aggregation", "blobs", "learning", "scoring"},
     "learning": ABOVE | {"blobs", "ledger", "scoring"},
     "scoring": ABOVE | {"blobs", "ledger"},
-    "jobs": ABOVE - {"jobs"},
+    "jobs": ABOVE - {"explain", "jobs", "questions"},
     "devices": (ABOVE - {"devices"}) | {"blobs", "ledger", "scoring"},
     "explain": ABOVE - {"explain"},
     "questions": ABOVE - {"explain", "questions"},

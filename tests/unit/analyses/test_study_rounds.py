@@ -117,8 +117,10 @@ def test_an_audit_names_the_round_in_which_somebody_has_written_other_trees(stud
             return records
 
     participants = [release.participant(site) for site in range(3)]
-    private = participants[1]._private
-    monkeypatch.setattr(participants[1], "_trainer_in", lambda _task: Hasty(participants[1]._trainer, private))
+    private = participants[1]._member.private
+    monkeypatch.setattr(
+        participants[1]._member, "trainer_in", lambda _task: Hasty(participants[1]._member.trainer, private)
+    )
     with pytest.raises(FabricFLError, match="did not write the same trees") as refused:
         release.consortium.run(participants)
     assert refused.value.code == "FL-MODEL-TREES"

@@ -14,8 +14,8 @@ from organisations import ORGANISATIONS, TASK, Consortium, once_committed
 from waiting import wait_for
 
 from fabric_fl.jobs import validator
+from fabric_fl.jobs.wakeups import Wakeups
 from fabric_fl.ledger import FLLedger
-from fabric_fl.participant import _Wakeups
 
 LAST = "Org3MSP"
 LONG = 600.0  # seconds, which nobody waits here
@@ -78,7 +78,7 @@ def test_who_is_next_in_turn_commits_when_the_first_does_not(
     consortium: Consortium, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Waiting for the turn ends by itself: no event wakes who waits."""
-    monkeypatch.setattr("fabric_fl.participant._POLL_S", LONG)
+    monkeypatch.setattr("fabric_fl.jobs.loop.POLL_S", LONG)
     consortium.create_task(k=3, min_updates=3, rounds=1)
     first = consortium.ledgers[ORGANISATIONS[1]]  # of three, in the first round
 
@@ -116,7 +116,7 @@ class Stream:
 
 def test_who_leaves_a_commit_to_another_is_woken_by_it_and_not_by_attestations() -> None:
     ledger, woken = Heard(), threading.Event()
-    with _Wakeups(cast(FLLedger, ledger), TASK) as wakeups:
+    with Wakeups(cast(FLLedger, ledger), TASK) as wakeups:
 
         def wait(leaves_s: float) -> None:
             wakeups.wait(LONG, {"attestations:Submit": 2}, leaves_s)

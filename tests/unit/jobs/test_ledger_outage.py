@@ -45,7 +45,7 @@ class Interrupted:
 @pytest.mark.parametrize("arrives", [True, False], ids=["committed", "lost"])
 def test_a_job_that_is_interrupted_in_every_function_reaches_the_same_model(tmp_path, monkeypatch, arrives):
     monkeypatch.setattr(outage, "_LOOK_S", 0)
-    monkeypatch.setattr("fabric_fl.participant._POLL_S", 0.01)
+    monkeypatch.setattr("fabric_fl.jobs.loop.POLL_S", 0.01)
     calm, troubled = Consortium(tmp_path / "calm"), Consortium(tmp_path / "troubled")
     for consortium in (calm, troubled):
         consortium.create_task(**ALONE)

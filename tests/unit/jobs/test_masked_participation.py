@@ -139,7 +139,7 @@ def test_a_trainer_that_does_not_say_how_many_examples_it_has_trains_first(conso
 
     consortium.create_task(**MASKED, rounds=1, max_examples=35)
     participants = [consortium.participant(organisation) for organisation in ORGANISATIONS]
-    participants[1]._trainer = Silent(participants[1]._trainer)
+    participants[1]._member.trainer = Silent(participants[1]._member.trainer)
     consortium.run(participants)
     steps = [step for who, step, _ in consortium.steps if who == "Org2MSP"]
     assert steps[:3] == ["trained", "joined", "journaled"]

@@ -188,7 +188,7 @@ def test_a_task_that_ended_before_its_first_round_shows_nobody(consortium: Conso
 def test_who_takes_part_in_masked_tasks_only_refuses_a_plain_one(consortium: Consortium) -> None:
     consortium.create_task()
     me = consortium.participant("Org1MSP")
-    me._masked_only = True
+    me._member.masked_only = True
     with me, pytest.raises(FabricFLError, match=r"FL-TASK-UNMASKED: .*Org1MSP, Org2MSP, Org3MSP would read each"):
         me.run(TASK)
 

@@ -91,7 +91,7 @@ def test_an_organisation_with_a_budget_trains_with_noise_alone(declared: Consort
 def test_a_trainer_that_adds_no_noise_takes_no_part(declared: Consortium) -> None:
     declared.create_task(**NOISY | {"rounds": 1})
     me = declared.participant("Org1MSP")
-    me._trainer.adds_noise = False  # type: ignore[attr-defined]
+    me._member.trainer.adds_noise = False  # type: ignore[attr-defined]
     with me, pytest.raises(FabricFLError, match="FL-PRIVACY-TRAINER"):
         me.run(TASK)
 

@@ -36,7 +36,7 @@ def participants(consortium):
         patience_s=600, k=3, min_updates=3, masking={"groups": 1}, scoring={"rule": "none"}, budget=0
     )
     participants = [consortium.participant(msp_id) for msp_id in ORGANISATIONS]
-    participants[1]._trainer = Flat(participants[1]._trainer)
+    participants[1]._member.trainer = Flat(participants[1]._member.trainer)
     return participants
 
 
@@ -53,7 +53,7 @@ def test_one_of_an_older_program_is_explained_wherever_people_look(consortium, p
     monkeypatch.setattr(roles_trainer, "trained", lambda trainer, *given: trainer.train(*given))  # as released
     said = {msp_id: [] for msp_id in ORGANISATIONS}
     for participant in participants:
-        participant._on_wait = said[participant.msp_id].append
+        participant._member.on_wait = said[participant.msp_id].append
     ledger = consortium.ledgers["Org1MSP"]
     told = f"task-1, round 1: the update of Org2MSP (Org2MSP) is refused, {WHY}"
     consortium.run(

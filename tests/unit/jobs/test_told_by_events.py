@@ -8,7 +8,7 @@ import pytest
 from organisations import ORGANISATIONS, TASK
 from waiting import wait_for
 
-from fabric_fl.participant import _Wakeups
+from fabric_fl.jobs.wakeups import Wakeups
 
 ME = ORGANISATIONS[0]
 
@@ -56,7 +56,7 @@ class Heard:
 def told(status, first, *calls):
     """Return what a participant is told that looked at the ledger after the first of these calls."""
     ledger = Heard()
-    with _Wakeups(ledger, TASK) as wakeups:
+    with Wakeups(ledger, TASK) as wakeups:
         ledger.put(first)
         wait_for(lambda: wakeups._counts.total() == 1, 60)
         wakeups.forget()

@@ -25,7 +25,7 @@ def test_an_organisation_validates_while_its_trainer_waits(tmp_path: Path) -> No
     consortium = Consortium(tmp_path)
     consortium.create_task(q=3, k=3, min_updates=2, rounds=1)  # nothing is committed without all validators
     participants = [consortium.participant(name) for name in ORGANISATIONS]
-    participants[2]._trainer = WaitingTrainer(consortium)
+    participants[2]._member.trainer = WaitingTrainer(consortium)
 
     consortium.run(participants)
 

@@ -34,7 +34,7 @@ def test_wrong_labels_are_paid_less_and_an_audit_recomputes_it(
     for index, participant in enumerate(participants):
         x, y = patients(index, 100)
         trainer = NumpyTrainer((x, 1 - y if index == 2 else y), holdout=patients(100 + index, 200))
-        monkeypatch.setattr(participant, "_trainer", trainer)
+        monkeypatch.setattr(participant._member, "trainer", trainer)
     consortium.run(participants)
     ledger = consortium.ledgers[A]
 

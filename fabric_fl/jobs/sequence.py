@@ -1,0 +1,145 @@
+"""The tasks of a question, one after the other: initial counts, the result, its curves, and the benefit."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+import time
+from dataclasses import replace
+from functools import partial
+
+from fabric_fl.data import Terms
+from fabric_fl.errors import FabricFLError
+from fabric_fl.jobs.announcer import awaits_creation
+from fabric_fl.jobs.comparing import compare
+from fabric_fl.jobs.copies import forget_ended_copies
+from fabric_fl.jobs.job import only_job
+from fabric_fl.jobs.loop import Job
+from fabric_fl.jobs.masking import forget_ended_keys
+from fabric_fl.jobs.member import Choices, Member
+from fabric_fl.jobs.wakeups import POLL_S
+from fabric_fl.learning import LearningError, TrainingTask
+from fabric_fl.learning.tables import OwnTable
+from fabric_fl.learning.trainer import offered
+from fabric_fl.learning.worth import judged_number, prepare, worth_results
+from fabric_fl.ledger import FLLedger
+from fabric_fl.models import CommittedModel
+from fabric_fl.question import Question
+from fabric_fl.questions.counting import require_not_ended
+from fabric_fl.questions.curves import curves_task
+from fabric_fl.questions.judging import judging_task, left_out
+from fl_chaincode.records import Task
+from hlf.gateway import GatewayError
+
+
+def run(member: Member, task: str, choices: Choices) -> CommittedModel:
+    """Take part in a task, after its initial counts and before its curves. Return its newest model."""
+    member.has_left = False
+    together = offered(member.trainer, "together")  # several processes that train as one
+    with contextlib.nullcontext(True) if together is None else together(f"{member.msp_id}/{task}") as sends:
+        if sends:
+            return _run_as_only_job(member, task, choices)
+    return member.model(task)
+
+
+def count_first(member: Member, task: str, choices: Choices) -> str | None:
+    """Take part in the initial counts of a task that does not exist yet, and wait until it does.
+
+    Returns:
+        The ID of the initial counts if the job was stopped there; None if it can continue.
+    """
+    question = Question(member.ledger, task)
+    if question.task is not None or question.counts is None:
+        return None
+    run(member, question.counts.id, replace(choices, without_noise=False))
+    return None if await_task(member, task, question.counts, choices.stop) else question.counts.id
+
+
+def await_task(member: Member, task: str, counts: Task, stop: threading.Event | None) -> bool:
+    """Wait for the task that follows its initial counts. Return False if the job is stopped or the member leaves."""
+    waiting, dismissal = stop or threading.Event(), member.dismissal()
+    find = partial(member.outage.outlast, partial(member.ledger.find_task, task), stop)
+    create = partial(member.outage.outlast, partial(member.create_if_counted, task), stop)
+    create()
+    if not member.has_left and find() is None:
+        member.outage.outlast(partial(require_not_ended, member.ledger, counts), stop)
+        member.on_wait(awaits_creation(task, counts.sponsor, member.ledger))
+    while not member.has_left and find() is None:
+        if dismissal.on_ledger():
+            member.leave(counts)
+        elif waiting.wait(POLL_S):
+            return False
+        create()
+    return not member.has_left
+
+
+def benefit(member: Member, task: str) -> str:
+    """Take part in the task that measures a finished task's benefit, and return its sentence; "" if there is none."""
+    record = member.ledger.task(task)
+    if why := left_out(member.ledger, record):
+        member.on_wait(f"{task} has ended. {why}")
+        return ""
+    judging = member.outage.outlast(partial(judging_task, member.ledger, member.store, record))
+    if judging is None:
+        return ""
+    if member.msp_id in judging.trainers:
+        judged, held, table = None, None, member.table
+        if type(table) is OwnTable and record.data is not None:  # devices would have to train once more
+            try:
+                held = table.parts(Terms.from_text(record.data).schema)[1]
+                if held is not None:
+                    _, judged = compare(member, task, judged_number(judging))
+            except LearningError as error:
+                member.on_wait(f"Nothing is added here to what all together learn: {error.message}.")
+        if told := prepare(member.private, judging, judged, held):
+            member.on_wait(told)
+    model = run(member, judging.id, Choices(_Patience(member.ledger, judging), progress=False))
+    if not model.number:
+        return ""
+    return worth_results(TrainingTask.from_spec(judging), model.weights).title
+
+
+def _run_as_only_job(member: Member, task: str, choices: Choices) -> CommittedModel:
+    def take_part() -> CommittedModel:
+        forget_ended_keys(member.ledger, member.private)
+        forget_ended_copies(member.ledger, member.private)
+        counts = count_first(member, task, choices)
+        return Job(member, task, choices).run() if counts is None else member.model(counts)
+
+    with only_job(member.private, task):
+        try:
+            model = member.outage.outlast(take_part, choices.stop)
+            _draw_curves(member, model.task, choices)
+        except KeyboardInterrupt as stopped:
+            stopped.add_note(f"Nothing is lost: start the same program again, and it goes on where {task} was left.")
+            raise stopped.with_traceback(None) from None  # the interrupted call would not help anybody
+        return model
+
+
+def _draw_curves(member: Member, task: Task, choices: Choices) -> None:
+    """Take part in the curves that a task's plan has beside its result, if the others do so, too."""
+    if member.msp_id not in (*task.trainers, *task.validators) or choices.is_stopped:
+        return
+    try:
+        curves = member.outage.outlast(partial(curves_task, member.ledger, member.store, task), choices.stop)
+        if curves is not None:
+            run(member, curves.id, replace(choices, stop=_Patience(member.ledger, curves, choices.stop), progress=None))
+    except FabricFLError as error:  # the result itself is there
+        member.on_wait(f"No curves are drawn here beside the answer of {task.id}: {error.message}")
+
+
+class _Patience(threading.Event):
+    """Stop waiting for others to join a task once it has taken as long as the task is patient."""
+
+    def __init__(self, ledger: FLLedger, task: Task, also: threading.Event | None = None) -> None:
+        super().__init__()
+        self._ledger, self._task, self._also = ledger, task, also
+        self._ends = time.monotonic() + task.patience_s
+
+    def is_set(self) -> bool:
+        """Return whether nothing is to be waited for any more."""
+        if not super().is_set() and time.monotonic() > self._ends:
+            with contextlib.suppress(GatewayError):  # the job waits for the ledger, and then asks again
+                if self._ledger.status(self._task.id).absent:
+                    self.set()
+        return super().is_set() or (self._also is not None and self._also.is_set())

@@ -1,0 +1,105 @@
+"""Wake a job's loop when something has happened on the ledger."""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections import Counter
+from collections.abc import Callable, Mapping
+from types import TracebackType
+from typing import Self
+
+from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.status import TaskStatus
+from fl_chaincode.records import OPEN
+
+logger = logging.getLogger(__name__)
+
+POLL_S = 1.0
+"""Events wake the loop. It also reads the ledger this often, for deadlines and for lost streams."""
+_SUBMIT, _REVEAL = "updates:Submit", "updates:Reveal"
+
+
+class Wakeups:
+    """Wake the loop when enough has happened on the ledger; a lost stream costs at most the poll interval."""
+
+    def __init__(self, ledger: FLLedger, task: str) -> None:
+        self._ledger = ledger
+        self._task = task
+        self._happened = threading.Condition()
+        self._counts: Counter[str] = Counter()
+        self._submitted = (0, 0)  # the newest round that somebody has submitted to, and how many have
+        self._listens = threading.Event()
+        self._closed = threading.Event()
+        self._close_stream: Callable[[], None] = lambda: None
+        self._thread = threading.Thread(target=self._listen, name="ledger-events", daemon=True)
+
+    def __enter__(self) -> Self:
+        self._thread.start()
+        self._listens.wait(POLL_S)  # what happens before the first look at the ledger is seen there
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        self._closed.set()
+        self._close_stream()
+        self._thread.join(timeout=5)
+
+    def forget(self) -> None:
+        """Count from now on; called before the ledger is read, so that nothing is missed in between."""
+        with self._happened:
+            self._counts.clear()
+
+    def tell(self, last: TaskStatus, organisation: str) -> TaskStatus | None:
+        """Return where the task stands now, where the events tell it without a look at the ledger.
+
+        Each participant submits once, so as many calls as there are selected mean that all have. Whoever has heard
+        fewer, because a stream was lost, looks.
+        """
+        round_ = last.round
+        with self._happened:
+            if round_.status != OPEN or round_.groups is not None or last.exchange is not None:
+                return None
+            if not self._counts.keys() <= {_SUBMIT, _REVEAL} or self._submitted != (
+                round_.number,
+                len(round_.selected),
+            ):
+                return None
+            del self._counts[_SUBMIT]  # others may have revealed already, and are not waited for again
+        return last.with_all_submitted(organisation)
+
+    def wait(self, seconds: float, awaited: Mapping[str, int], leaves_s: float = 0.0) -> None:
+        """Wait until a function was called as often as `awaited` says, or once if it is not named there.
+
+        Args:
+            seconds: For how long at most.
+            awaited: How often, by function.
+            leaves_s: For how long to wait then for what others make of it, if only these functions were called.
+        """
+
+        def enough() -> bool:
+            return any(count >= awaited.get(function, 1) for function, count in self._counts.items())
+
+        with self._happened:
+            if self._happened.wait_for(enough, seconds) and leaves_s:
+                self._happened.wait_for(lambda: not self._counts.keys() <= awaited.keys(), leaves_s)
+
+    def _listen(self) -> None:
+        while not self._closed.is_set():
+            try:
+                with self._ledger.events(self._task) as events:
+                    self._close_stream = events.close
+                    self._listens.set()
+                    for function, about in events:
+                        with self._happened:
+                            self._counts[function] += 1
+                            if function == _SUBMIT:
+                                number, count = self._submitted
+                                self._submitted = (about["round"], count + 1 if about["round"] == number else 1)
+                            self._happened.notify_all()
+            except FabricFLError as error:
+                logger.info("events interrupted, listening again: %s", error)
+                self._listens.set()
+                self._closed.wait(POLL_S)

@@ -1,0 +1,42 @@
+"""Open what an organisation's folder names: its peer, the contract, and the stores."""
+
+from __future__ import annotations
+
+import contextlib
+from functools import partial
+from typing import Any
+
+from fabric_fl.jobs.spending import SpentFile
+from fabric_fl.jobs.stores import NamedStores, own_store
+from fabric_fl.learning.tables import OwnRules
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.creators import signed_call
+from hlf.gateway import connect as connect_gateway
+from hlf.gateway.membership import is_dismissed
+from hlf.gateway.peer import ask
+from hlf.gateway.roots import ChannelRoots
+from hlf.profile import ConnectionProfile
+
+
+def open_organisation(profile: ConnectionProfile, resources: contextlib.ExitStack) -> dict[str, Any]:
+    """Return the arguments of `Participant` that come from an organisation's folder; `resources` gets the gateway."""
+    settings = profile.participant
+    gateway = resources.enter_context(connect_gateway(profile))
+    query = partial(ask, profile.peer, profile.identity, settings.channel, "qscc")
+    roots = ChannelRoots(profile, settings.channel)
+    ledger = FLLedger.on(
+        gateway.network(settings.channel),
+        settings.chaincode,
+        signed=lambda transaction: signed_call(query, settings.channel, transaction, roots.require),
+    )
+    return {
+        "msp_id": settings.msp_id,
+        "ledger": ledger,
+        "private": settings.private,
+        "store": own_store(settings),
+        "others": NamedStores(settings),
+        "keep": "horizon" if settings.keep == "horizon" else "all",
+        "is_dismissed": partial(is_dismissed, profile, settings.channel),
+        "rules": OwnRules(settings.least, settings.alone, settings.copies),
+        "spent": SpentFile.of(profile),
+    }

@@ -9,7 +9,6 @@ from collections.abc import Mapping
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self
 
-from fabric_fl.countingtask import name_of
 from fabric_fl.errors import FabricFLError
 from fabric_fl.explain.contributions import Contributions
 from fabric_fl.explain.history import history_rows
@@ -18,6 +17,7 @@ from fabric_fl.learning.kinds import kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.waiting import waits
+from fabric_fl.question import name_of
 
 if TYPE_CHECKING:
     import pandas as pd

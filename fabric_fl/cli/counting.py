@@ -67,9 +67,9 @@ def commands(
     counting: Task, missing: Collection[str], msp_id: str, profile: Path | None, names: Mapping[str, str]
 ) -> Iterator[str]:
     """Yield what the participants of a task run who are still missing: the sponsor's own in full."""
-    from fabric_fl.countingtask import name_of
     from fabric_fl.explain.duties import run_command
     from fabric_fl.ledger.names import named
+    from fabric_fl.question import name_of
 
     command = run_command(counting.to_json())
     others = [named(member, names) for member in missing if member != msp_id]

@@ -410,18 +410,18 @@ def preview(
 
     from fabric_fl.cli.files import new_file
     from fabric_fl.cli.session import open_session
-    from fabric_fl.countingtask import KIND, newest_record
     from fabric_fl.desk.leaving import leaving
     from fabric_fl.ledger.maskedtasks import MaskedTasks
     from fabric_fl.pages.preview import Preview
+    from fabric_fl.question import COUNTS, Question
     from hlf.profile import ConnectionProfile
 
     with new_file(target) as page:
         with open_session(profile) as session:
-            record, me = newest_record(session.ledger, task), session.msp_id
+            record, me = Question(session.ledger, task).current, session.msp_id
             names = {participant.msp_id: participant.name for participant in session.ledger.participants()}
             known = MaskedTasks(session.ledger) if record.masking else None
-        terms, is_counting = _terms_of(record), record.model.kind == KIND
+        terms, is_counting = _terms_of(record), record.model.kind == COUNTS
         sent = leaving(record, terms, file, holdout, reading, ConnectionProfile.load(profile).participant)
         shown = Preview(
             *(file.name, me, record, is_counting, sent.schema, sent.counts, sent.sent_before),
@@ -494,11 +494,11 @@ def forget(name: str, profile: Path, out: Output) -> None:
 @with_output
 def show(task: str, profile: Path, out: Output) -> None:
     """Show the schema on which the participants of TASK agreed, and what they counted together."""
-    from fabric_fl.countingtask import in_threes
     from fabric_fl.data.schema import Category, Number
+    from fabric_fl.question import has_rounded_counts
 
     terms = _terms(task, profile)
-    few = 2 * terms.schema.least if in_threes(terms.counted) else 0  # below which a count is not told
+    few = 2 * terms.schema.least if has_rounded_counts(terms.counted) else 0  # below which a count is not told
     rows = []
     for column in terms.schema.columns:
         counts = (terms.counts or {}).get(column.name)
@@ -524,7 +524,7 @@ def show(task: str, profile: Path, out: Output) -> None:
         rows.append((name, column.kind, _number(counts[0], few) if counts else None, said, plot))
     if (group := terms.schema.group) is not None:
         rows.append((group.name, group.kind, None, "whose records belong together; sent to nobody", ""))
-    out.table(("COLUMN", "KIND", "MISSING", "VALUES", "FROM LOW TO HIGH"), rows, json.loads(terms.to_text()))
+    out.table(("COLUMN", "COUNTS", "MISSING", "VALUES", "FROM LOW TO HIGH"), rows, json.loads(terms.to_text()))
 
 
 def _number(count: int, few: int) -> int | str:
@@ -541,12 +541,12 @@ def _bars(cells: Sequence[int]) -> str:
 
 def _terms(task: str, profile: Path | None) -> Terms:
     from fabric_fl.cli.session import open_session
-    from fabric_fl.countingtask import newest_record
+    from fabric_fl.question import Question
 
     if profile is None:
         raise click.UsageError("Name the organisation's folder with --profile or FABRIC_FL_PROFILE.")
     with open_session(profile) as session:
-        return _terms_of(newest_record(session.ledger, task))
+        return _terms_of(Question(session.ledger, task).current)
 
 
 def _terms_of(task: Task) -> Terms:

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING
 from fabric_fl.audit import RoundReplay, UncommittedRound, export
 from fabric_fl.audit.replay import Replay
 from fabric_fl.coordinator import TaskDraft, count_data, create_task
-from fabric_fl.countingtask import counting_of
 from fabric_fl.desk.asking import decline
 from fabric_fl.devices.register import FILE, Register
 from fabric_fl.errors import FabricFLError
@@ -21,6 +20,7 @@ from fabric_fl.jobs.outage import Outage
 from fabric_fl.learning.comparison import Comparison
 from fabric_fl.models import CommittedModels
 from fabric_fl.pages.organisation import Devices, Members, Recomputed
+from fabric_fl.question import Question
 from hlf.gateway import GatewayError
 from hlf.gateway.retry import is_outage
 
@@ -128,7 +128,7 @@ class ConnectedOrganisation:
         if ready is not None:
             return create_task(session.ledger, session.store, session.msp_id, ready)
         threading.Thread(target=self._create_when_counted, args=(draft,), name="counted", daemon=True).start()
-        counting = counting_of(session.ledger.find_task, draft.spec["id"])
+        counting = Question(session.ledger, draft.spec["id"]).counts
         assert counting is not None  # made just now
         return counting
 

@@ -151,14 +151,13 @@ def run(
 ) -> None:
     """Take part in TASK until it ends: train when selected, validate when the task names the organisation."""
     from fabric_fl.cli.dataset import devices_trainer, trainer_for
-    from fabric_fl.countingtask import KIND as COUNTS
-    from fabric_fl.countingtask import counted_task
     from fabric_fl.desk.asking import Part, Permission
     from fabric_fl.desk.folder import Desk
     from fabric_fl.jobs.job import only_job
     from fabric_fl.learning import LogTrainer, NoData
     from fabric_fl.learning.kinds import CROSSED, kind_of
     from fabric_fl.participant import Participant
+    from fabric_fl.question import COUNTS, question_name
     from hlf.profile import ConnectionProfile
 
     if sum(source is not None for source in (data, log, devices)) > 1:
@@ -231,7 +230,7 @@ def run(
         text = "".join(f", {name} {value:.4f}" for name, value in sorted(metrics.items()))
         value = {"task": task, "model": model.number, "digest": model.digest, "metrics": metrics}
         if kind == COUNTS:
-            follows = counted_task(task)
+            follows = question_name(task, COUNTS)
             out.text(f"{task} has ended: the data is counted. To train, run this command for {follows}.", value)
             return
         said = _worth(me, task, lines)  # without a holdout, too: the others wait for all
@@ -292,20 +291,19 @@ def _worth(me: Participant, task: str, lines: LiveLines) -> str:
 
 def _kind_of(task: str, profile: Path, *, wait: bool) -> str | None:
     """Return the kind of the task's model; None where only the task exists that counts its data."""
-    from fabric_fl.countingtask import counting_of
     from fabric_fl.jobs.outage import LedgerOutage
     from fabric_fl.ledger.client import LONGEST_ID
+    from fabric_fl.question import Question
 
     told = False
     with open_session(profile) as session:
         outage = LedgerOutage(session.ledger, _say)
 
-        def find(name: str) -> Task | None:
-            return outage.outlast(lambda: session.ledger.find_task(name))
+        def asked() -> Task | None:
+            question = Question(session.ledger, task)
+            return question.task or question.counts
 
-        while (record := find(task)) is None:
-            if counting_of(find, task) is not None:
-                return None
+        while (record := outage.outlast(asked)) is None:
             if not wait or len(task) > LONGEST_ID:
                 remedy = f"{_meant(task, session.ledger)}{_NO_TASK}"
                 raise FabricFLError(f"there is no task {task}", code="FL-TASK-UNKNOWN", remedy=remedy)
@@ -313,7 +311,7 @@ def _kind_of(task: str, profile: Path, *, wait: bool) -> str | None:
                 _say(f"{task} waits until somebody creates it. {_meant(task, session.ledger)}".rstrip())
                 told = True
             time.sleep(_LOOK_S)
-    return _usable_kind(record)
+    return _usable_kind(record) if record.id == task else None
 
 
 def _take_part(
@@ -353,9 +351,9 @@ def _load(me: Participant, task: Task) -> None:
 
 def _ask_about_answers(me: Participant, task: str) -> None:
     """Ask at a terminal before joining with a table that leaves a question open; elsewhere it is logged."""
-    from fabric_fl.countingtask import newest_record
+    from fabric_fl.question import Question
 
-    record = newest_record(me.ledger, task)
+    record = Question(me.ledger, task).current
     if me.table is None or record.data is None or me.msp_id not in record.trainers or not sys.stdin.isatty():
         return
     if question := me.table.one_answer(record.data):
@@ -403,9 +401,9 @@ def _kind_when_counted(
     me: Participant, task: str, accept: bool, lines: LiveLines, permission: Permission
 ) -> str | None:
     """Count, and return the kind of the task's model once that is there; None where the organisation has left."""
-    from fabric_fl.countingtask import counting_of
+    from fabric_fl.question import Question
 
-    counting = counting_of(me.ledger.find_task, task)
+    counting = Question(me.ledger, task).counts
     assert counting is not None  # or its kind would not have been None
     _take_part(me, counting.id, accept, lines, permission)
     return _usable_kind(me.ledger.task(task)) if me.await_task(task, counting) else None

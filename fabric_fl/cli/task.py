@@ -64,10 +64,10 @@ def create(file: Path, wait: bool, plain: bool, accept: bool, profile: Path, out
     creates the task itself.
     """
     from fabric_fl.coordinator import count_data, create_task
-    from fabric_fl.countingtask import counting_of
     from fabric_fl.explain.budgets import noise_told
     from fabric_fl.explain.reading import who_reads
     from fabric_fl.ledger.maskedtasks import MaskedTasks
+    from fabric_fl.question import Question
     from fabric_fl.questions.creating import checked_draft
 
     draft = _read(file, profile, plain)
@@ -79,7 +79,7 @@ def create(file: Path, wait: bool, plain: bool, accept: bool, profile: Path, out
             return count_data(session.ledger, session.store, session.reader, draft)
 
         ready = count()
-        made = counting_of(session.ledger.find_task, draft.spec["id"])
+        made = Question(session.ledger, draft.spec["id"]).counts
         counting = "" if made is None else made.id
         options = [*(["--plain"] if plain else []), *(["--accept"] if accept else []), "--profile", str(profile)]
         again = command_line("task", "create", str(file), "--wait", *options)
@@ -190,22 +190,24 @@ def list_(profile: Path, out: Output) -> None:
     The data of one with the status `counting` is counted before it starts. One diverges whose newest model has more
     than three times the loss of the best before it, or a loss beyond all bounds.
     """
-    from fabric_fl.countingtask import name_of
     from fabric_fl.explain.best import diverges
+    from fabric_fl.question import Question, name_of
 
     with open_session(profile) as session:
         statuses = [session.ledger.status(task.id) for task in session.ledger.tasks()]
         learnt = [status.task.id for status in statuses if status.head.j]
         wrong = {name for name in learnt if diverges(session.ledger.scores(name))}
-    known = {status.task.id for status in statuses}
+        known = {status.task.id for status in statuses}
+        waiting = (Question.of(session.ledger, each.task) for each in statuses if name_of(each.task) not in known)
+        before_task = {question.counts.id: question.state for question in waiting if question.counts is not None}
     rows: list[tuple[object, ...]] = []
     for status in statuses:
-        name, models = name_of(status.task), f"{status.head.j}/{status.task.rounds}"
-        state = f"{status.state}, diverges" if status.task.id in wrong else status.state
-        if name == status.task.id:
-            rows.append((name, state, models, status.task.sponsor, status.task.budget))
-        elif name not in known:  # people see counting and training as one task
-            rows.append((name, "counting", None, status.task.sponsor, None))
+        record = status.task
+        if record.id in before_task:
+            rows.append((name_of(record), before_task[record.id], None, record.sponsor, None))
+        elif name_of(record) == record.id:
+            state = f"{status.state}, diverges" if record.id in wrong else status.state
+            rows.append((record.id, state, f"{status.head.j}/{record.rounds}", record.sponsor, record.budget))
     value = [
         {
             "task": status.task.to_json(),
@@ -224,7 +226,7 @@ def list_(profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def show(task: str, every: bool, profile: Path, out: Output) -> None:
-    """Say where TASK stands and what was decided about it."""
+    """Show the state and settings of TASK, or of its initial counts if it has not been created yet."""
     from fabric_fl.explain.best import best_model
     from fabric_fl.explain.budgets import noise_told
     from fabric_fl.explain.masked import awaited, privacy, warnings
@@ -233,8 +235,10 @@ def show(task: str, every: bool, profile: Path, out: Output) -> None:
     from fabric_fl.ledger.names import all_of, named
     from fabric_fl.ledger.waiting import Stopped, declined, waits_or_stop
     from fabric_fl.ledger.weights import Weights
+    from fabric_fl.question import Question
 
     with open_session(profile) as session:
+        task = Question(session.ledger, task).current.id
         status = session.ledger.status(task)
         groups = Weights(session.ledger, task).of(status.round)
         best = None if kind_of(status.task.model.kind).answers else best_model(session.ledger.scores(task))

@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from fabric_fl.commandline import command_line
-from fabric_fl.countingtask import KIND, name_of, newest_record
 from fabric_fl.data import ReadingOptions, Terms
 from fabric_fl.data.filekinds import holds_arrays
 from fabric_fl.desk.approvals import Answer, ApprovalMissing, Approvals, Asked, Decision, Declaring
@@ -25,6 +24,7 @@ from fabric_fl.jobs.plan import require_plan
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.maskedtasks import MaskedTasks
 from fabric_fl.ledger.names import distinct, listed
+from fabric_fl.question import COUNTS, Question, name_of
 from fl_chaincode.records import Join, Masking, Task
 
 if TYPE_CHECKING:
@@ -131,7 +131,7 @@ def ask(
     Raises:
         FabricFLError: There is no such task, or the table does not fit.
     """
-    record = newest_record(ledger, task)
+    record = Question(ledger, task).current
     me, known = part.settings.msp_id, MaskedTasks(ledger) if record.masking else None
     names = distinct({participant.msp_id: participant.name for participant in ledger.participants()})
     examined = read(record, part)
@@ -156,12 +156,12 @@ def require_open(ledger: FLLedger, task: str) -> None:
     Raises:
         PlanError: `participant run` would stop with it.
     """
-    require_plan(ledger, newest_record(ledger, task))
+    require_plan(ledger, Question(ledger, task).current)
 
 
 def decline(ledger: FLLedger, task: str) -> str:
     """Tell the others that this organisation does not take part. Return what they know now."""
-    record = newest_record(ledger, task)
+    record = Question(ledger, task).current
     try:
         ledger.decline_task(record.id)
     except LedgerRefused as error:
@@ -242,7 +242,7 @@ def _earlier(ledger: FLLedger, me: str, question: str) -> list[str]:
     mine = {"participant": me}
     joined = {record.task for record in ledger.records(Join, mine)}
     joined |= {record.task for record in ledger.records(Masking, mine)}
-    others = [task for task in ledger.tasks() if task.id in joined and task.model.kind != KIND]
+    others = [task for task in ledger.tasks() if task.id in joined and task.model.kind != COUNTS]
     return [*dict.fromkeys(_asked_in(task) for task in others if name_of(task) != question)]
 
 

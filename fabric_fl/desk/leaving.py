@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from fabric_fl.countingtask import KIND, in_threes, name_of
 from fabric_fl.data import ReadingOptions, Schema, Terms
 from fabric_fl.data.counts import Counts
 from fabric_fl.data.crossing import Crossing
@@ -18,6 +17,7 @@ from fabric_fl.learning import DataError
 from fabric_fl.learning.counting import counts_folder, counts_to_send, version_of
 from fabric_fl.learning.kinds import kind_of
 from fabric_fl.learning.tables import OwnRules, OwnTable
+from fabric_fl.question import COUNTS, has_rounded_counts, name_of
 
 if TYPE_CHECKING:
     from fl_chaincode.records import Task
@@ -68,7 +68,7 @@ def leaving(
         FabricFLError: The table does not fit, or the organisation could not join with it.
     """
     schema, private = terms.schema, settings.private
-    is_counting, planned = task.model.kind == KIND, kind_of(planned_kind(task))
+    is_counting, planned = task.model.kind == COUNTS, kind_of(planned_kind(task))
     table = OwnTable(file, holdout if planned.holds_out else None, reading)
     table.rules = OwnRules(settings.least, settings.alone, settings.copies)
     if terms.crossing is not None:
@@ -76,7 +76,7 @@ def leaving(
     if is_counting:
         version = version_of(task.model.architecture)
     else:
-        version = planned.counts if terms.counts is None else 1 + in_threes(terms.counted)
+        version = planned.counts if terms.counts is None else 1 + has_rounded_counts(terms.counted)
     counts: Counts = {}
     sent_before = False
     if is_counting or terms.counts is not None or planned.results:

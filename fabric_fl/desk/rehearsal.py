@@ -7,10 +7,6 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.countingtask import KIND as COUNTS
-from fabric_fl.countingtask import counting_id, name_of
-from fabric_fl.curvestask import KIND as CURVES
-from fabric_fl.curvestask import curves_id
 from fabric_fl.data import Terms
 from fabric_fl.data.counts import Counts
 from fabric_fl.jobs.plan import require_planned_model
@@ -19,6 +15,7 @@ from fabric_fl.learning.kinds import kind_of
 from fabric_fl.learning.model import ModelRequest
 from fabric_fl.learning.ownpart import OwnPart, own_part
 from fabric_fl.learning.studies import describe_study
+from fabric_fl.question import COUNTS, CURVES, counts_id, curves_id, name_of
 from fl_chaincode.records import Task
 
 if TYPE_CHECKING:
@@ -65,7 +62,7 @@ def _analyses(task: Task, terms: Terms, counts: Counts) -> Iterator[Task]:
         yield task
     else:
         expected = {column: tuple(len(task.trainers) * each for each in own) for column, own in counts.items()}
-        terms = replace(terms, counts=expected, counted=counting_id(name, kind_of(kind).counts))
+        terms = replace(terms, counts=expected, counted=counts_id(name, kind_of(kind).counts))
     if plan is None:
         return
     models = {} if is_counted else {name: plan.model}

@@ -13,7 +13,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self
 
-from fabric_fl.countingtask import KIND, in_threes, name_of
 from fabric_fl.data import ReadingOptions, Terms
 from fabric_fl.data.options import meanings
 from fabric_fl.data.schema import Number
@@ -27,6 +26,7 @@ from fabric_fl.explain.taskwords import sentences, thousands
 from fabric_fl.learning.kinds import kind_of
 from fabric_fl.ledger.maskedtasks import MaskedTasks
 from fabric_fl.ledger.names import all_of, called, capitalised, listed, named
+from fabric_fl.question import COUNTS, has_rounded_counts, name_of
 from fabric_fl.questions.declaring import plain_digest
 from fl_chaincode.groups import LEAST
 from fl_chaincode.records import Task
@@ -209,7 +209,7 @@ def _plan(task: Task, sponsor: str) -> Iterator[str]:
             yield _sentence(curves_told(terms, terms.plan))
         if terms.plan.message:
             yield f"{sponsor} writes: {terms.plan.message}"
-    if terms is not None and task.model.kind == KIND:
+    if terms is not None and task.model.kind == COUNTS:
         columns = listed([column.name for column in terms.schema.columns])
         yield f"First everybody's records are counted, once: how the values of {columns} are spread."
         return
@@ -242,27 +242,27 @@ def _leaves(task: Task, member: str, leaving: Leaving | None) -> Iterator[str]:
     if leaving is not None and leaving.counts:
         told = (
             "Each is a multiple of three near the exact one"
-            if in_threes(task.id if task.model.kind == KIND else Terms.from_text(task.data or "").counted)
+            if has_rounded_counts(task.id if task.model.kind == COUNTS else Terms.from_text(task.data or "").counted)
             else f"Each is 0, or of {leaving.schema.least} records at least"
         )
         when = "Already sent" if leaving.sent_before else "Once"
         first = leaving.schema.columns[0].name
         yield f"{when}: counts, such as how many of your records have a value in {first}. {told}."
-    if task.model.kind == KIND and _is_study(task):
+    if task.model.kind == COUNTS and _is_study(task):
         yield f"After that, in each round until the result is available: {totals}."
-    elif task.model.kind == KIND:
+    elif task.model.kind == COUNTS:
         yield "Nothing else. The model that follows needs a separate approval."
     elif kind_of(task.model.kind).results:
         yield f"In each round: {totals}."
     else:
         numbers = thousands(task.model.size // 4)
         yield f"In each round: an update of the model, some {numbers} numbers that are computed from your records."
-    holds_out = (task.model.kind != KIND or _is_study(task)) and kind_of(planned_kind(task)).holds_out
+    holds_out = (task.model.kind != COUNTS or _is_study(task)) and kind_of(planned_kind(task)).holds_out
     if holds_out and task.masking is not None and leaving is not None and leaving.held_out:
         yield "After the last model: by how much it errs on the records that are kept, beside your own model."
     if task.masking is not None:
         yield "Each of these is hidden with random numbers, which cancel when those of all who take part are added up."
-    is_measured = task.model.kind != KIND and (task.scoring.rule != "none" or task.worst is not None)
+    is_measured = task.model.kind != COUNTS and (task.scoring.rule != "none" or task.worst is not None)
     if holds_out and is_measured and member in task.validators and (leaving is None or leaving.held_out):
         yield "As a validator, unmasked: how well each model does on your held-out records, and how many these are."
     if task.privacy is not None:
@@ -286,16 +286,16 @@ def _example(task: Task) -> str:
 
 
 def _known(task: Task, leaving: Leaving | None) -> Iterator[str]:
-    if task.model.kind == KIND:
+    if task.model.kind == COUNTS:
         yield "How the values of each column are spread among the records of all who take part."
     if task.crossing is not None:
         yield "The result, and how many people the tables have in common."
     elif _is_study(task):
         yield "The answer, from the records of all who take part."
         yield "How many of all of them have several properties at once. These can be few people."
-    elif task.model.kind != KIND:
+    elif task.model.kind != COUNTS:
         yield "The common model, after each round."
-    if not _is_study(task) and task.model.kind != KIND:  # each update is weighted by this number
+    if not _is_study(task) and task.model.kind != COUNTS:  # each update is weighted by this number
         yield "That you take part, and with how many records."
     if task.purpose is not None and leaving is not None:
         yield f"That this table may be used for {task.purpose}, and how many records it has. This is declared now."

@@ -11,11 +11,11 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
 
-from fabric_fl.countingtask import KIND as COUNTS
 from fabric_fl.explain.reading import who_reads
 from fabric_fl.learning.kinds import kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.maskedtasks import MaskedTasks
+from fabric_fl.question import COUNTS
 from fl_chaincode.codec import Record
 from fl_chaincode.records import Budget, Declaration, Exchange, Opening, Participant, Reveal, Task, Validation
 

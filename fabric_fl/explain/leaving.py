@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from fabric_fl.commandline import command_line
-from fabric_fl.countingtask import name_of
 from fabric_fl.explain.revoked import revoked_data
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.names import capitalised, listed
 from fabric_fl.ledger.waiting import who_left
+from fabric_fl.question import name_of
 from fl_chaincode.records import RUNNING, Declaration, Head
 
 __all__ = ["REFUSED", "TAKEN_BACK", "after_revocation", "after_withdrawal", "who_left"]

@@ -20,8 +20,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 
-from fabric_fl.countingtask import KIND as COUNTS
-from fabric_fl.countingtask import counted_task, counting_ids, name_of
 from fabric_fl.explain.duties import (
     Button,
     cancel_button,
@@ -37,6 +35,7 @@ from fabric_fl.ledger.names import all_of, called, organisations
 from fabric_fl.ledger.refusals import last_refusals
 from fabric_fl.ledger.status import Action, TaskStatus
 from fabric_fl.ledger.waiting import Standstill, declined, stopped, waits, who_left
+from fabric_fl.question import COUNTS, Question, name_of, question_name
 from fl_chaincode.groups import LEAST
 from fl_chaincode.records import (
     ABORTED,
@@ -119,7 +118,7 @@ def next_steps(
         status = ledger.status(task)
         steps += _refused(ledger, status)
         gone = _gone(ledger, status)
-        started = any(name in heads for name in counting_ids(task))
+        started = Question(ledger, task).counts is not None
         refused = declined(ledger, status)
         declines |= {(task, who) for who in refused}
         away = left.union(refused)
@@ -309,7 +308,7 @@ def _stalled(ledger: FLLedger, status: TaskStatus) -> Iterator[Step]:
 def _counted(ledger: FLLedger, heads: Mapping[str, Head]) -> Iterator[Step]:
     """Yield the tasks for which everybody's data was counted, and which nobody has created since."""
     for counting, head in heads.items():
-        name = counted_task(counting)
+        name = question_name(counting, COUNTS)
         if name == counting or name in heads or not head.j:
             continue
         task = ledger.task(counting)

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from fabric_fl.countingtask import KIND as COUNTS
-from fabric_fl.countingtask import in_threes
 from fabric_fl.explain.budgets import meaning
 from fabric_fl.explain.reading import who_reads
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.budgets import spent_of
 from fabric_fl.ledger.maskedtasks import MaskedTasks
+from fabric_fl.question import COUNTS, has_rounded_counts
 from fl_chaincode.records import ACTIVE, Budget, Declaration, Head, Participant, Task
 
 
@@ -121,7 +120,7 @@ def _view(task: Task, head: Head, known: MaskedTasks) -> TaskView:
         sums=task.groups,
         noise=task.privacy is not None,
         counts=task.model.kind == COUNTS,
-        threes=task.model.kind == COUNTS and in_threes(task.id),
+        threes=task.model.kind == COUNTS and has_rounded_counts(task.id),
         reading=who_reads(task, known=known if task in known.tasks else None),
     )
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fabric_fl.countingtask import KIND as COUNTS
 from fabric_fl.explain.masked import privacy, readers_apart
 from fabric_fl.learning.kinds import kind_of
 from fabric_fl.ledger.maskedtasks import MaskedTasks
 from fabric_fl.ledger.names import organisations
+from fabric_fl.question import COUNTS
 from fl_chaincode.groups import LEAST
 from fl_chaincode.records import Task
 

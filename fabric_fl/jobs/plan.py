@@ -6,16 +6,13 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from fabric_fl.analyses.studies import STUDIES, read_study
-from fabric_fl.countingtask import KIND as COUNTS
-from fabric_fl.countingtask import counted_task, is_beside, name_of
-from fabric_fl.curvestask import KIND as CURVES
 from fabric_fl.data import Terms
 from fabric_fl.data.plan import Plan
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.studies import requested_study
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.names import date_in_words, organisations
-from fabric_fl.worthtask import KIND as WORTH
+from fabric_fl.question import BENEFIT, COUNTS, CURVES, follows_result, name_of, question_name
 from fl_chaincode.records import Task
 
 
@@ -41,7 +38,7 @@ def require_plan(ledger: FLLedger, task: Task) -> None:
         return
     _require_unchanged(task, _changes(terms, before, task, agreed))
     assert terms.plan is not None  # or it would differ
-    if terms.plan.has_lapsed and agreed is None and not is_beside(task) and ledger.status(task.id).absent:
+    if terms.plan.has_lapsed and agreed is None and not follows_result(task) and ledger.status(task.id).absent:
         raise PlanError(
             f"{name_of(task)} was to begin by {date_in_words(terms.plan.until)}, and not all had joined by then",
             code="FL-PLAN-LAPSED",
@@ -67,7 +64,7 @@ def _require_unchanged(task: Task, changes: Iterator[str]) -> None:
 def _counted_for(ledger: FLLedger, terms: Terms, task: Task) -> Task | None:
     """Return the task in which data was counted for this one: everybody agreed to the plan there."""
     counted = terms.counted or ""
-    return ledger.find_task(counted) if counted and counted_task(counted) == name_of(task) else None
+    return ledger.find_task(counted) if counted and question_name(counted, COUNTS) == name_of(task) else None
 
 
 def _changes(terms: Terms, before: Plan | None, task: Task, agreed: Task | None) -> Iterator[str]:
@@ -78,7 +75,7 @@ def _changes(terms: Terms, before: Plan | None, task: Task, agreed: Task | None)
         yield f"the plan now has another {', '.join(name for name in {**old, **new} if old.get(name) != new.get(name))}"
     if agreed is not None and sorted(task.trainers) != sorted(agreed.trainers):
         yield "now take part " + organisations(task.trainers)
-    if plan is None or not plan.model or task.model.kind in (COUNTS, WORTH):
+    if plan is None or not plan.model or task.model.kind in (COUNTS, BENEFIT):
         return
     model = plan.model if name_of(task) == task.id else {"kind": CURVES, **plan.curves}
     if not _is_planned(model, task, terms):

@@ -18,8 +18,6 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, RedirectResponse, Response
 from starlette.routing import Route
 
-from fabric_fl.countingtask import KIND as COUNTS
-from fabric_fl.countingtask import name_of
 from fabric_fl.data.errors import TableError
 from fabric_fl.desk.apart import apart
 from fabric_fl.desk.columns import drafted_columns
@@ -34,6 +32,7 @@ from fabric_fl.pages.reports.records import find, records_under, under
 from fabric_fl.pages.roles import RoleMissing, for_role, held, require_signing
 from fabric_fl.pages.service import Service
 from fabric_fl.pages.site import Pages
+from fabric_fl.question import COUNTS, name_of
 from fabric_fl.questions.drawing import drawn_validators
 from fabric_fl.questions.taskfile import TaskDraft
 from fl_chaincode.groups import LEAST

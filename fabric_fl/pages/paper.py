@@ -22,7 +22,7 @@ from fabric_fl.models import CommittedModels
 from fabric_fl.pages.figures import Figure, figures
 from fabric_fl.pages.rendering import environment
 from fabric_fl.pages.tables import Table, findings, people, typeset
-from fabric_fl.worthtask import KIND as WORTH
+from fabric_fl.question import BENEFIT
 from fl_chaincode.records import Head, Model, Reveal, Task
 
 _BESIDE = ("summary", "survival")
@@ -185,7 +185,7 @@ class _Studies:
         for other in self._ledger.tasks():
             if other.id == task.id or other.data is None or not set(other.trainers) & set(task.trainers):
                 continue
-            if not kind_of(other.model.kind).answers or other.model.kind == WORTH:
+            if not kind_of(other.model.kind).answers or other.model.kind == BENEFIT:
                 continue
             if self.written_ms(Task.key_of(other.id)) < created and self._has_read(other):
                 yield other

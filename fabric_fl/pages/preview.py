@@ -6,7 +6,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from fractions import Fraction
 
-from fabric_fl.countingtask import in_threes
 from fabric_fl.data import Terms
 from fabric_fl.data.counts import Counts
 from fabric_fl.data.schema import CELLS, Column, Number, Schema
@@ -16,6 +15,7 @@ from fabric_fl.learning.kinds import kind_of
 from fabric_fl.ledger.maskedtasks import MaskedTasks
 from fabric_fl.ledger.names import distinct
 from fabric_fl.pages.rendering import environment
+from fabric_fl.question import has_rounded_counts
 from fl_chaincode.records import Task
 
 
@@ -66,8 +66,8 @@ class Preview:
     def threes(self) -> bool:
         """Return whether its counts are told in threes."""
         if self.is_counting:
-            return in_threes(self.task.id)
-        return self.task.data is not None and in_threes(Terms.from_text(self.task.data).counted)
+            return has_rounded_counts(self.task.id)
+        return self.task.data is not None and has_rounded_counts(Terms.from_text(self.task.data).counted)
 
     def counted(self, column: Column) -> list[tuple[str, int]]:
         """Return what others learn about a column, in words and numbers, without the counts that are 0."""

@@ -17,8 +17,6 @@ from starlette.routing import Route
 from fabric_fl.analyses.calculator import has_calculator
 from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.studies import is_study
-from fabric_fl.countingtask import counting_ids, in_threes, name_of
-from fabric_fl.curvestask import curves_id
 from fabric_fl.data import Terms
 from fabric_fl.desk.decisions import Done
 from fabric_fl.errors import FabricFLError
@@ -41,13 +39,12 @@ from fabric_fl.pages.organisation import Organisation
 from fabric_fl.pages.people import Person
 from fabric_fl.pages.plot import contribution_plot, plots
 from fabric_fl.pages.rendering import Page, Remembered, StillPage, environment
-from fabric_fl.pages.reports.records import find, find_record, needed, needed_record
+from fabric_fl.pages.reports.records import needed, needed_record
 from fabric_fl.pages.results import KindResult, KindResults, use_command
 from fabric_fl.pages.service import CopyMissing, Service
 from fabric_fl.pages.steering import steering
+from fabric_fl.question import Question, curves_id, has_rounded_counts
 from fabric_fl.questions.judging import left_out
-from fabric_fl.worthtask import KIND as WORTH
-from fabric_fl.worthtask import worth_id
 from fl_chaincode.records import Head, Task
 
 Answer = Callable[[Reading, Request], dict[str, Any]]
@@ -296,25 +293,19 @@ class Pages:
 
     def _worth(self, reading: Reading, name: str) -> Report | None:
         """Return what a task's models are worth to all together; None where nobody has added it up."""
-        judging = find(reading, Task, worth_id(name))
-        if judging is None or judging["model"]["kind"] != WORTH:
-            return None
-        return report_of(self._results.of(judging, needed(reading, Head, judging["id"])))
+        return report_of(self._result_of(reading, Question(mirrored_ledger(reading), name).benefit))
 
     def _curves(self, reading: Reading, name: str) -> KindResult | None:
         """Return the curves beside a task's answer; None where there are none."""
-        drawing = find_record(reading, Task, curves_id(name))
-        if drawing is None or name_of(drawing) != name:
-            return None
-        return self._results.of(drawing.to_json(), needed(reading, Head, drawing.id))
+        return self._result_of(reading, Question(mirrored_ledger(reading), name).curves)
+
+    def _result_of(self, reading: Reading, task: Task | None) -> KindResult | None:
+        return None if task is None else self._results.of(task.to_json(), needed(reading, Head, task.id))
 
     def _data(self, reading: Reading, request: Request) -> dict[str, Any]:
         name = request.path_params["task"]
-        task = find(reading, Task, name)
-        first, *others = counting_ids(name)
-        counting = next((found for other in others if (found := find(reading, Task, other))), None)
-        terms = terms_of((task or counting or needed(reading, Task, first)).get("data"))
-        state = needed_record(reading, Head, name).status if task else "counting"
+        question = Question(mirrored_ledger(reading), name)
+        terms, state = terms_of(question.current.data), question.state
         if terms is None:
             return {"task": name, "state": state, "columns": ()}
         return {
@@ -324,7 +315,7 @@ class Pages:
             "question": reports.question(terms),
             "counted": terms.counted if terms.counts else None,
             "least": reports.fewest(terms),
-            "threes": in_threes(terms.counted),
+            "threes": has_rounded_counts(terms.counted),
         }
 
     def _report(self, reading: Reading, request: Request) -> dict[str, Any]:

@@ -6,7 +6,6 @@ from dataclasses import replace
 
 from fabric_fl.aggregation import encode
 from fabric_fl.blobs import BlobReader, BlobStore
-from fabric_fl.countingtask import counting_of, name_of
 from fabric_fl.data import Terms
 from fabric_fl.data.schema import Number, Schema
 from fabric_fl.errors import FabricFLError
@@ -14,6 +13,7 @@ from fabric_fl.learning.counting import counting_spec, describe_counts, totals_o
 from fabric_fl.learning.kinds import kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.models import CommittedModels
+from fabric_fl.question import Question, name_of
 from fabric_fl.questions.taskfile import TaskDraft
 from fl_chaincode.records import Task
 
@@ -34,7 +34,7 @@ def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: Ta
     if terms.crossing is not None or terms.counts is not None or _scaled_by_schema(draft, terms.schema):
         return draft
     schema = terms.schema
-    task = counting_of(ledger.find_task, draft.spec["id"])  # also one that an earlier version has made
+    task = Question(ledger, draft.spec["id"]).counts  # also one that an earlier version has made
     if task is None:
         version = kind_of(draft.spec["model"]["kind"]).counts
         described = describe_counts(schema, version)

@@ -5,15 +5,13 @@ from __future__ import annotations
 from typing import Any
 
 from fabric_fl.blobs import BlobStore
-from fabric_fl.countingtask import KIND as COUNTS
-from fabric_fl.countingtask import name_of
-from fabric_fl.curvestask import KIND, curves_id
 from fabric_fl.data import Terms
 from fabric_fl.learning.kinds import KINDS
 from fabric_fl.learning.model import ModelRequest
 from fabric_fl.learning.studies import describe_study
 from fabric_fl.learning.worth import SHARED
 from fabric_fl.ledger import FLLedger
+from fabric_fl.question import COUNTS, CURVES, curves_id, name_of
 from fabric_fl.questions.judging import created_once
 from fabric_fl.questions.taskfields import with_defaults
 from fl_chaincode.records import CANCELLED, RUNNING, Task
@@ -47,9 +45,9 @@ def curves_task(ledger: FLLedger, store: BlobStore, task: Task) -> Task | None:
 def _spec(task: Task, terms: Terms) -> tuple[dict[str, Any], bytes]:
     """Return what tasks:Create takes, and the initial model."""
     assert terms.plan is not None
-    described = describe_study(ModelRequest(KIND, terms.plan.curves, terms, len(task.trainers)))
+    described = describe_study(ModelRequest(CURVES, terms.plan.curves, terms, len(task.trainers)))
     model, initial = described.encoded()
     record = task.to_json()
     shared = {name: record[name] for name in (*SHARED, "start") if record.get(name) is not None}
-    given = {**shared, **KINDS[KIND].fixed(len(task.trainers)), **described.task}
+    given = {**shared, **KINDS[CURVES].fixed(len(task.trainers)), **described.task}
     return with_defaults(given | {"schema": 1, "id": curves_id(task.id), "model": model, "data": task.data}), initial

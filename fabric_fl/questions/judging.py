@@ -12,7 +12,7 @@ from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.client import LONGEST_ID, with_newest_masks
 from fabric_fl.ledger.maskedtasks import MaskedTasks
 from fabric_fl.ledger.names import all_of, listed, named
-from fabric_fl.worthtask import worth_id, worth_of
+from fabric_fl.question import Question, benefit_id
 from fl_chaincode import canonical
 from fl_chaincode.records import CANCELLED, RUNNING, WAITING, Task
 from fl_chaincode.validation import specification
@@ -33,7 +33,7 @@ def judging_task(ledger: FLLedger, store: BlobStore, task: Task) -> Task | None:
     """
     if not _is_due(ledger, task):
         return None
-    judging = worth_of(ledger.find_task, task.id)
+    judging = Question(ledger, task.id).benefit
     number = number_to_use(ledger, task.id) if judging is None else judged_number(judging)
     return created_once(ledger, store, worth_spec(task, number), initial_model(), _AGREED)
 
@@ -51,9 +51,9 @@ def left_out(ledger: FLLedger, task: Task) -> str:
     """
     if not _is_due(ledger, task):
         return ""
-    if len(worth_id(task.id)) > LONGEST_ID:
+    if len(benefit_id(task.id)) > LONGEST_ID:
         return f"The comparison for all together is left out: its ID would exceed {LONGEST_ID} characters."
-    judging = worth_of(ledger.find_task, task.id)
+    judging = Question(ledger, task.id).benefit
     if judging is None:  # which model it is about plays no part here
         spec = with_newest_masks(worth_spec(task, 1), None)
         judging = specification("task", canonical.encode(dict(spec)).decode())

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from decimal import Decimal
 from typing import Any
 
-from fabric_fl.countingtask import KIND as COUNTS
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger import FLLedger
+from fabric_fl.question import COUNTS
 from fl_chaincode import privacy_cost
 from fl_chaincode.records import RUNNING, Head
 from hlf.machine.strictyaml import Field

@@ -6,12 +6,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from fabric_fl.countingtask import KIND as COUNTS
-from fabric_fl.countingtask import counting_of
 from fabric_fl.data import Terms
 from fabric_fl.data.words import folded
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.client import with_newest_masks
+from fabric_fl.question import COUNTS, Question
 from fabric_fl.questions.drawing import drawn_validators
 from fabric_fl.questions.taskfile import TaskDraft, TaskFileError
 from fl_chaincode import canonical
@@ -50,7 +49,7 @@ def resolve(ledger: FLLedger, draft: TaskDraft, existing: Task | None = None) ->
         spec["validators"] = drawn_validators(str(spec["id"]), spec["trainers"], members)
         if "q" in draft.defaults:
             spec["q"] = len(spec["validators"]) // 2 + 1
-    counting = counting_of(ledger.find_task, str(spec["id"])) if spec.get("data") else None
+    counting = Question(ledger, str(spec["id"])).counts if spec.get("data") else None
     made = existing or ledger.find_task(str(spec["id"]))
     for task, fields in ((counting, _SHARED), (made, tuple(draft.defaults))):
         if task is not None:

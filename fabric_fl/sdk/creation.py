@@ -8,9 +8,9 @@ from functools import partial
 from typing import Any
 
 from fabric_fl.blobs import BlobReader, BlobStore
-from fabric_fl.countingtask import newest_record
 from fabric_fl.learning.tff.objects import is_from
 from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.question import Question
 from fabric_fl.questions.arguments import draft_of
 from fabric_fl.questions.counting import count_data
 from fabric_fl.questions.creating import checked_draft, create_task
@@ -66,7 +66,7 @@ class Creator:
             )
         for note in (*draft.notes, *notes) if existing is None else ():
             self._notify(note)
-        return created or newest_record(self._ledger, task)
+        return created or Question(self._ledger, task).current
 
     def create_if_counted(self, task: str) -> None:
         """Create a task that waited for its initial counts, if this object began it and the counts are complete."""

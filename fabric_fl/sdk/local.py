@@ -21,7 +21,6 @@ from types import TracebackType
 from typing import Any, Self
 
 from fabric_fl import network
-from fabric_fl.countingtask import newest_record
 from fabric_fl.data.words import folded
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.announcer import Waiting
@@ -33,6 +32,7 @@ from fabric_fl.network.home import Home
 from fabric_fl.network.plan import load_asked
 from fabric_fl.notebook import TaskBar, in_cell
 from fabric_fl.participant import Participant
+from fabric_fl.question import Question
 from fabric_fl.sdk.errors import UnknownNameError
 from fabric_fl.sdk.result import Result
 from fl_chaincode.records import Task
@@ -122,7 +122,7 @@ class LocalNetwork(Mapping[str, Participant]):
             DataError: A trainer has no data, or data are given for an organisation without a part in the task.
             FabricFLError: An organisation's `train` failed. A note on the error names the organisation.
         """
-        record = newest_record(next(iter(self.values())).ledger, task)
+        record = Question(next(iter(self.values())).ledger, task).current
         is_share = holdout is None or isinstance(holdout, int | float)
         given = self._by_name(data, "data", record)
         held_out = dict.fromkeys(given, holdout) if is_share else self._by_name(holdout, "holdout", record)

@@ -21,9 +21,9 @@ from leave import pack
 from fabric_fl import Participant, audit
 from fabric_fl.cli.session import open_session
 from fabric_fl.coordinator import count_data, create_task, read_task_file
-from fabric_fl.countingtask import counting_of
 from fabric_fl.learning import LogTrainer, NoData, NumpyTrainer, TrainingTask, allowing
 from fabric_fl.learning.kinds import kind_of, make_trainer, part_of
+from fabric_fl.question import Question
 from fabric_fl.questions.resolving import resolve
 from fabric_fl.testing import Network
 
@@ -131,7 +131,7 @@ def finish(home: Path, task: str) -> None:
     with open_session(home / "org1") as session, allowing(FACTORY):
         draft = resolve(session.ledger, read_task_file(file))
         if count_data(session.ledger, session.store, session.reader, draft) is None:
-            run(home, task, "counts", counting_of(session.ledger.find_task, task).id)
+            run(home, task, "counts", Question(session.ledger, task).counts.id)
         ready = count_data(session.ledger, session.store, session.reader, draft)
         created = create_task(session.ledger, session.store, session.msp_id, ready)
     run(home, task, created.model.kind, task)

@@ -14,9 +14,9 @@ from organisations import ORGANISATIONS, Consortium
 from fabric_fl import Participant
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.coordinator import count_data, create_task, read_task_file
-from fabric_fl.countingtask import counting_of
 from fabric_fl.learning import NumpyTrainer
 from fabric_fl.models import CommittedModels
+from fabric_fl.question import Question
 from fabric_fl.questions.hidden import require_hidden
 from fabric_fl.questions.successor import next_task
 from fl_chaincode.records import Task
@@ -115,7 +115,7 @@ class LivingStudy:
         store, draft = self.consortium.stores["Org1MSP"], read_task_file(self.folder / "shock.yaml")
         reader = BlobReader(store, dict(self.consortium.stores))
         assert count_data(self.ledger, store, reader, draft) is None
-        self.run(counting_of(self.ledger.find_task, "shock").id)
+        self.run(Question(self.ledger, "shock").counts.id)
         ready = count_data(self.ledger, store, reader, draft)
         assert ready is not None
         create_task(self.ledger, store, "Org1MSP", ready)

@@ -10,9 +10,9 @@ from fabric_fl import Participant
 from fabric_fl.analyses.report import Report
 from fabric_fl.blobs import BlobReader
 from fabric_fl.coordinator import counted, create_task, read_task_file
-from fabric_fl.countingtask import counting_of
 from fabric_fl.learning import NumpyTrainer, TrainingTask
 from fabric_fl.learning.kinds import part_of
+from fabric_fl.question import Question
 from fl_chaincode.records import Task
 
 ARRESTS = """
@@ -74,7 +74,7 @@ class Study:
         draft = read_task_file(self.task_file)
         reader = BlobReader(stores["Org1MSP"], dict(stores))
         assert counted(ledgers["Org1MSP"], stores["Org1MSP"], reader, draft) is None
-        self.consortium.task = counting_of(ledgers["Org1MSP"].find_task, "release").id
+        self.consortium.task = Question(ledgers["Org1MSP"], "release").counts.id
         self.consortium.run([self.participant(site) for site in range(3)], seconds=200)
         ready = counted(ledgers["Org1MSP"], stores["Org1MSP"], reader, draft)
         self.consortium.task = "release"

@@ -44,10 +44,10 @@ def problems_of(ledger: FLLedger, msp_id: str, folder: Path, private: Path) -> I
         private: Its private folder. A job that has never run from this folder is not reported.
     """
     from fabric_fl.commandline import command_line
-    from fabric_fl.countingtask import is_beside, name_of
     from fabric_fl.jobs.job import runs
     from fabric_fl.jobs.lastword import said
     from fabric_fl.ledger.waiting import declined, stopped, who_left
+    from fabric_fl.question import follows_result, name_of
     from fl_chaincode.records import RUNNING, Head
 
     if msp_id in who_left(ledger):
@@ -57,7 +57,7 @@ def problems_of(ledger: FLLedger, msp_id: str, folder: Path, private: Path) -> I
         status = ledger.status(head.task)
         task, name = status.task, name_of(status.task)
         # Jobs leave the optional tasks for benefit and curves on purpose if another member does not join them.
-        if is_beside(task) or msp_id not in (task.sponsor, *task.trainers, *status.round.validators):
+        if follows_result(task) or msp_id not in (task.sponsor, *task.trainers, *status.round.validators):
             continue
         if (stop := stopped(ledger, status)) is not None:
             yield Finding(f"{name} {stop}", f"{todo} shows how its creator can continue or cancel it.")

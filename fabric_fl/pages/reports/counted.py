@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from fabric_fl.countingtask import in_threes
 from fabric_fl.data import Terms
 from fabric_fl.data.schema import CELLS, Category, Column, Number
 from fabric_fl.data.spoken import spoken
+from fabric_fl.question import has_rounded_counts
 
 _BARS = 32
 """As many bars as a number's counts are drawn in, at most."""
@@ -71,7 +71,7 @@ def _column(terms: Terms, column: Column) -> CountedColumn:
     counts = terms.counts[column.name] if terms.counts is not None else ()
     target = column.name == terms.schema.target and terms.policy is None
     told = bool(counts) and terms.policy is None  # a log says of each step what was done
-    threes = in_threes(terms.counted)
+    threes = has_rounded_counts(terms.counted)
     missing = _missing(column, counts[0], terms.schema.least, target=target, threes=threes) if told else ""
     if isinstance(column, Number):
         unit = f" {column.unit}" if column.unit else ""
@@ -90,7 +90,7 @@ def _column(terms: Terms, column: Column) -> CountedColumn:
 
 def fewest(terms: Terms) -> int:
     """Return of how many records the smallest count is that people read."""
-    return terms.schema.least * (1 + in_threes(terms.counted))
+    return terms.schema.least * (1 + has_rounded_counts(terms.counted))
 
 
 def _missing(column: Column, count: int, least: int, *, target: bool, threes: bool) -> str:

@@ -12,7 +12,6 @@ from studytask import Study
 
 from fabric_fl.blobs import BlobReader
 from fabric_fl.coordinator import counted, create_task, read_task_file
-from fabric_fl.countingtask import newest_record
 from fabric_fl.data import Terms
 from fabric_fl.desk.asking import Part, ask, examine
 from fabric_fl.desk.folder import Desk
@@ -20,6 +19,7 @@ from fabric_fl.explain.crossed import ANY_TWO
 from fabric_fl.explain.departed import departed
 from fabric_fl.explain.reading import who_reads
 from fabric_fl.pages.preview import Preview
+from fabric_fl.question import Question
 from hlf.profile import ParticipantFile
 
 ME = "Org2MSP"
@@ -101,7 +101,7 @@ def test_what_leaves_is_what_was_approved(tmp_path, worker, kind):
             list(pool.map(one, range(3)))
 
     counted(*creator, reader, draft)
-    counting = newest_record(ledgers[ME], "release")
+    counting = Question(ledgers[ME], "release").current
     requests = [ask(Desk(tmp_path), ledgers[ME], "release", parts[ME], "Max")]
     promised = [examine(counting, part).leaving.counts for part in parts.values()]
     everyone(lambda me: me.run(counting.id))

@@ -11,8 +11,8 @@ from scenes import RecordedScenario
 from served_pages import ATTRIBUTES, ServedPages
 
 from fabric_fl.blobs import BlobStore
-from fabric_fl.curvestask import curves_id
 from fabric_fl.data.plan import Plan
+from fabric_fl.question import curves_id
 from hlf.devnet.identity import Organization
 
 PLAN = Plan("Does stage change how soon diabetes comes?", about="stage", curves={"time": "days", "by": "stage"})

@@ -4,10 +4,9 @@ import pytest
 from studies import lifelines
 from studytask import ARRESTS, Study
 
-from fabric_fl.countingtask import name_of
-from fabric_fl.curvestask import curves_id
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.kinds import part_of
+from fabric_fl.question import curves_id, name_of
 
 PLAN = """plan:
   question: Does fin change how soon arrest comes?

@@ -35,14 +35,18 @@ from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.examined import Examined
 from fabric_fl.analyses.likelihood import COX, LINEAR, LOGISTIC, POISSON, check_answer
 from fabric_fl.analyses.options import Options
+from fabric_fl.analyses.stages import Known, Stages
 from fabric_fl.analyses.study import STEP, Model
 from fabric_fl.analyses.sweep import sweep
 from fabric_fl.data.block import Mask
+from fabric_fl.data.schema import Column
 
 VERSION = 2
 """Of the options in a task's record. A release that changes the bytes of a round raises it, and keeps this class."""
-NEWEST = 3
-"""Of a regression: its rounds open crude ratios, and its last one how well the model holds, too."""
+STAGED = 4
+"""From this version on, a regression also adds totals in stages. Version 3 added crude ratios and checks."""
+NEWEST = 4
+"""The version that new regressions get."""
 _ROOM = 7
 """So many matrices a Cox model may have opened before the test of its ratios over time, which opens two more."""
 COMMON = "common"
@@ -109,6 +113,41 @@ class Agreed(Repeating):
         """Return how many levels the study has found: one for each organisation, or one for all."""
         return 1 if self.common else self.organisations
 
+    def freedom(self, course: Course, rank: int) -> float:
+        """Return the residual degrees of freedom, if `rank` columns have a coefficient."""
+        return max(1.0, course.records - rank - self.levels)
+
+    @cached_property
+    def about(self) -> Column | None:
+        """Return the column in question: the plan's, or the only one."""
+        columns, plan = self.design.terms.columns, self.terms.plan
+        planned = (column for column in columns if plan is not None and column.name == plan.about)
+        return next(planned, columns[0] if len(columns) == 1 else None)
+
+    @cached_property
+    def stages(self) -> Stages:
+        """Return the totals that are added alongside the fit; `Rounds._staged` computes an organisation's."""
+        if self.version < STAGED:
+            return Stages()
+        first_round = {"people": 1}
+        return Stages(first_round)
+
+    def known(self, model: Model | None) -> Known:
+        """Return the totals of the stages that a committed model has finished; none for the initial model."""
+        if model is None:
+            return {}
+        alike, opened = self.parts_of(model)
+        return self.stages.known(alike[self._fit_length :], opened[self.fit_room :])
+
+    def is_adding(self, course: Course, known: Known) -> bool:
+        """Return whether the round with this course adds a stage."""
+        return bool(self.stages.due(known)) and course.phase != STOPPED
+
+    def written(self, course: Course, crude: Crude, known: Known) -> Float64:
+        """Return what all write alike in the round with this course."""
+        stages = self.stages.alike(known, is_adding=self.is_adding(course, known))
+        return np.concatenate([course.numbers(), crude.numbers(), stages])
+
     @cached_property
     def of_table(self) -> tuple[str, ...]:
         """Return the columns of the table that the study reads."""
@@ -135,8 +174,12 @@ class Agreed(Repeating):
         return Alone(tuple(map(tuple, by_column.values())), self.columns if by_column else 0, self.kind == LINEAR)
 
     @cached_property
-    def length(self) -> int:
+    def _fit_length(self) -> int:
         return len(self._start.numbers()) + len(self.alone.start().numbers())
+
+    @property
+    def length(self) -> int:
+        return self._fit_length + self.stages.length
 
     @property
     def columns(self) -> int:
@@ -148,9 +191,14 @@ class Agreed(Repeating):
         """Return how many totals a matrix, a slope, a likelihood and the number of failures are."""
         return self.columns * (self.columns + 3) // 2 + 2
 
-    @cached_property
+    @property
     def room(self) -> int:
-        """Return how many totals a round opens at most."""
+        """Return how many totals a round opens at most: those of the fit, then those of a stage."""
+        return self.fit_room + self.stages.room
+
+    @cached_property
+    def fit_room(self) -> int:
+        """Return how many totals a round opens at most for the fit."""
         first = 4 + 2 * len(self.of_table) + 2 + self.design.groups + 4 * len(self.design.marks)
         checks = len(self.rows(self._start)) + self.columns + 4 + len(self.examined(self._start).numbers())
         return max(first, self.fitted + max(2 * self.columns, self.alone.count, checks))
@@ -172,7 +220,7 @@ class Agreed(Repeating):
             StudyError: The organisations did not write the course alike (FL-MODEL-STATE).
         """
         alike, opened = self.parts_of(model)
-        course = self._start.read(alike)
+        course, opened = self._start.read(alike), opened[: self.fit_room]
         again = {CHECKS: self.fitted, AGAIN: len(opened)}.get(int(course.phase), 0)
         opened[:again] = self.repeated(opened[:again])
         return course, opened
@@ -208,12 +256,12 @@ class Agreed(Repeating):
     def crude(self, model: Model) -> Crude:
         """Return where the regressions of single columns stood in a committed model's round."""
         alike, _ = self.parts_of(model)
-        return self.alone.start().read(alike[len(self._start.numbers()) :])
+        return self.alone.start().read(alike[len(self._start.numbers()) : self._fit_length])
 
     def expected(self, before: Model | None) -> Float64:
         """Return the course after the model before, which everybody writes alike."""
         course, crude, _ = self.after(before)
-        return np.append(course.numbers(), crude.numbers())
+        return self.written(course, crude, self.known(before))
 
     def _counted(self, opened: sums.Integers) -> Course:
         """Return the course after the counts: which columns are left, and which the prior holds."""
@@ -306,11 +354,11 @@ class Agreed(Repeating):
         first = int(self.common)
         return Verdicts(*(part[first:].astype(np.int64) for part in (course.why, course.about, course.sizes)))
 
-    def rows(self, course: Course) -> tuple[Row, ...]:
-        """Return what people read."""
+    def rows(self, course: Course, *, by_subgroup: bool = True) -> tuple[Row, ...]:
+        """Return the rows of the results table; with `by_subgroup` false, as if `within` were not given."""
         first, least = int(self.common), self.terms.schema.least
         made = Contrasts(self.design, self.verdicts(course), course.mean[first:], course.deviation[first:], least)
-        return tuple(made.rows(self.within))
+        return tuple(made.rows(self.within if by_subgroup else None))
 
     def form(self, row: Row, course: Course) -> Float64:
         """Return which coefficients of divided columns a row adds up, in the unit of the answer."""

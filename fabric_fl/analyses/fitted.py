@@ -17,6 +17,7 @@ from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.examined import Examined
 from fabric_fl.analyses.home import Checks
 from fabric_fl.analyses.likelihood import COX, LINEAR, normal_likelihood
+from fabric_fl.analyses.stages import Known
 from fabric_fl.analyses.study import Model
 
 
@@ -40,6 +41,9 @@ class Fit:
         inverse: A⁻¹, of divided columns.
         examined: What the last round opened beside the table; empty in older studies.
         crude: By row, the value and its error in a regression that has no other column; NaN where there is none.
+        matrix: A, of divided columns.
+        spread: The covariance of their coefficients; None if it is robust and not known.
+        known: The totals of the stages that are finished; empty in earlier versions.
     """
 
     course: Course
@@ -56,6 +60,9 @@ class Fit:
     inverse: Float64
     examined: Examined
     crude: tuple[Float64, Float64]
+    matrix: Float64
+    spread: Float64 | None
+    known: Known
 
 
 def fit_of(study: Agreed, model: Model) -> Fit:
@@ -84,7 +91,7 @@ def fit_of(study: Agreed, model: Model) -> Fit:
             same = len(lost) and sums_.matrix[lost[0], lost[0]] <= 0
             why[index] = row.why or ("the same within each organisation" if same else "follows from the others")
     rank = int(np.count_nonzero(there)) - study.common
-    freedom = max(1.0, course.records - rank - study.levels)
+    freedom = study.freedom(course, rank)
     covariance = None if robust else forms @ inverse @ forms.T
     likelihood = sums_.likelihood + course.moved**2 / 2  # from where it was added up to where the last step leads
     if study.kind == LINEAR:
@@ -111,6 +118,9 @@ def fit_of(study: Agreed, model: Model) -> Fit:
         inverse=inverse,
         examined=more,
         crude=_crude(study, model, course, rows, more, robust=robust),
+        matrix=sums_.matrix,
+        spread=None if robust else inverse * (pearson / freedom if study.kind == LINEAR else 1.0),
+        known=study.known(model),
     )
 
 
@@ -129,7 +139,7 @@ def _crude(
         if study.kind == LINEAR:  # what this column leaves of the squares, within organisations
             rank = int(np.count_nonzero(inverse.diagonal()))
             left = -2 * float(crude.best[index]) - float(crude.moved[index]) ** 2
-            spread = max(left, 0.0) / max(1.0, course.records - rank - study.levels)
+            spread = max(left, 0.0) / study.freedom(course, rank)
         for row, form in enumerate(forms):
             own = form[places]
             if own.any() and not ((own != 0) & ((inverse.diagonal() <= 0) | ~kept[places])).any():

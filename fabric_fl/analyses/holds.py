@@ -17,28 +17,10 @@ from fabric_fl.analyses.agreed import Agreed
 from fabric_fl.analyses.columns import Float64
 from fabric_fl.analyses.distributions import chi_squared_p, quantile
 from fabric_fl.analyses.examined import RANGES
+from fabric_fl.analyses.findings import Tenth
 from fabric_fl.analyses.fitted import Fit
 
 _TENTHS = 10
-
-
-@dataclass(frozen=True)
-class Tenth:
-    """People of similar risk.
-
-    Attributes:
-        expected: Their mean risk, as the model has it.
-        observed: The share of them who answered yes.
-        low: The lower end of its 95 % interval.
-        high: The upper end.
-        people: How many they are.
-    """
-
-    expected: float
-    observed: float
-    low: float
-    high: float
-    people: int
 
 
 @dataclass(frozen=True)
@@ -56,6 +38,13 @@ def between_p(fit: Fit, row: int) -> float | None:
         return None
     able = round(float(fit.examined.able[row]))
     return None if able < 2 else chi_squared_p(float(fit.examined.apart[row]), able - 1)
+
+
+def link_p(fit: Fit) -> float | None:
+    """Return the p-value of the square of the prediction as one more column; None if that follows from the others."""
+    cross, (square, slope) = fit.checks.link[:-2], fit.checks.link[-2:].tolist()
+    variance = square - float(cross @ fit.inverse @ cross)
+    return chi_squared_p(slope**2 / variance, 1) if variance > 1e-8 * max(1.0, square) else None
 
 
 def tested_columns(study: Agreed, fit: Fit) -> Iterator[tuple[str, list[int]]]:

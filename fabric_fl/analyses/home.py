@@ -14,6 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 import numpy as np
+import numpy.typing as npt
 
 from fabric_fl.analyses.columns import Float64, Predictors
 from fabric_fl.analyses.course import Opened
@@ -260,6 +261,18 @@ def checked(records: Records, beta: Float64, scale: Float64, inverse: Float64, r
 def _squares(table: Table, moved: Float64) -> Float64:
     """Return the sums of squares of what each person moves, who may have several records, `[rows]`."""
     if table.groups is not None:
-        people = table.by_group()
-        moved = np.column_stack([np.bincount(people, weights=column) for column in moved.T])
+        moved = by_person(table.by_group(), moved)
     return np.asarray((moved**2).sum(axis=0))
+
+
+def by_person(people: npt.NDArray[np.int64], values: Float64) -> Float64:
+    """Return the sums of each person's records, `[people, columns]`.
+
+    Args:
+        people: For each record, the number of its person; see `Table.by_group`.
+        values: `[records, columns]`.
+    """
+    sums = np.zeros((people.max(initial=-1) + 1, values.shape[1]))
+    for place, column in enumerate(values.T):
+        sums[:, place] = np.bincount(people, weights=column)
+    return sums

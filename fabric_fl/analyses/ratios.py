@@ -15,9 +15,10 @@ from fabric_fl.analyses.contrasts import Row
 from fabric_fl.analyses.distributions import chi_squared_p, f_p, normal_p, quantile, t_p
 from fabric_fl.analyses.fitted import Fit, fit_of
 from fabric_fl.analyses.formula import cell, effect, exponential, prediction
-from fabric_fl.analyses.holds import area, between_p, calibration, time_tests
+from fabric_fl.analyses.holds import area, between_p, calibration, link_p, time_tests
 from fabric_fl.analyses.likelihood import COX, LINEAR, LOGISTIC, POISSON
 from fabric_fl.analyses.report import Report, counted, equals_p, measured, p_value, ratio
+from fabric_fl.analyses.results import findings_of
 from fabric_fl.analyses.study import Model
 from fabric_fl.data.schema import Number
 
@@ -52,6 +53,7 @@ def ratios(study: Agreed, model: Model) -> Report:
         people=tuple(characteristics(study, fit)),
         calibration=calibration(fit.examined.ranges) if len(fit.examined.ranges) else (),
         picture="" if study.penalty else "differences" if study.kind == LINEAR else "ratios",
+        findings=findings_of(study, fit, facts),
     )
 
 
@@ -73,7 +75,7 @@ def _has_people(study: Agreed, fit: Fit, row: Row) -> bool:
 
 def _records(study: Agreed, fit: Fit) -> Iterator[dict[str, Any]]:
     """Yield each row's numbers per so many units, or why there are none."""
-    freedom = _freedom(study, fit) if study.kind == LINEAR else None
+    freedom = study.freedom(fit.course, fit.rank) if study.kind == LINEAR else None
     reach = quantile(freedom)
     ratios_told = study.kind != LINEAR
     for index, row in enumerate(fit.rows):
@@ -111,7 +113,7 @@ def _beside(study: Agreed, fit: Fit, index: int, row: Row, reach: float) -> dict
         ends = [value, value - reach * error, value + reach * error]
         if study.kind != LINEAR:
             ends = [exponential(end) for end in ends]
-        p = t_p(value / error, _freedom(study, fit)) if study.kind == LINEAR else normal_p(value / error)
+        p = t_p(value / error, study.freedom(fit.course, fit.rank)) if study.kind == LINEAR else normal_p(value / error)
         made = dict(zip(made, (*ends, p), strict=True))
     return made | {"organisations_p": None if study.penalty else between_p(fit, index)}
 
@@ -142,11 +144,6 @@ def _line(study: Agreed, record: dict[str, Any]) -> tuple[str, ...]:
 
 
 _TOLD = ("ratio", "low", "high")
-
-
-def _freedom(study: Agreed, fit: Fit) -> float:
-    """Return the degrees of freedom of what is left: each organisation has a level."""
-    return max(1.0, fit.course.records - fit.rank - study.levels)
 
 
 def baseline(study: Agreed, fit: Fit) -> Float64:
@@ -199,7 +196,7 @@ def _categories(study: Agreed, fit: Fit) -> Iterator[tuple[str, int, float]]:
         if len(rows) > 1:
             values = fit.values[rows]
             together = float(values @ np.linalg.solve(fit.covariance[np.ix_(rows, rows)], values))
-            freedom = _freedom(study, fit) if study.kind == LINEAR else None
+            freedom = study.freedom(fit.course, fit.rank) if study.kind == LINEAR else None
             p = chi_squared_p(together, len(rows)) if freedom is None else f_p(together / len(rows), len(rows), freedom)
             yield name, len(rows), p
 
@@ -248,7 +245,7 @@ def _flow(study: Agreed, fit: Fit) -> Iterator[tuple[str, int]]:
 
 def _facts(study: Agreed, fit: Fit) -> Iterator[tuple[str, float]]:
     """Yield what describes the whole model, as far as it holds."""
-    course, rank, freedom = fit.course, fit.rank, _freedom(study, fit)
+    course, rank, freedom = fit.course, fit.rank, study.freedom(fit.course, fit.rank)
     yield "records", round(course.records)
     if study.kind == LINEAR:
         yield from _residuals(study, fit)
@@ -278,12 +275,13 @@ def _facts(study: Agreed, fit: Fit) -> Iterator[tuple[str, float]]:
         yield "mcfadden_r_squared", 1 - likelihood / null
         explained = math.expm1(2 * (null - likelihood) / course.records)
         yield "nagelkerke_r_squared", explained / math.expm1(2 * null / course.records)
-    yield from _link(study, fit)
+    if (link := link_p(fit)) is not None:
+        yield "link_p", link
 
 
 def _residuals(study: Agreed, fit: Fit) -> Iterator[tuple[str, float]]:
     """Yield what a linear regression explains within organisations, and what it leaves."""
-    squares, left, freedom = -2 * fit.course.null, fit.checks.pearson, _freedom(study, fit)
+    squares, left, freedom = -2 * fit.course.null, fit.checks.pearson, study.freedom(fit.course, fit.rank)
     if squares > 0:
         yield "r_squared", 1 - left / squares
         yield "adjusted_r_squared", 1 - (left / freedom) / (squares / max(1.0, fit.course.records - study.levels))
@@ -299,18 +297,12 @@ def _held(study: Agreed, fit: Fit) -> Iterator[tuple[str, float]]:
         yield from {"auc": known.share, "auc_low": known.low, "auc_high": known.high}.items()
 
 
-def _link(study: Agreed, fit: Fit) -> Iterator[tuple[str, float]]:
-    """Yield the p-value of the square of the prediction as one more column."""
-    cross, (square, slope) = fit.checks.link[:-2], fit.checks.link[-2:].tolist()
-    variance = square - float(cross @ fit.inverse @ cross)
-    if variance > 1e-8 * max(1.0, square):
-        yield "link_p", chi_squared_p(slope**2 / variance, 1)
-
-
 def _notes(study: Agreed, fit: Fit, facts: dict[str, float]) -> Iterator[str]:
     course = fit.course
     if "f" in facts:
-        together = f"F({fit.rank}, {_freedom(study, fit):.0f}) = {facts['f']:.2f}, {equals_p(facts['f_p'])}"
+        together = (
+            f"F({fit.rank}, {study.freedom(fit.course, fit.rank):.0f}) = {facts['f']:.2f}, {equals_p(facts['f_p'])}"
+        )
         yield f"All columns together: {together}. R² within organisations = {facts['r_squared']:.3f}."
     elif "likelihood_ratio" in facts:
         together = f"χ²({fit.rank}) = {facts['likelihood_ratio']:.1f}, {equals_p(facts['likelihood_ratio_p'])}"

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.findings import Findings
 from fabric_fl.data.spreadsheet import csv_line
 
 
@@ -25,10 +26,11 @@ class Report:
         formula: The prediction, to be pasted into a spreadsheet; "" where there is none.
         covariance: Of the coefficients of those records that have one, in their order and per so many units; none where
             it does not hold.
-        calibration: Of a logistic regression, people of similar risk: see `holds.Tenth`.
+        calibration: Of a logistic regression, people of similar risk: see `findings.Tenth`.
         flow: How many records there were, were left out for each reason, and take part.
         people: Of a regression, who takes part: each column with what is usual.
         picture: How a page draws it: ratios, differences, curves or importance; "" for not at all.
+        findings: The numbers of a regression or a survival analysis, from which its sentences are made.
     """
 
     title: str
@@ -43,6 +45,7 @@ class Report:
     calibration: Sequence[Any] = ()
     flow: Sequence[tuple[str, int]] = ()
     people: Sequence[tuple[str, str]] = ()
+    findings: Findings | None = None
 
     def to_csv(self) -> str:
         """Return the records with all digits, as `fabric-fl results TASK --format csv` writes them."""

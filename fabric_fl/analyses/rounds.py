@@ -80,7 +80,15 @@ class Rounds(Agreed):
             own = np.concatenate([fitted, self._checks(table, course, crude, self.opened(course, fitted))])
         else:
             own = repeated if course.phase == AGAIN else np.zeros(0, object)
-        return self.joint(np.append(course.numbers(), crude.numbers()), own)
+        known = self.known(before)
+        if self.is_adding(course, known):
+            staged = self.stages.own(known, self._staged(table).__getitem__)
+            own = np.concatenate([own, np.zeros(self.fit_room - len(own), object), staged])
+        return self.joint(self.written(course, crude, known), own)
+
+    def _staged(self, table: Table) -> dict[str, list[int]]:
+        """Return an organisation's totals for the stage that is due, by their names in `stages`."""
+        return {"people": [int(table.by_group().max(initial=-1)) + 1]}
 
     def _counts(self, table: Table) -> sums.Integers:
         """Return what the first round opens: who takes part, who does not and why, and whom each column tells apart."""

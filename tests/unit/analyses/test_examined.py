@@ -140,7 +140,7 @@ def test_a_study_of_before_opens_what_it_did():
     model, _ = last(study, tables)
     report = study.report(model)
 
-    assert (study.fields["v"], newest.fields["v"]) == (2, 3)
+    assert (study.fields["v"], newest.fields["v"]) == (2, 4)
     assert study.size < newest.size
     assert report.header == ("", "odds ratio", "95 % interval", "p")
     assert "crude" not in report.records[1]

@@ -483,7 +483,7 @@ def test_options_say_with_which_class_a_task_is_read():
         "level": "common",
         "organisations": 3,
         "robust": False,
-        "v": 3,
+        "v": 4,
     }
     assert isinstance(read_study("logistic", study.architecture, study.terms), Rounds)
     before = read_study("logistic", '{"columns":["age"],"organisations":3}', study.terms)

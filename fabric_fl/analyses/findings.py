@@ -1,0 +1,285 @@
+"""What an analysis found, as numbers. Sentences, pages and papers are made from these; `results.py` fills them in.
+
+A field is None or empty if the totals do not give it: for another kind of analysis, for an earlier version, or because
+too few people contribute. Risks are shares from 0 to 1. All intervals are 95% confidence intervals.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True)
+class Estimate:
+    """A number with its interval and standard error; the standard error of a ratio is that of its logarithm."""
+
+    value: float
+    low: float | None = None
+    high: float | None = None
+    error: float | None = None
+
+
+@dataclass(frozen=True)
+class Time:
+    """A time since the start of observation.
+
+    Attributes:
+        value: In the unit of the time column, such as 1095.
+        count: The same time as people say it, such as 3 …
+        unit: … and "years". Always a plural; "" if the column has no unit.
+    """
+
+    value: float
+    count: float
+    unit: str
+
+
+@dataclass(frozen=True)
+class Group:
+    """The outcome if everyone had one level or value of a column.
+
+    Attributes:
+        level: The name of the level, such as "yes"; "" for a number, and for a curve of all people.
+        number: The value of a number, in its unit; None for a level.
+        estimate: The risk, the mean, or the mean count in one unit of time.
+    """
+
+    level: str
+    number: float | None
+    estimate: Estimate
+
+
+@dataclass(frozen=True)
+class Comparison:
+    """Risks or means at the levels of a column, with the same mix of organisations in each.
+
+    Attributes:
+        groups: The reference level first. For a number: its 10th and 90th percentiles, and the median between them if
+            the model has its square.
+        people: How many people the groups are standardised to. Organisations with fewer than five people in a group
+            are not among them.
+        difference: The second group minus the first; None unless there are exactly two.
+        ratio: The second group divided by the first: a risk ratio or a rate ratio.
+        is_adjusted: Whether the groups also have the same mix of the model's other columns.
+        time: For a time to event, the time up to which the risks are.
+    """
+
+    groups: tuple[Group, ...]
+    people: int
+    difference: Estimate | None = None
+    ratio: Estimate | None = None
+    is_adjusted: bool = False
+    time: Time | None = None
+
+
+@dataclass(frozen=True)
+class Subgroups:
+    """A comparison within each level of another column, with which the model has an interaction.
+
+    Attributes:
+        column: The name of that other column.
+        comparisons: Each level's name and comparison; empty if too few people contribute.
+        interaction_p: The joint test of the interaction, Holm-corrected if the column in question has several.
+        differences_p: The test of whether the subgroups' differences are equal. For two subgroups, it is below 0.05
+            if the interval of the difference of their differences excludes 0.
+    """
+
+    column: str
+    comparisons: tuple[tuple[str, Comparison], ...]
+    interaction_p: float | None
+    differences_p: float | None
+
+
+@dataclass(frozen=True)
+class Effect:
+    """A coefficient as people read it: an odds, rate or hazard ratio, or a difference in a linear regression.
+
+    Attributes:
+        label: As in the results table, such as "age, per 10 years".
+        level: The level that is compared; "" for a number.
+        against: The level that it is compared with; "" for a number.
+        per: The amount of a number that the estimate is for; 1 for a level.
+        estimate: None if there is none. It has no interval with a penalty, or if `same_outcome` is given.
+        p: Its Wald test.
+        unadjusted: The estimate adjusted for the organisation only.
+        why: Why there is no estimate; "" if there is one.
+        same_outcome: If everyone in the level, or everyone else, has the same outcome: about how many people in the
+            level have the outcome, and how many do not.
+    """
+
+    label: str
+    level: str = ""
+    against: str = ""
+    per: float = 1.0
+    estimate: Estimate | None = None
+    p: float | None = None
+    unadjusted: Estimate | None = None
+    why: str = ""
+    same_outcome: tuple[int, int] | None = None
+
+
+@dataclass(frozen=True)
+class ColumnFindings:
+    """What a regression found about one column of the table.
+
+    Attributes:
+        name: The column's.
+        effects: One for a number or a yes-or-no column, and one for each level but the reference. With an
+            interaction, they are at the mean of the other column.
+        p: The Wald test of all its coefficients, including a square; robust if the standard errors are.
+        holm_p: The same, Holm-corrected for all columns that have one.
+        has_square: Whether the model has its square.
+        hazards_p: The test of proportional hazards.
+        changes_p: That test and the Wald test together: the sum of both chi-squared values.
+        organisations_p: Cochran's Q: whether the organisations' estimates differ. Bonferroni-corrected over levels.
+        vif: Its variance inflation factor.
+        comparison: Risks or means at its levels. Only the column in question has their intervals.
+    """
+
+    name: str
+    effects: tuple[Effect, ...]
+    p: float | None = None
+    holm_p: float | None = None
+    has_square: bool = False
+    hazards_p: float | None = None
+    changes_p: float | None = None
+    organisations_p: float | None = None
+    vif: float | None = None
+    comparison: Comparison | None = None
+
+    @property
+    def has_estimate(self) -> bool:
+        """Return whether the column has a coefficient, so that the other columns are adjusted for it."""
+        return any(effect.estimate is not None for effect in self.effects)
+
+
+@dataclass(frozen=True)
+class Curve:
+    """The share of a group without the event, at each of `Curves.times`.
+
+    Attributes:
+        level: As in `Group`.
+        number: As in `Group`.
+        survival: 1 at the first time. The curve of an earlier version may end before the last time.
+        at_risk: About how many people were still observed; for a number, how many of all people.
+    """
+
+    level: str
+    number: float | None
+    survival: tuple[float, ...]
+    at_risk: tuple[int, ...]
+
+
+@dataclass(frozen=True)
+class Curves:
+    """Survival curves.
+
+    Attributes:
+        times: The start, and the end of each step. The curves are known only at these times.
+        curves: The reference level first.
+        is_adjusted: Whether they are adjusted for other columns; otherwise they are Kaplan-Meier curves.
+        is_pooled: Whether an earlier version pooled all records, so that differences between organisations can
+            distort them.
+        early: Both risks at the step before the time horizon at which their difference is furthest from what
+            proportional hazards would give; None if there is no such step.
+        mean_time: The mean time without the event up to the time horizon (restricted mean), in the unit of the time
+            column. Only for Kaplan-Meier curves.
+    """
+
+    times: tuple[Time, ...]
+    curves: tuple[Curve, ...]
+    is_adjusted: bool = False
+    is_pooled: bool = False
+    early: Comparison | None = None
+    mean_time: Comparison | None = None
+
+
+@dataclass(frozen=True)
+class Tenth:
+    """People with a similar predicted risk.
+
+    Attributes:
+        expected: Their mean predicted risk.
+        observed: The share of them with the outcome.
+        low: The lower end of its interval.
+        high: The upper end.
+        people: How many they are.
+    """
+
+    expected: float
+    observed: float
+    low: float
+    high: float
+    people: int
+
+
+@dataclass(frozen=True)
+class Prediction:
+    """How well a logistic regression predicts for the people to whom it was fitted.
+
+    Attributes:
+        low: The 10th percentile of the risks that the calculator predicts for them.
+        high: The 90th percentile.
+        auc: The AUC of pairs from the same organisation.
+        calibration: Predicted and observed risks, by range of predicted risk.
+    """
+
+    low: float | None = None
+    high: float | None = None
+    auc: Estimate | None = None
+    calibration: tuple[Tenth, ...] = ()
+
+
+@dataclass(frozen=True)
+class Findings:
+    """What a regression or a survival analysis found.
+
+    Attributes:
+        kind: linear, logistic, poisson, cox or survival.
+        organisations: How many took part.
+        records: How many were analysed.
+        people: How many people have these records; None if an earlier version did not count them.
+        outcomes: How many records have the outcome, or the sum of a count; None for a number.
+        overall: The risk, mean or rate of all records; None for a time to event.
+        coefficients: How many the regression has, without intercepts.
+        is_robust: Whether standard errors are robust, and clustered by patient if patients have several records.
+        columns: In the order of the model. In a survival analysis, the column whose groups are compared, with the
+            log-rank test as its `p`.
+        about: The name of the column in question: the plan's, or the only one. "" if there is none.
+        comparison: Risks or means at the levels of that column, for a time to event at the time horizon. One group
+            for a survival curve of all people.
+        subgroups: The same within the levels of another column.
+        joint_p: The joint test of all columns.
+        link_p: The link test: if it is small, an association may not be linear.
+        most_alike: The column with the highest VIF, and the one that is most closely correlated with it.
+        curves: For a time to event.
+        prediction: For a logistic regression.
+    """
+
+    kind: str
+    organisations: int
+    records: int
+    people: int | None = None
+    outcomes: int | None = None
+    overall: float | None = None
+    coefficients: int = 0
+    is_robust: bool = False
+    columns: tuple[ColumnFindings, ...] = ()
+    about: str = ""
+    comparison: Comparison | None = None
+    subgroups: Subgroups | None = None
+    joint_p: float | None = None
+    link_p: float | None = None
+    most_alike: tuple[str, str] | None = None
+    curves: Curves | None = None
+    prediction: Prediction | None = None
+
+    @property
+    def column(self) -> ColumnFindings | None:
+        """Return what was found about the column in question."""
+        return next((column for column in self.columns if column.name == self.about), None)
+
+    @property
+    def horizon(self) -> Time | None:
+        """Return the time up to which risks are compared."""
+        return None if self.comparison is None else self.comparison.time

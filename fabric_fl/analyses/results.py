@@ -1,0 +1,160 @@
+"""What a regression found (`findings.py`), from its committed totals."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import cached_property
+
+import numpy as np
+
+from fabric_fl.analyses.agreed import Agreed
+from fabric_fl.analyses.columns import Float64, level_name
+from fabric_fl.analyses.contrasts import Row
+from fabric_fl.analyses.distributions import chi_squared_p
+from fabric_fl.analyses.findings import ColumnFindings, Effect, Estimate, Findings, Prediction
+from fabric_fl.analyses.fitted import Fit
+from fabric_fl.analyses.holds import area, between_p, calibration, link_p, time_tests
+from fabric_fl.analyses.inference import Coefficients, as_ratio, holm, inflation, with_interval
+from fabric_fl.analyses.likelihood import COX, LINEAR, LOGISTIC, POISSON
+
+
+def findings_of(study: Agreed, fit: Fit, facts: Mapping[str, float]) -> Findings:
+    """Return what a settled regression found.
+
+    Args:
+        study: The regression.
+        fit: Its coefficients.
+        facts: The tests of the whole model, as its report has them.
+    """
+    results, course = _Results(study, fit), fit.course
+    inflations, most_alike = results.inflation()
+    return Findings(
+        kind=study.kind,
+        organisations=study.organisations,
+        records=round(course.records),
+        people=round(fit.known["people"][0]) if fit.known else None,
+        outcomes=None if study.kind == LINEAR else round(course.answers),
+        overall=results.overall(),
+        coefficients=fit.rank,
+        is_robust=study.is_robust(course),
+        columns=tuple(results.columns(inflations)),
+        about="" if study.about is None else study.about.name,
+        joint_p=facts.get("f_p", facts.get("likelihood_ratio_p", results.joint_p())),
+        link_p=link_p(fit),
+        most_alike=most_alike,
+        prediction=results.prediction() if study.kind == LOGISTIC else None,
+    )
+
+
+class _Results:
+    """The parts of a regression's findings."""
+
+    def __init__(self, study: Agreed, fit: Fit) -> None:
+        self._study, self._fit, self._course = study, fit, fit.course
+        self._rows = study.rows(fit.course, by_subgroup=False)
+        self._has_coefficient = fit.inverse.diagonal() > 0
+        self._in_table = {row.term.key: index for index, row in enumerate(fit.rows) if not row.where}
+
+    @cached_property
+    def _coefficients(self) -> Coefficients:
+        fit = self._fit
+        forms = np.array([self._form(row) for row in fit.rows])
+        freedom = self._study.freedom(self._course, fit.rank) if self._study.kind == LINEAR else None
+        if self._study.penalty:
+            return Coefficients(self._course.good, None, forms[:0], fit.errors[:0], freedom)
+        return Coefficients(self._course.good, fit.spread, forms, fit.errors, freedom)
+
+    def _form(self, row: Row) -> Float64:
+        return self._study.form(row, self._course)
+
+    def _has_estimate(self, row: Row) -> bool:
+        lost = (self._form(row) != 0) & ~self._has_coefficient & self._study.kept(self._course)
+        return not row.why and not lost.any()
+
+    def _forms(self, *columns: str) -> list[Float64]:
+        """Return the forms of the rows that are made of exactly these columns, such as a number and its square."""
+        rows = (row for row in self._rows if {factor.column.name for factor in row.term.factors} == set(columns))
+        return [self._form(row) for row in rows if self._has_estimate(row)]
+
+    def overall(self) -> float | None:
+        study, course = self._study, self._course
+        if study.kind == COX:
+            return None
+        return (
+            course.answers / (course.squares if study.kind == POISSON else course.records) * study.scale + study.center
+        )
+
+    def joint_p(self) -> float | None:
+        """Return the Wald test of all columns."""
+        test = self._coefficients.test([self._form(row) for row in self._rows if self._has_estimate(row)])
+        return test and test.p
+
+    def inflation(self) -> tuple[dict[str, float], tuple[str, str] | None]:
+        """Return the VIF of each column, without interactions and squares, and the two that are most alike."""
+        matrix, first, blocks = self._fit.matrix, int(self._study.common), dict[str, list[int]]()
+        if self._study.common:  # centre the columns
+            matrix = matrix - np.outer(matrix[0], matrix[0]) / matrix[0, 0]
+        for place, term in enumerate(self._study.design.terms.terms, first):
+            if len(term.factors) == 1 and self._has_coefficient[place] and matrix[place, place] > 0:
+                blocks.setdefault(term.factors[0].column.name, []).append(place)
+        return inflation(matrix, blocks) if blocks else ({}, None)
+
+    def columns(self, inflations: Mapping[str, float]) -> Iterator[ColumnFindings]:
+        names = [column.name for column in self._study.design.terms.columns]
+        tests = {name: test for name in names if (test := self._coefficients.test(self._forms(name)))}
+        corrected = holm({name: test.p for name, test in tests.items()})
+        hazards = {name: (value, freedom) for name, value, freedom in time_tests(self._study, self._fit)}
+        for name in names:
+            rows = [row for row in self._rows if {factor.column.name for factor in row.term.factors} == {name}]
+            singles = [row for row in rows if len(row.term.factors) == 1]
+            found = ColumnFindings(
+                name=name,
+                effects=tuple(map(self._effect, singles)),
+                p=tests[name].p if name in tests else None,
+                holm_p=corrected.get(name),
+                has_square=any(self._has_estimate(row) for row in rows if len(row.term.factors) > 1),
+                organisations_p=self._organisations_p(singles),
+                vif=inflations.get(name),
+            )
+            if name in hazards and name in tests:
+                (value, freedom), test = hazards[name], tests[name]
+                together = chi_squared_p(value + test.chi_squared, freedom + test.freedom)
+                found = replace(found, hazards_p=chi_squared_p(value, freedom), changes_p=together)
+            yield found
+
+    def _organisations_p(self, rows: Sequence[Row]) -> float | None:
+        keys = {row.term.key for row in rows}
+        tests = (between_p(self._fit, index) for index, row in enumerate(self._fit.rows) if row.term.key in keys)
+        known = [p for p in tests if p is not None]
+        return min(1.0, len(known) * min(known)) if known and not self._study.penalty else None
+
+    def _effect(self, row: Row) -> Effect:
+        factor, per = row.term.factors[0], float(row.term.per)
+        level = {"number": "", "missing": "not known"}.get(factor.kind)
+        level = level_name(factor.column, factor.level) if level is None else level
+        effect = Effect(row.term.told, level, factor.against, per)
+        index = self._in_table.get(row.term.key)
+        if not self._has_estimate(row):
+            return replace(effect, why=row.why or self._fit.why.get(-1 if index is None else index, "no estimate"))
+        form = self._form(row) * per
+        alike = np.flatnonzero((form != 0) & (self._course.apart > 0))
+        if len(alike):
+            people = round(self._course.yes[alike[0]]), round(self._course.no[alike[0]])
+            return replace(effect, estimate=self._shown(Estimate(float(form @ self._course.good))), same_outcome=people)
+        test = self._coefficients.test([form])
+        effect = replace(effect, estimate=self._shown(self._coefficients.estimate(form)), p=test and test.p)
+        value, error = (np.nan, np.nan) if index is None else (float(part[index]) * per for part in self._fit.crude)
+        if not error > 0:
+            return effect
+        return replace(effect, unadjusted=self._shown(with_interval(value, error, self._coefficients.freedom)))
+
+    def _shown(self, coefficient: Estimate) -> Estimate:
+        return coefficient if self._study.kind == LINEAR else as_ratio(coefficient)
+
+    def prediction(self) -> Prediction:
+        ranges = self._fit.examined.ranges
+        auc = area(ranges) if len(ranges) else None
+        if auc is None:
+            return Prediction()
+        return Prediction(auc=Estimate(auc.share, auc.low, auc.high), calibration=calibration(ranges))

@@ -26,7 +26,8 @@ from bench.workload import SIZES
 from fabric_fl.analyses.studies import study_class
 from fabric_fl.data import Terms, read_schema, read_table
 from fabric_fl.data.threes import chance_of
-from fabric_fl.learning.earlier import Read, Studies
+from fabric_fl.learning.earlier import Studies
+from fabric_fl.learning.hashes import Read
 from fabric_fl.network.engine import find_program
 
 ORGANISATIONS = (3, 8, 16, 32, 64)

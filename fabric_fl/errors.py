@@ -42,6 +42,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     ├── JournalError                     the private folder cannot be read or written
     ├── LearningError                    training or evaluation cannot go on
     │   ├── DataError                    the organisation's data do not fit
+    │   │   └── SamePatientsError        the table may hold patients of another population
     │   ├── LearningUnavailableError     no TensorFlow Federated here
     │   ├── ModelError                   the task's model cannot be used
     │   ├── OptionError                  a trainer was given an option that it cannot use

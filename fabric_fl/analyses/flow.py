@@ -154,7 +154,7 @@ class Flow:
             f"{had if self.excluded_with_outcome else ''}. If they differ from the others, this result may be wrong."
         )
 
-    def rows(self) -> Iterator[tuple[str, int]]:
+    def __iter__(self) -> Iterator[tuple[str, int]]:
         """Yield the lines of the flow table, each a label and a number. All but the last number are rounded."""
         if self.available is not None:
             yield self._of_organisations, self.available

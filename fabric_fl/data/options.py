@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, TypeVar
 
-from fabric_fl.data.question import ORDER, ROWS, UNIT, meanings_of
+from fabric_fl.data.question import ORDER, ROWS, SAME_PATIENTS, UNIT, meanings_of
 from fabric_fl.data.schema import Number, Schema
 from fabric_fl.data.words import folded, without_zeros
 
@@ -92,7 +92,11 @@ class ReadingOptions:
     @property
     def answers_about_cells(self) -> dict[str, str]:
         """Return the answers that also hold for the owner's other tables: those about cells, and none about rows."""
-        return {key: answer for key, answer in self.answers.items() if not key.endswith((ROWS, f":{ORDER}"))}
+        return {
+            key: answer
+            for key, answer in self.answers.items()
+            if not key.endswith((ROWS, f":{ORDER}")) and _about(key) != SAME_PATIENTS
+        }
 
     @property
     def meanings_of_answers(self) -> dict[str, str]:

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
+import numpy as np
+
+from fabric_fl.data.block import Integers, missing_in
 from fabric_fl.data.dates import ORDERS, days_of
 from fabric_fl.data.errors import TableError
-from fabric_fl.data.groups import ROUNDED, is_rounded
+from fabric_fl.data.groups import ROUNDED, GroupCells, chosen, is_identity, is_rounded, rank
 from fabric_fl.data.layout import Row
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.packed import is_folder
@@ -55,6 +59,34 @@ def people_of(
             raise TableError(f"row {row}, {headers[word]}: {ROUNDED}", remedy="Then run the command again.")
         people[word] = _dates(headers[word], column, options) if word in dates else list(_texts(column))
     return people
+
+
+def patient_numbers(data: Any, table: Table, options: ReadingOptions | None = None) -> tuple[int, Integers] | None:
+    """Return the kind (see `groups.rank`) and the distinct fingerprints of a table's patient numbers, if it has any.
+
+    They come from the schema's `group`, or else from a column of the file whose header says so.
+
+    Args:
+        data: The table's file or DataFrame. Cursors and packed tables cannot be read again.
+        table: What was read of it.
+        options: What the table leaves open.
+    """
+    if table.groups is not None and table.schema.group is not None:
+        kind, fingerprints = rank(table.schema.group.name), table.groups
+    elif (isinstance(data, str | Path) and not is_folder(data)) or hasattr(data, "columns"):
+        _, header, rows = numbered_rows(data, table.schema, options)
+        place = chosen({place: str(cell) for place, cell in enumerate(header) if is_identity(str(cell))})
+        if place is None:
+            return None
+        cells = GroupCells(frozenset())
+        kind, fingerprints = (
+            rank(str(header[place])),
+            cells.read([cells.glance([row[place] for _, row in rows])]).values,
+        )
+    else:
+        return None
+    known = np.unique(fingerprints[fingerprints != missing_in(fingerprints)])
+    return (kind or 0, known) if len(known) else None
 
 
 def _place(header: Row, name: str) -> int:

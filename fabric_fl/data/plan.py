@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from fabric_fl.data.population import Population, population_of
 from hlf.machine.strictyaml import Field
 
 _LINE, _TEXT = r"[^\x00-\x1f\x7f]{1,300}", r"[^\x00-\x09\x0b-\x1f\x7f]{1,2000}"
@@ -27,6 +28,7 @@ class Plan:
         until: The last day on which somebody joins who has not yet, as 2026-01-31; "" for any day.
         message: What the sponsor writes to the others.
         replaces: The ID of an earlier question that this one corrects. It counts only if both have the same creator.
+        population: The patients that the question is about. Only analyses of the same ones are compared.
     """
 
     question: str
@@ -37,6 +39,7 @@ class Plan:
     message: str = ""
     curves: Mapping[str, Any] = field(default_factory=dict)
     replaces: str = ""
+    population: Population | None = None
 
     @property
     def has_lapsed(self) -> bool:
@@ -48,7 +51,7 @@ class Plan:
         """Return its fields as a task file has them, without those that say nothing."""
         said = {"question": self.question, "model": dict(self.model), "about": self.about, "trial": self.trial}
         said |= {"until": self.until, "message": self.message, "curves": dict(self.curves)}
-        said |= {"replaces": self.replaces}
+        said |= {"replaces": self.replaces, "population": self.population and self.population.to_json()}
         return {name: value for name, value in said.items() if value}
 
 
@@ -58,7 +61,8 @@ def plan_of(place: Field) -> Plan:
     Raises:
         Exception: As reading a field raises it; it names the field.
     """
-    fields = place.mapping(("question",), ("model", "about", "trial", "until", "message", "curves", "replaces"))
+    optional = ("model", "about", "trial", "until", "message", "curves", "replaces", "population")
+    fields = place.mapping(("question",), optional)
     trial = "trial" in fields and fields["trial"].boolean()
     if trial and "about" not in fields:
         raise fields["trial"].error("say with `about` which column was given by lot")
@@ -74,6 +78,7 @@ def plan_of(place: Field) -> Plan:
         message=fields["message"].string(_TEXT, "a text of up to 2,000 letters") if "message" in fields else "",
         curves=_curves(fields["curves"]) if "curves" in fields else {},
         replaces=fields["replaces"].string(_ID, "the ID of an earlier question") if "replaces" in fields else "",
+        population=population_of(fields["population"]) if "population" in fields else None,
     )
 
 

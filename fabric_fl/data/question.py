@@ -15,6 +15,8 @@ from typing import Self
 HIDDEN_ROWS, REPEATED_ROWS, ROWS = "hidden-rows", "repeated-rows", "rows"
 DAY_NUMBERS, PARTIAL_DATES = "day-numbers", "partial-dates"
 UNIT, PERCENT, CLOCK, FLAGS, ORDER = "unit", "percent", "clock", "flags", "order"
+SAME_PATIENTS = "same-patients"
+"""Begins the key of the question whether a table holds patients of a population, as in `same-patients:heart-failure`."""
 ALL_SHEETS = "*"
 """Stands for all sheets that have the same columns. Spreadsheets allow this character in no sheet's name."""
 
@@ -50,6 +52,11 @@ _OF_COLUMN = {
     },
 }
 _OF_CODE = {"missing": "{kind} in {name} counts as missing", "value": "{kind} in {name} counts as a value"}
+_OF_POPULATION = {
+    "yes": "some are patients of {kind}, so the analyses are compared",
+    "no": "none are patients of {kind}",
+    "unknown": "some may be patients of {kind}, so the analyses are compared",
+}
 _CODE = re.compile(r"-?[0-9]{1,15}(\.[0-9]{1,9})?")
 
 
@@ -66,6 +73,7 @@ def meanings_of(key: str) -> dict[str, str]:
     """Return the possible answers to the question with this key, each with its meaning; none if the key is unknown."""
     name, _, kind = key.rpartition(":")
     known = (_OF_CODE if _CODE.fullmatch(kind) else _OF_COLUMN.get(kind, {})) if name else _OF_TABLE.get(kind, {})
+    known = _OF_POPULATION if name == SAME_PATIENTS else known
     return {answer: meaning.format(name=name, kind=kind) for answer, meaning in known.items()}
 
 
@@ -77,7 +85,7 @@ class Question:
         text: The question. It names no option and quotes no record, so that pages and logs can show it.
         key: What the answer is about, such as `hidden-rows`, or the column whose unit is asked for.
         choices: The possible answers, each with its meaning.
-        option: The option that takes the answer: answer, unit, sheet, decimal or dates.
+        option: The option that takes the answer: answer, unit, sheet, decimal, dates or population.
         assumed: The answer by which the table is read until its owner answers; "" if it is rejected until then.
     """
 

@@ -20,6 +20,7 @@ from fabric_fl.data.layout import Layout
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.plan import Plan, plan_of
 from fabric_fl.data.policy import Policy, policy_of
+from fabric_fl.data.population import Population
 from fabric_fl.data.reading import read_table
 from fabric_fl.data.schema import Number, Schema, canonical
 from fabric_fl.data.schemafile import schema_of
@@ -104,6 +105,11 @@ class Terms:
         return {
             column.name: constants(column, self.counts) for column in self.schema.columns if isinstance(column, Number)
         }
+
+    @property
+    def population(self) -> Population | None:
+        """The patients that the plan names; None if there is no plan, or it names none."""
+        return None if self.plan is None else self.plan.population
 
     @property
     def uncounted(self) -> Terms:

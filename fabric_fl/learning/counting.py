@@ -22,7 +22,9 @@ from fabric_fl.data.threes import chance_of
 from fabric_fl.learning.errors import DataError, ModelError
 from fabric_fl.learning.kinds import KINDS
 from fabric_fl.learning.model import ModelDescription
+from fabric_fl.learning.notes import Notes
 from fabric_fl.learning.ownkey import own_key
+from fabric_fl.learning.populations import patients_of
 from fabric_fl.learning.tables import OwnTable, learns_from_logs
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, offered
 from hlf.machine.wholefile import write_whole
@@ -120,9 +122,14 @@ class CountsTrainer:
 
         Also where its counts are kept from before: the task itself will need the table.
         """
+        table, terms = self._own_table(task), Terms.from_text(task.data or "")
+        if terms.population is not None:
+            patients = patients_of(terms, table, Notes(self._private))
+            patients.require_answers()
+            patients.remember(self._private)
         self._counts(task)
         if version_of(task.architecture) == 1:
-            self._own_table(task).require_fitting(task.data or "")
+            table.require_fitting(task.data or "")
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
         """Return the counts as an update: initial minus final weights."""

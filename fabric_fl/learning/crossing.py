@@ -16,12 +16,14 @@ from fabric_fl.analyses.linked.report import BYTES, Layout, report_of
 from fabric_fl.analyses.linked.seat import Brought
 from fabric_fl.analyses.linked.tasks import KIND, joint_of
 from fabric_fl.analyses.report import Report
-from fabric_fl.data import Table, TableError
+from fabric_fl.data import Table, TableError, Terms
 from fabric_fl.data.schema import canonical
-from fabric_fl.learning.earlier import TURNS, Read, Studies, always_others
+from fabric_fl.learning.earlier import Studies
 from fabric_fl.learning.errors import DataError, ModelError
+from fabric_fl.learning.hashes import Read
 from fabric_fl.learning.model import ModelDescription, ModelRequest
 from fabric_fl.learning.ownpart import changed_since, name_of
+from fabric_fl.learning.populations import patients_of
 from fabric_fl.learning.studies import committed_numbers
 from fabric_fl.learning.tables import OwnTable
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, offered
@@ -149,19 +151,23 @@ class CrossingTrainer:
         """
         study, least = name_of(task), records.schema.least
         read = Read.of_table(self._studies.keyed, records, [column.name for column in records.schema.columns])
-        for _ in range(TURNS):
-            begun = self._studies.begun(study)
-            if begun is not None:
+        assert self.table is not None
+        terms = Terms(records.schema, plan=Terms.from_text(task.data or "").plan)
+        with self._studies.locked():
+            if (begun := self._studies.begun(study)) is not None:
                 same = read.again(begun.read)
                 if same is None:
                     raise changed_since()
                 return records.take(same)
-            choice = self._studies.choose(study, read, least)
-            if self._studies.begin(study, task.id, read.take(choice.taken), least):
-                if choice.why:
-                    logger.warning("%s", choice.why)
-                return records.take(choice.taken)
-        raise always_others()
+            patients = patients_of(terms, self.table, self._studies)
+            patients.require_answers()
+            patients.remember(self._studies.private)
+            studies = self._studies.about(patients)
+            choice = studies.choose(study, read, least)
+            studies.begin(study, task.id, read.take(choice.taken), least, compare=False)
+        if choice.why:
+            logger.warning("%s", choice.why)
+        return records.take(choice.taken)
 
     def _require_same(self, task: TrainingTask, brought: Brought) -> None:
         """Refuse other records than those with which the task began, in whatever order the file has them."""

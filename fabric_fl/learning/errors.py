@@ -3,6 +3,7 @@
 FabricFLError
 └── LearningError
     ├── DataError                   the organisation's data cannot be used with this task
+    │   └── SamePatientsError       the data manager has to say whether these are patients of another population
     ├── ModelError                  the task's model cannot be used here
     ├── OptionError                 a trainer was given an option that it cannot use
     ├── TrainerError                a method of the trainer returned what cannot be used

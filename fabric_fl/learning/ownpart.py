@@ -20,9 +20,12 @@ from fabric_fl.data.block import Mask, missing_in
 from fabric_fl.data.schema import Category, Number, YesNo
 from fabric_fl.data.threes import chance_of
 from fabric_fl.data.words import heading
-from fabric_fl.learning.earlier import Choice, Difference, Read, Studies, in_words
+from fabric_fl.learning.difference import Choice, Difference, in_words
+from fabric_fl.learning.earlier import Studies
 from fabric_fl.learning.errors import DataError
+from fabric_fl.learning.hashes import Read
 from fabric_fl.learning.ownkey import own_key
+from fabric_fl.learning.populations import Patients, patients_of
 from fabric_fl.learning.studies import study_of
 from fabric_fl.learning.tables import OwnTable
 from fabric_fl.learning.trainer import TrainingTask
@@ -46,6 +49,7 @@ class OwnPart:
         corrected: How many corrected values cost others their part.
         told: What the organisation reads before it joins, a sentence or two each.
         has_begun: Whether its sums have left the house in an earlier version, which kept no hashes.
+        patients: Their population, and the others with which it is compared.
     """
 
     study: Study
@@ -57,6 +61,7 @@ class OwnPart:
     corrected: int = 0
     told: tuple[str, ...] = ()
     has_begun: bool = False
+    patients: Patients = field(default_factory=Patients, repr=False)
 
 
 def name_of(task: TrainingTask) -> str:
@@ -70,6 +75,7 @@ def own_part(task: TrainingTask, table: OwnTable, private: Path, studies: Studie
     Raises:
         DataError: The table does not fit, or has changed since the study began (FL-DATA-CHANGED), or would differ from
             an earlier study in a few patients (FL-DATA-EARLIER).
+        SamePatientsError: The data manager has to say whether the table holds patients of another population.
     """
     study, studies = study_of(task), studies or Studies(private)
     schema, columns = study.terms.schema, _columns(study)
@@ -79,6 +85,10 @@ def own_part(task: TrainingTask, table: OwnTable, private: Path, studies: Studie
         raise DataError(error.message, code=error.code, remedy=error.remedy) from error
     count, told = len(whole), list[str]()
     begun, has_begun = studies.begun(name_of(task)), _has_begun(task, private)
+    patients = patients_of(study.terms, table, studies)
+    if begun is None:
+        patients.require_answers()
+    studies = studies.about(patients)
     choice: Choice | None = None
     if begun is not None:
         whole, changed = _begun_with(begun.read, whole, study, columns, studies, name_of(task))
@@ -109,7 +119,7 @@ def own_part(task: TrainingTask, table: OwnTable, private: Path, studies: Studie
         told += _newcomers(task, records, read, marks, studies)
     kept = None if kept is None else study.usable(kept)
     corrected = 0 if choice is None else choice.corrected
-    return OwnPart(study, whole, records, kept, read, alone, corrected, tuple(told), has_begun is not None)
+    return OwnPart(study, whole, records, kept, read, alone, corrected, tuple(told), has_begun is not None, patients)
 
 
 def changed_since() -> DataError:

@@ -15,8 +15,9 @@ from fabric_fl.data import Terms
 from fabric_fl.data.block import Mask
 from fabric_fl.data.schema import LEAST
 from fabric_fl.learning.arrays import Array
-from fabric_fl.learning.earlier import TURNS, Read, Studies
-from fabric_fl.learning.errors import DataError
+from fabric_fl.learning.earlier import Studies
+from fabric_fl.learning.hashes import Read
+from fabric_fl.learning.populations import Patients, patients_of
 from fabric_fl.learning.tables import OwnTable
 from fabric_fl.learning.trainer import Trainer, TrainingTask, offered
 
@@ -50,8 +51,8 @@ class Selection:
         self._studies = Studies(private)
         table = offered(trainer, "table")
         self._table: OwnTable | None = table if isinstance(table, OwnTable) and task.data is not None else None
-        self._schema = None if self._table is None else Terms.from_text(task.data or "").schema
-        self._least = LEAST if self._schema is None else self._schema.least
+        self._terms = None if self._table is None else Terms.from_text(task.data or "")
+        self._least = LEAST if self._terms is None else self._terms.schema.least
         self._name, self._told = "", ""
         self._read: Read | None = None
 
@@ -65,20 +66,22 @@ class Selection:
         return select is not None and bool(select(self._chosen))
 
     def begin(self) -> None:
-        """Write down who takes part, before the first update leaves the house."""
-        for _ in range(TURNS):
-            if self._read is None or self._studies.begin(self._name, self._task.id, self._read, self._least):
-                return
-            self.choose()  # another study has begun meanwhile
-        raise DataError("other studies begin all the time; start again when they have", code="FL-DATA-EARLIER")
+        """Record whose examples are used, before the first update is sent."""
+        if self._read is None:
+            return
+        with self._studies.locked():
+            if not self._studies.begin(self._name, self._task.id, self._read, self._least):
+                self.choose()  # Another analysis has begun meanwhile.
+                self._studies.begin(self._name, self._task.id, self._read, self._least, compare=False)
 
     def _chosen(self, parts: Parts) -> Mask:
-        keyed = self._studies.keyed
-        if self._table is None or self._schema is None:
+        keyed, patients = self._studies.keyed, Patients()
+        if self._table is None or self._terms is None:
             read = Read.of_arrays(keyed, parts)
         else:
-            names = [column.name for column in self._schema.columns]
-            read = Read.of_table(keyed, self._table.parts(self._schema)[0], names)
+            schema, patients = self._terms.schema, patients_of(self._terms, self._table, self._studies)
+            read = Read.of_table(keyed, self._table.parts(schema)[0], [column.name for column in schema.columns])
+        self._studies = self._studies.about(patients)
         name, again, edition = self._name_of(0), None, 0
         while (begun := self._studies.begun(name)) is not None:  # each table with which it went on has a file
             again, edition = read.again(begun.read), edition + 1
@@ -86,6 +89,8 @@ class Selection:
                 break
             name = self._name_of(edition)
         if again is None:
+            patients.require_answers()
+            patients.remember(self._studies.private)
             choice = self._studies.choose(name, read, self._least)
             again, told = choice.taken, f"{choice.taken.sum():,} of {len(read):,} records take part. {choice.why}"
             if choice.why and told != self._told:

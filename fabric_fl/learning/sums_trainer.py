@@ -15,7 +15,7 @@ from fabric_fl.analyses.study import Study
 from fabric_fl.analyses.trees import Trees
 from fabric_fl.data import Table
 from fabric_fl.learning.arrays import Array
-from fabric_fl.learning.earlier import TURNS, Studies, always_others
+from fabric_fl.learning.earlier import Studies
 from fabric_fl.learning.errors import DataError, ModelError
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.ownkey import secret_bytes
@@ -59,7 +59,8 @@ class SumsTrainer:
     def table_number(self, task: TrainingTask, tables: Mapping[str, int]) -> int:
         """Return the number of the organisation's table; see `Studies.number`."""
         part = self._own_part(task)
-        return self._studies.number(name_of(task), part.read, part.study.terms.schema.least, tables)
+        studies = self._studies.about(part.patients)
+        return studies.number(name_of(task), part.read, part.study.terms.schema.least, tables)
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
         """Return the sums at the model's coefficients as an update: initial minus final weights."""
@@ -128,6 +129,7 @@ class SumsTrainer:
         part = own_part(task, self.table, self._private, self._studies)
         if self._studies.begun(name_of(task)) is None:
             self.table.rules.require_alone(part.alone, task.id or "this study")
+            part.patients.remember(self._private)
         for sentence in part.told:
             if sentence not in self._told:
                 logger.warning("%s", sentence)
@@ -136,13 +138,15 @@ class SumsTrainer:
         return part
 
     def _begin(self, task: TrainingTask) -> None:
-        """Write down whom the study reads, before its first sum leaves the house."""
-        for _ in range(TURNS):
-            part = self._own_part(task)
-            assert self.table is not None
-            copy = part.whole if self.table.rules.copies and not part.whole.is_packed else None
-            least, compare = part.study.terms.schema.least, not part.has_begun
-            if self._studies.begin(name_of(task), task.id, part.read, least, copy, compare=compare):
-                return
-            self._read = None  # another study has begun meanwhile
-        raise always_others()
+        """Record whom the analysis reads, before its first totals are sent."""
+        with self._studies.locked():
+            if not self._record(task):  # Another analysis has begun meanwhile.
+                self._read = None
+                self._record(task, compare=False)
+
+    def _record(self, task: TrainingTask, *, compare: bool = True) -> bool:
+        part = self._own_part(task)
+        assert self.table is not None
+        copy = part.whole if self.table.rules.copies and not part.whole.is_packed else None
+        studies, least = self._studies.about(part.patients), part.study.terms.schema.least
+        return studies.begin(name_of(task), task.id, part.read, least, copy, compare=compare and not part.has_begun)

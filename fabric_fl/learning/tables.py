@@ -13,12 +13,12 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.data import ReadingOptions, Table, TableError, read_table
-from fabric_fl.data.block import Mask, missing_in
+from fabric_fl.data.block import Integers, Mask, missing_in
 from fabric_fl.data.counts import require_enough
 from fabric_fl.data.groups import HIGHEST
 from fabric_fl.data.layout import frame_layout
 from fabric_fl.data.oneanswer import one_answer
-from fabric_fl.data.people import people_of
+from fabric_fl.data.people import patient_numbers, people_of
 from fabric_fl.data.schema import LEAST, Schema
 from fabric_fl.data.terms import Terms
 from fabric_fl.learning.arrays import Array
@@ -115,6 +115,7 @@ class OwnTable:
         self.first: FirstSchemas | None = None
         self._schema: Schema | None = None
         self._whole: Table | None = None
+        self._numbers: dict[str, tuple[int, Integers] | None] = {}
         self._parts: tuple[Table, Table | None] | None = None
 
     def examples(self, data: str | None) -> tuple[Examples, Examples | None]:
@@ -196,6 +197,17 @@ class OwnTable:
         """
         table = usable(self.records(schema, held_out=False)[0])
         return table, people_of(self._data, table, headers, dates, self.reading)
+
+    def patient_numbers(self, schema: Schema) -> tuple[int, Integers] | None:
+        """Return the kind and the fingerprints of the table's patient numbers; None if it has none.
+
+        Raises:
+            TableError: The table does not fit.
+        """
+        key = Terms(schema).to_text()
+        if key not in self._numbers:
+            self._numbers[key] = patient_numbers(self._data, self.records(schema, held_out=False)[0], self.reading)
+        return self._numbers[key]
 
     def parts(self, schema: Schema) -> tuple[Table, Table | None]:
         """Return the complete records to train on and those to score on.

@@ -20,13 +20,15 @@ from fabric_fl.aggregation import ModelBlob, Tensors, encode
 from fabric_fl.analyses import sums
 from fabric_fl.analyses.differences import Differences
 from fabric_fl.analyses.report import Report
-from fabric_fl.data import Table
-from fabric_fl.learning.earlier import TURNS, Read, Studies, always_others
+from fabric_fl.data import Table, Terms
+from fabric_fl.learning.earlier import Studies
 from fabric_fl.learning.errors import DataError
+from fabric_fl.learning.hashes import Read
 from fabric_fl.learning.judged import Judged
 from fabric_fl.learning.kinds import KINDS, kind_of
 from fabric_fl.learning.model import ModelDescription
 from fabric_fl.learning.ownkey import secret_bytes
+from fabric_fl.learning.populations import Patients
 from fabric_fl.learning.studies import committed_numbers
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult
 from fabric_fl.worthtask import KIND, worth_id
@@ -107,20 +109,18 @@ def prepare(private: Path, joint: Task, judged: Judged | None, held: Table | Non
     told, brought = "", Differences(*[0.0] * _COUNT)
     if judged is not None and held is not None:
         least = held.schema.least
-        studies, name = Studies(private), "\n".join((joint.id, joint.model.architecture, joint.data or ""))
+        studies = Studies(private).about(Patients.as_answered(Terms.from_text(joint.data or ""), private))
+        name = "\n".join((joint.id, joint.model.architecture, joint.data or ""))
         read = Read.of_table(studies.keyed, held, [column.name for column in held.schema.columns])
         try:
-            for _ in range(TURNS):
+            with studies.locked():
                 choice = studies.choose(name, read, least)
                 told, taken = choice.why, judged.take(choice.taken)
                 if len(np.unique(taken.people)) < least:
                     told = f"Fewer than {least} people are held out here: nothing of them is added."
-                    break
-                if studies.begin(name, joint.id, read.take(choice.taken), least):
+                else:
+                    studies.begin(name, joint.id, read.take(choice.taken), least, compare=False)
                     brought = taken.differences()
-                    break
-            else:
-                raise always_others()
         except DataError as error:
             told = f"Nothing of this organisation's held-out records is added: {error.message}."
     file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -4,8 +4,8 @@ An organisation keeps the weight of its first masked task with the same data for
 show the same sum, and who trains with the same partners again shows nobody anything new. With other weights each task
 would be another equation, and as many tasks as members would show each member's update.
 
-Sums can be subtracted where they are of the same thing. Studies and counts add up people's records themselves, whatever
-else a study asks. Updates of a network are the same only from the same model. From the next one, where `task next`
+Sums can be subtracted where they are of the same thing. Analyses and counts add up people's records themselves, so those
+of the same population can (`populations.py`). Updates of a network are the same only from the same model. From the next one, where `task next`
 begins, they are nearly the same: the last sum of a regression of twenty rounds, less the first sum of the next task,
 pointed where the update of the member did who had left (cosine 1.000). So tasks whose models follow from each other are
 one family, and what they show together is refused. Of tasks that train the same network from other models people are
@@ -15,12 +15,13 @@ warned.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 from typing import Self
 
 from fabric_fl.ledger.client import FLLedger
 from fabric_fl.ledger.names import called
+from fabric_fl.ledger.populations import may_share_people
 from fabric_fl.ledger.shown import Shown, Weights, masked_tasks, passing, readable_by_two, same_data, shown_beside
 from fabric_fl.ledger.tables import Tables
 from fl_chaincode.records import Masking, Model, Task
@@ -32,10 +33,14 @@ class MaskedTasks:
     Args:
         ledger: Read, never written.
         tasks: Those that count; all that `masked_tasks` returns unless given.
+        same_populations: IDs of other populations that have patients of the task that is asked about.
     """
 
-    def __init__(self, ledger: FLLedger, tasks: Iterable[Task] | None = None) -> None:
+    def __init__(
+        self, ledger: FLLedger, tasks: Iterable[Task] | None = None, same_populations: Collection[str] = ()
+    ) -> None:
         self._ledger = ledger
+        self._same_populations = same_populations
         self.tasks = tuple(masked_tasks(ledger) if tasks is None else tasks)
         self.same = same_data(ledger)
         joined = ledger.records(Masking)
@@ -117,9 +122,11 @@ class MaskedTasks:
     def _family(self, task: Task) -> list[Task]:
         """Return the other tasks of whose sums and those of this one nothing but members and weights differ."""
         family = {task.id}
+        left = [other for other in self.tasks if other.id != task.id and other.model.size == task.model.size]
         if _adds_up(task):
-            family |= {other.id for other in self.tasks if _adds_up(other)}
-        left = [other for other in self.tasks if other.id not in family and other.model.size == task.model.size]
+            analyses = filter(_adds_up, self.tasks)
+            family |= {other.id for other in analyses if may_share_people(task, other, self._same_populations)}
+            left = [other for other in left if not _adds_up(other)]  # All analyses start from zeros.
         known = self._models_of(task) if left else frozenset()
         while more := [other for other in left if known & self._models_of(other)]:
             left = [other for other in left if other not in more]

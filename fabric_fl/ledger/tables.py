@@ -60,8 +60,10 @@ class Tables:
     def _sums(self, tasks: Sequence[Task]) -> list[frozenset[_Table]]:
         """Return whose tables each task adds up."""
         newest: dict[str, int] = {}
-        for (_, member), number in self.numbers.items():
-            newest[member] = max(number, newest.get(member, 1))
+        names = {task.id for task in tasks}
+        for (name, member), number in self.numbers.items():
+            if name in names:
+                newest[member] = max(number, newest.get(member, 1))
 
         def table(task: Task, member: str) -> str:
             number = self.numbers.get((task.id, member))

@@ -1,0 +1,54 @@
+"""The patients that a question is about. Only analyses of the same patients can reveal something about each other."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from dataclasses import dataclass
+from itertools import count
+from typing import Self
+
+from fabric_fl.data.words import folded
+from hlf.machine.strictyaml import Field
+
+_NAME = r"[^\x00-\x1f\x7f]{1,120}"
+_ID = r"[\w-]{1,80}"
+
+
+@dataclass(frozen=True)
+class Population:
+    """The patients, customers or other people that one or more questions are about.
+
+    Attributes:
+        id: The same in all these questions. It is derived from the name in the first one.
+        name: What people read, such as "Acute myeloid leukaemia".
+    """
+
+    id: str
+    name: str
+
+    @classmethod
+    def named(cls, name: str, taken: Collection[str] = ()) -> Self:
+        """Return the population with this name. Capitals and punctuation make no difference.
+
+        Args:
+            name: What people read.
+            taken: IDs of populations that are known to be other people, whatever their names are.
+        """
+        name = " ".join(name.split())[:120]
+        stem = re.sub(r"[\W_]+", "-", folded(name))[:60].strip("-") or "patients"
+        ids = (stem if number == 1 else f"{stem}-{number}" for number in count(1))
+        return cls(next(each for each in ids if each not in taken), name)
+
+    def to_json(self) -> dict[str, str]:
+        """Return the fields as a plan has them."""
+        return {"id": self.id, "name": self.name}
+
+
+def population_of(place: Field) -> Population:
+    """Read a plan's `population`: a name, or `id` and `name`."""
+    meaning = "a name of up to 120 characters, such as Heart failure"
+    if not place.is_mapping:
+        return Population.named(place.word(rf"(?=.*\S){_NAME}", meaning))
+    fields = place.mapping(("id", "name"))
+    return Population(fields["id"].word(_ID, "an ID such as heart-failure"), fields["name"].word(_NAME, meaning))

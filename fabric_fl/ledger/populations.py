@@ -1,0 +1,67 @@
+"""Which tasks on a ledger may be about the same people, by their plans and columns."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from functools import lru_cache
+
+from fabric_fl.data.population import Population
+from fabric_fl.data.words import heading
+from fabric_fl.ledger.client import FLLedger
+from fl_chaincode.records import Task
+
+
+def populations_on(ledger: FLLedger) -> list[Population]:
+    """Return each population that a task names, once, in the order of their names."""
+    found: dict[str, Population] = {}
+    for task in ledger.tasks():
+        subject = _subject(task.data)
+        if subject is not None and subject.population is not None:
+            found.setdefault(subject.population.id, subject.population)
+    return sorted(found.values(), key=lambda population: population.name.casefold())
+
+
+def may_share_people(task: Task, other: Task, same_populations: Collection[str] = ()) -> bool:
+    """Return whether the totals of two tasks have to be treated as totals of the same people.
+
+    If both name a population, that decides. Otherwise they are kept apart only if they share no column, or a single
+    one such as `sex`, which is neither a number nor an outcome.
+
+    Args:
+        task: A task.
+        other: Another one.
+        same_populations: IDs of other populations that have patients of the first task.
+    """
+    one, two = _subject(task.data), _subject(other.data)
+    if one is None or two is None:
+        return True
+    if one.population is not None and two.population is not None:
+        return two.population.id in {one.population.id, *same_populations}
+    shared = one.columns.keys() & two.columns.keys()
+    return len(shared) > 1 or any(subject.columns[name] for name in shared for subject in (one, two))
+
+
+@dataclass(frozen=True)
+class _Subject:
+    """A task's population, and for each of its columns whether it is a number or the outcome."""
+
+    population: Population | None
+    columns: Mapping[str, bool]
+
+
+@lru_cache(maxsize=4096)
+def _subject(data: str | None) -> _Subject | None:
+    """Return what a task's `data` says; None if it has no columns, or cannot be read. `Terms` would be much slower."""
+    try:
+        fields = json.loads(data or "")
+        named = fields.get("plan", {}).get("population")
+        columns = {
+            heading(column["name"]): column["kind"] == "number" or column["name"] == fields["target"]
+            for column in fields.get("columns", ())
+        }
+        population = None if named is None else Population(str(named["id"]), str(named["name"]))
+    except (ValueError, AttributeError, KeyError, TypeError, RecursionError):
+        return None
+    return _Subject(population, columns) if columns or population else None

@@ -16,7 +16,7 @@ HIDDEN_ROWS, REPEATED_ROWS, ROWS = "hidden-rows", "repeated-rows", "rows"
 DAY_NUMBERS, PARTIAL_DATES = "day-numbers", "partial-dates"
 UNIT, PERCENT, CLOCK, FLAGS, ORDER = "unit", "percent", "clock", "flags", "order"
 SAME_PATIENTS = "same-patients"
-"""Begins the key of the question whether a table holds patients of a population, as in `same-patients:heart-failure`."""
+"""Begins the key of the question whether a table holds patients of a population: `same-patients:heart-failure`."""
 ALL_SHEETS = "*"
 """Stands for all sheets that have the same columns. Spreadsheets allow this character in no sheet's name."""
 

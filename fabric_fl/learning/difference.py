@@ -25,7 +25,7 @@ class Difference:
         gone: How many patients the later analysis lacks.
         changed: By column, records with another value.
         names: Whether records say whose they are.
-        pairs: For each record of the later analysis the place of the same one in the earlier one; -1 where there is none.
+        pairs: For each record of the later analysis, its place in the earlier one; -1 if it is not there.
     """
 
     patients: Hashes
@@ -151,7 +151,7 @@ class Choice:
         least, said = in_words(self.least), []
         if self.waiting:
             wait = "1 new patient waits" if self.waiting == 1 else f"{self.waiting} new patients wait"
-            said.append(f"{wait} until there are {least}.")
+            said.append(f"{wait} until there are {least}, so that two analyses do not reveal single patients.")
         if self.left_out:
             why = []
             if self.gone:

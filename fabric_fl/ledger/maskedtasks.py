@@ -4,12 +4,13 @@ An organisation keeps the weight of its first masked task with the same data for
 show the same sum, and who trains with the same partners again shows nobody anything new. With other weights each task
 would be another equation, and as many tasks as members would show each member's update.
 
-Sums can be subtracted where they are of the same thing. Analyses and counts add up people's records themselves, so those
-of the same population can (`populations.py`). Updates of a network are the same only from the same model. From the next one, where `task next`
-begins, they are nearly the same: the last sum of a regression of twenty rounds, less the first sum of the next task,
-pointed where the update of the member did who had left (cosine 1.000). So tasks whose models follow from each other are
-one family, and what they show together is refused. Of tasks that train the same network from other models people are
-warned.
+Sums can be subtracted where they are of the same thing. Analyses and counts add up people's records themselves, so
+those of the same population can (`populations.py`).
+
+Updates of a network are the same only from the same model. From the next one, where `task next` begins, they are nearly
+the same: the last sum of a regression of twenty rounds, less the first sum of the next task, pointed where the update
+of the member did who had left (cosine 1.000). So tasks whose models follow from each other are one family, and what
+they show together is refused. Of tasks that train the same network from other models people are warned.
 """
 
 from __future__ import annotations

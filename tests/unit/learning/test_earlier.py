@@ -58,8 +58,8 @@ def test_two_new_patients_wait_and_ten_take_part(hospital, caplog):
     assert told(caplog) == []
     assert set(hospital.send(table[:152], hospital.task("heart-2"))) == set(range(150))
     assert told(caplog) == [
-        "150 of 152 records take part. 2 new ones wait until there are ten, so that the difference of two studies does "
-        "not show them."
+        "150 of 152 records take part. 2 new patients wait until there are ten, so that two analyses do not "
+        "reveal single patients."
     ]
     assert len(hospital.send(table, hospital.task("heart-3"))) == 160
 
@@ -74,8 +74,8 @@ def test_who_lacks_a_value_in_the_second_study_is_not_alone_in_their_difference(
     assert len(second) == 140
     assert 7 not in second
     assert told(caplog) == [
-        "140 of 150 records take part. 1 patient of risk takes no part here: 9 others are left out, so that both "
-        "studies differ in ten patients. Others lack a value, or fewer than 10 have all values."
+        "140 of 150 records take part. 1 patient of risk is not in this analysis: 9 others are excluded, so that both "
+        "analyses differ in ten patients. Others lack a value, or fewer than 10 have all values."
     ]
 
 
@@ -85,7 +85,7 @@ def test_a_corrected_value_costs_ten_patients_or_waits(hospital, caplog):
     table.loc[5, "age"] += 1
     assert len(hospital.send(table, hospital.task("second"))) == 50
     assert told(caplog) == [
-        "50 of 60 records take part. 1 value was corrected since first: 10 others are left out, so that both studies "
+        "50 of 60 records take part. 1 value was corrected since first: 10 others are excluded, so that both analyses "
         "differ in ten patients. `--corrections wait` takes the earlier values, and nobody is left out for them."
     ]
 
@@ -166,7 +166,7 @@ def test_a_patient_who_asks_for_it_is_forgotten_and_still_counts_as_one(tmp_path
     hospital.send(table, hospital.task("heart"))
     studies = Studies(tmp_path)
     assert studies.forget_patient(fingerprint("P99"), lambda _: False) == ()
-    with pytest.raises(DataError, match="heart runs with records of this patient"):
+    with pytest.raises(DataError, match="heart is running with records of this patient"):
         studies.forget_patient(fingerprint("P7"), lambda _: True)
     assert studies.forget_patient(fingerprint("P7"), lambda _: False) == ("heart",)
     assert studies.forget_patient(fingerprint("P7"), lambda _: False) == ()

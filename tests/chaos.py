@@ -69,7 +69,7 @@ def main() -> int:
 def lose(name: str, network: Network, consortium: Consortium, scratch: Path) -> Loss:
     """Kill a process in a task and return what that cost."""
     task = f"without-{name}"
-    network.create_task(task)
+    network.create_task(task, sending="sealed")
     processes = [network.start(index, task) for index in range(3)]
     network.wait_until_submitted(task)
     before, plan = network.pid_of(name), Plan("fabric", consortium)

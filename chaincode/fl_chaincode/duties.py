@@ -79,7 +79,7 @@ def _training(moment: Moment, me: str) -> Iterator[Action]:
             yield _action(round_, "exchanges:Post")
     elif round_.status == OPEN:
         if me not in moment.submitted and enough:
-            yield _action(round_, "updates:Submit" if round_.groups is None else "updates:Publish")
+            yield _action(round_, "updates:Publish" if round_.publishes else "updates:Submit")
     elif me in (round_.set or ()) and me not in moment.revealed and round_.included is None:
         yield _action(round_, "updates:Reveal")
 

@@ -1,22 +1,16 @@
 """Masked tasks: trainers join with a key, and publish updates that only the sum of a whole group gives away.
 
-A masked update is noise to everybody else, and who copied one would spoil the sum of its own group. So there is no
-commitment to it first: `publish` writes at once what `updates:Submit` and `updates:Reveal` write in a plain round. What
-a round's groups are is decided in groups.py; no function opens anything.
+groups.py decides the groups of a round, and publishing.py takes the updates. No function unmasks anything.
 """
 
 from dataclasses import dataclass, replace
 
-from fl_chaincode import args, declarations, joining, lookup, privacy
+from fl_chaincode import args, declarations, joining, lookup, updates
 from fl_chaincode.args import Fields
 from fl_chaincode.caller import Caller
 from fl_chaincode.errors import FLError
-from fl_chaincode.hashes import update_commitment
-from fl_chaincode.records import OPEN, WAITING, Masking, Reveal, Round, Task, Update
+from fl_chaincode.records import WAITING, Masking, Task
 from fl_chaincode.state import Points, Writer
-
-OPENED = "0" * 64
-"""The nonce of a masked update's commitment, which hides nothing."""
 
 _FIELD = 2**255 - 19
 _ORDER_8 = 325606250916557431795983626356110631294008115727848805560023387167927233504
@@ -33,24 +27,11 @@ class MaskingClaim:
     approval: str | None = None
 
 
-@dataclass(frozen=True)
-class PublishClaim:
-    """The third argument of updates:Publish: ``{"digest","size"}``."""
-
-    digest: str
-    size: int
-
-
 def masking_claim(what: str, text: str) -> MaskingClaim:
     with Fields.of(what, text) as fields:
         public, num_examples = fields.take("public", args.digest), fields.integer("num_examples", 1)
         approval = fields.take("approval", args.digest) if "approval" in fields else None
         return MaskingClaim(public, num_examples, approval)
-
-
-def publish_claim(what: str, text: str) -> PublishClaim:
-    with Fields.of(what, text) as fields:
-        return PublishClaim(fields.take("digest", args.digest), fields.integer("size", 1))
 
 
 def join(state: Writer, caller: Caller, task_id: str, claim: MaskingClaim, table: int = 1) -> Masking:
@@ -79,34 +60,6 @@ def join(state: Writer, caller: Caller, task_id: str, claim: MaskingClaim, table
     return joined
 
 
-def publish_keys(caller: Caller, task_id: str, number: int, _claim: PublishClaim) -> list[str]:
-    """Return what publish reads in any case."""
-    own = [kind.key_of(task_id, number, caller.msp_id) for kind in (Update, Reveal)]
-    return [Round.key_of(task_id, number), *own]
-
-
-def publish(state: Writer, caller: Caller, task_id: str, number: int, claim: PublishClaim) -> Reveal:
-    """Publish the caller's masked update; one a participant and round."""
-    round_ = lookup.started(state, task_id, number)
-    if round_.groups is None:
-        raise FLError("FL-TASK-PLAIN", f"updates of task {task_id} are plain: commit to one, then reveal it")
-    stored = state.get(Reveal, task_id, number, caller.msp_id)
-    if stored is not None:
-        if (stored.digest, stored.size) != (claim.digest, claim.size):
-            raise FLError("FL-CONFLICT", f"{caller.msp_id} has published another update in round {number}")
-        return stored
-    if caller.msp_id not in round_.selected:
-        raise FLError("FL-ROUND-UNSELECTED", f"round {number} did not select {caller.msp_id}")
-    if round_.status != OPEN:
-        raise FLError("FL-ROUND-SEALED", f"round {number} is {round_.status}")
-    weight = _charged_weight(state, round_, caller.msp_id)
-    commitment = update_commitment(task_id, number, caller.msp_id, round_.base, weight, claim.digest, OPENED)
-    published = Reveal(task_id, number, caller.msp_id, claim.digest, claim.size, weight, OPENED)
-    state.put(Update(task_id, number, caller.msp_id, commitment))
-    state.put(published)
-    return published
-
-
 def masked_task(state: Points, task_id: str) -> Task:
     """Return a task; refuse one whose updates are plain."""
     task = lookup.task(state, task_id)
@@ -122,28 +75,9 @@ def _check_key(public: str) -> None:
         raise FLError("FL-MASK-KEY", "this is not a public key of X25519")
 
 
-def _charged_weight(state: Writer, round_: Round, participant: str) -> int:
-    """Return the weight of an update that a participant may publish, after its privacy budget has paid for it."""
-    joined = state.get(Masking, round_.task, participant)
-    if joined is None:
-        raise FLError("FL-TASK-WAITING", f"{participant} has not joined task {round_.task}")
-    if participant in round_.declarations:
-        task = lookup.task(state, round_.task)
-        declaration = declarations.check_round(state, round_.declarations, task, participant, round_.number)
-        _check_weight(task, declaration.num_examples, participant, joined.num_examples)
-        privacy.charge(state, task, participant, round_.j)
-    return joined.num_examples
-
-
 def _check_declared(state: Writer, task: Task, participant: str, weight: int) -> None:
     number = declarations.covering(state, task.purpose or "", joining.FIRST, [participant]).get(participant)
     if number is None:
         raise FLError("FL-DECLARATION-UNKNOWN", f"{participant} has no valid declaration for {task.purpose}")
     declared = declarations.read(state, participant, task.purpose or "", number)
-    _check_weight(task, declared.num_examples, participant, weight)
-
-
-def _check_weight(task: Task, declared: int, participant: str, weight: int) -> None:
-    most = declared * task.training.epochs
-    if weight > most:
-        raise FLError("FL-DECLARATION-EXAMPLES", f"with what {participant} declared, an update weighs {most} at most")
+    updates.check_declared(task, declared.num_examples, participant, weight)

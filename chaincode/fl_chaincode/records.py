@@ -173,12 +173,13 @@ class Round(Record):
     those whose update q votes to abort called invalid; in a committed one the model names them.
 
     A masked round has ``"groups":[[msp]]`` as well, elsewhere absent: a group is selected, and summed, whole or not at
-    all. Under ``merit`` and ``standing`` there is ``"turns":{msp:int}``: how often each was selected before.
+    all. Under ``merit`` and ``standing`` there is ``"turns":{msp:int}``: how often each was selected before. A round
+    that is not masked has its task's ``"sending":"sealed"``, if the task has it.
     """
 
     PREFIX = "round"
     KEY = ("task", "number")
-    ABSENT = ("groups", "turns")
+    ABSENT = ("groups", "turns", "sending")
 
     task: str
     number: int
@@ -199,6 +200,12 @@ class Round(Record):
     refused: Mapping[str, str] = field(default_factory=dict)
     groups: Groups | None = None
     turns: Mapping[str, int] | None = None
+    sending: str | None = None
+
+    @property
+    def publishes(self) -> bool:
+        """Whether an update takes one transaction, updates:Publish."""
+        return self.groups is not None or self.sending is not None
 
     @property
     def final(self) -> bool:

@@ -82,6 +82,7 @@ def open_round(
         declarations={participant: declared[participant] for participant in selected if participant in declared},
         groups=groups,
         turns=turns,
+        sending=task.sending if groups is None else None,
     )
 
 

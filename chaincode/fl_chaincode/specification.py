@@ -276,8 +276,8 @@ class Task(Record):
     "training":{…},"server":{…},"quantisation":{…},"max_examples","aggregation":{…},"scoring":{…},"budget",
     "horizon_rounds","sponsor":msp,"purpose":id|null,"stop":{…}|null,"data":text,"start":"joined",
     "masking":{…},"metrics":[name],"worst":int,"privacy":{…},"crossing":{…},"worth":"none","series":id,"seed":int,
-    "own":[pattern]}``; tasks:Create takes all of these but the sponsor, who is the caller; `purpose` and what follows
-    it may be left out, and what follows `stop` is then absent from the record.
+    "own":[pattern],"sending":"sealed"}``; tasks:Create takes all of these but the sponsor, who is the caller; `purpose`
+    and what follows it may be left out, and what follows `stop` is then absent from the record.
     """
 
     PREFIX = "task"
@@ -294,7 +294,20 @@ class Task(Record):
         "privacy": PrivacySpec,
         "crossing": CrossingSpec,
     }
-    ABSENT = ("data", "start", "masking", "metrics", "worst", "privacy", "crossing", "worth", "series", "seed", "own")
+    ABSENT = (
+        "data",
+        "start",
+        "masking",
+        "metrics",
+        "worst",
+        "privacy",
+        "crossing",
+        "worth",
+        "series",
+        "seed",
+        "own",
+        "sending",
+    )
 
     id: str
     trainers: tuple[str, ...]
@@ -327,6 +340,7 @@ class Task(Record):
     series: str | None = None  # the first study of a living one, of which this is a repetition: see series.py
     seed: int | None = None  # replaces the id in the selection of trainers and in the order of their examples
     own: tuple[str, ...] | None = None  # patterns of the weights that stay with each trainer; no rule reads them
+    sending: str | None = None  # "sealed": an update takes one transaction, as a masked one does: see publishing.py
 
     @property
     def lot(self) -> str:

@@ -50,7 +50,7 @@ def reveal_keys(caller: Caller, task_id: str, number: int, _claim: RevealClaim) 
 def submit(state: Writer, caller: Caller, task_id: str, number: int, commitment: str) -> Update:
     """Commit to an update; one a participant and round."""
     round_ = lookup.started(state, task_id, number)
-    _refuse_masked(round_)
+    _refuse_published(round_)
     update = Update(task_id, number, caller.msp_id, commitment)
     stored = state.get(Update, task_id, number, caller.msp_id)
     if stored is not None:
@@ -72,7 +72,7 @@ def submit(state: Writer, caller: Caller, task_id: str, number: int, commitment:
 def reveal(state: Writer, caller: Caller, task_id: str, number: int, claim: RevealClaim) -> Reveal:
     """Open the caller's commitment; only now does anybody learn the digest."""
     round_ = lookup.effective(state, lookup.started(state, task_id, number))
-    _refuse_masked(round_)
+    _refuse_published(round_)
     opened = Reveal(task_id, number, caller.msp_id, claim.digest, claim.size, claim.num_examples, claim.nonce)
     stored = state.get(Reveal, task_id, number, caller.msp_id)
     if stored is not None:
@@ -92,23 +92,32 @@ def reveal(state: Writer, caller: Caller, task_id: str, number: int, claim: Reve
     return opened
 
 
-def _refuse_masked(round_: Round) -> None:
-    if round_.groups is not None:
-        raise FLError("FL-TASK-MASKED", f"updates of task {round_.task} are masked, and published in one step")
+def _refuse_published(round_: Round) -> None:
+    if round_.publishes:
+        how = "sealed" if round_.groups is None else "masked"
+        raise FLError("FL-TASK-MASKED", f"updates of task {round_.task} are {how}, and published in one step")
+
+
+def check_weight(state: Writer, task: Task, round_: Round, participant: str, weight: int) -> None:
+    """Refuse an update that weighs more than the task or its declaration allows, or whose declaration is revoked."""
+    if participant in round_.declarations:
+        declaration = declarations.check_round(state, round_.declarations, task, participant, round_.number)
+        check_declared(task, declaration.num_examples, participant, weight)
+    if weight > task.max_examples:
+        raise FLError("FL-UPDATE-OPENING", f"an update weighs at most max_examples = {task.max_examples}")
+
+
+def check_declared(task: Task, declared: int, participant: str, weight: int) -> None:
+    """Refuse a weight above the declared number of examples times the task's epochs."""
+    most = declared * task.training.epochs
+    if weight > most:
+        raise FLError("FL-DECLARATION-EXAMPLES", f"with what {participant} declared, an update weighs {most} at most")
 
 
 def _check_opening(state: Writer, caller: Caller, round_: Round, claim: RevealClaim) -> None:
     task = lookup.task(state, round_.task)
     number, base = round_.number, round_.base
-    if caller.msp_id in round_.declarations:
-        declaration = declarations.check_round(state, round_.declarations, task, caller.msp_id, number)
-        most = declaration.num_examples * task.training.epochs
-        if claim.num_examples > most:
-            raise FLError(
-                "FL-DECLARATION-EXAMPLES", f"with what {caller.msp_id} declared, an update weighs {most} at most"
-            )
-    if claim.num_examples > task.max_examples:
-        raise FLError("FL-UPDATE-OPENING", f"an update weighs at most max_examples = {task.max_examples}")
+    check_weight(state, task, round_, caller.msp_id, claim.num_examples)
     opens = update_commitment(task.id, number, caller.msp_id, base, claim.num_examples, claim.digest, claim.nonce)
     update = state.get(Update, task.id, number, caller.msp_id)
     if update is None or update.commitment != opens:

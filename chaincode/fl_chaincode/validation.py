@@ -87,6 +87,7 @@ def specification(what: str, text: str) -> Task:
             series=fields.take("series", args.nullable(args.identifier)) if "series" in fields else None,
             seed=fields.integer("seed", 0) if "seed" in fields else None,
             own=fields.listed("own", args.text(200), low=1) if "own" in fields else None,
+            sending=fields.take("sending", args.nullable(args.one_of("sealed"))) if "sending" in fields else None,
         )
     _check(task)
     return task

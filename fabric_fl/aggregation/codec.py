@@ -22,6 +22,9 @@ from fabric_fl.aggregation.tensors import Array, Layout, Tensors
 SCHEMA = "1"
 _SLOT = re.compile(r"[a-z]{1,8}")
 _SHIFT = re.compile(r"0|[1-9][0-9]?")
+ANY_SALT = "0" * 64
+"""Stands for the salt in the header that a validator expects: the ledger does not say which salt a file has."""
+_SALT = re.compile(rb'"salt":"[0-9a-f]{64}"')
 DTYPES: dict[str, np.dtype[Any]] = {
     "F32": np.dtype("<f4"),
     "F64": np.dtype("<f8"),
@@ -32,7 +35,12 @@ DTYPES: dict[str, np.dtype[Any]] = {
 
 @dataclass(frozen=True)
 class UpdateHeader:
-    """What is public about an update: who made it, in which round, from which model, on how many examples."""
+    """What is public about an update: who made it, in which round, from which model, on how many examples.
+
+    Attributes:
+        salt: 32 random bytes in hex, if the digest is published before the file. Without them, others could find a
+            very small update by trying all. Only the file has them.
+    """
 
     task: str
     round: int
@@ -40,6 +48,7 @@ class UpdateHeader:
     base: str
     num_examples: int
     f: int
+    salt: str | None = None
 
     def metadata(self) -> dict[str, str]:
         return {
@@ -51,7 +60,7 @@ class UpdateHeader:
             "base": self.base,
             "num_examples": str(self.num_examples),
             "f": str(self.f),
-        }
+        } | ({} if self.salt is None else {"salt": self.salt})
 
     @classmethod
     def from_metadata(cls, metadata: Mapping[str, str]) -> UpdateHeader:
@@ -68,10 +77,11 @@ class UpdateHeader:
                 base=metadata["base"],
                 num_examples=int(metadata["num_examples"]),
                 f=int(metadata["f"]),
+                salt=metadata.get("salt"),
             )
         except (KeyError, ValueError) as error:
             raise BlobError(f"the update's header is incomplete: {error}", code=HEADER) from error
-        if header.metadata() != dict(metadata):
+        if header.metadata() != dict(metadata) or not re.fullmatch("[0-9a-f]{64}", metadata.get("salt", ANY_SALT)):
             raise BlobError("the update's header is not in canonical form", code=HEADER)
         return header
 
@@ -169,6 +179,11 @@ def state_header(layout: Layout, slots: tuple[str, ...]) -> Header:
 def update_header(header: UpdateHeader, layout: Layout) -> Header:
     """Return the only header that an update with these facts can have."""
     return Header("I32", tuple(zip(layout.names, layout.shapes, strict=True)), header.metadata())
+
+
+def with_any_salt(encoded: bytes) -> bytes:
+    """Return the bytes of a header with `ANY_SALT` in place of a well-formed salt, without parsing them."""
+    return _SALT.sub(f'"salt":"{ANY_SALT}"'.encode(), encoded, count=1)
 
 
 def masked_header(header: UpdateHeader, shift: int, layout: Layout) -> Header:

@@ -6,14 +6,18 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import MappingProxyType
+from typing import TYPE_CHECKING
 
-from fabric_fl.aggregation.codec import UpdateHeader, masked_header, masked_update_header, update_header
+from fabric_fl.aggregation.codec import ANY_SALT, UpdateHeader, masked_header, masked_update_header, update_header
 from fabric_fl.aggregation.files import BlobFile, Fingerprint
 from fabric_fl.aggregation.header import Header
 from fabric_fl.aggregation.masking.sums import scale_shift
 from fabric_fl.aggregation.tensors import Layout, numbered
 from fl_chaincode import hashes
 from fl_chaincode.specification import BLAMELESS
+
+if TYPE_CHECKING:
+    from fl_chaincode.records import Round, Task
 
 
 @dataclass(frozen=True)
@@ -50,6 +54,7 @@ class RoundInputs:
         rule: How the task combines updates.
         groups: In a masked round, the weight of each member by group; a group is summed whole or not at all.
         pieces: In a cross-industry round, how many numbers each participant's update has, by name; see pieces.py.
+        is_salted: Whether each update has a salt, as with `sending: sealed`.
     """
 
     task: str
@@ -66,10 +71,12 @@ class RoundInputs:
     rule: Mapping[str, str | int] = field(default_factory=lambda: {"rule": "none"})
     groups: tuple[Mapping[str, int], ...] = ()
     pieces: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
+    is_salted: bool = False
 
     def header(self, update: UpdateInput) -> UpdateHeader:
         """Return what this update must say about itself."""
-        return UpdateHeader(self.task, self.round, update.participant, self.base, update.num_examples, self.f)
+        salt = ANY_SALT if self.is_salted else None
+        return UpdateHeader(self.task, self.round, update.participant, self.base, update.num_examples, self.f, salt)
 
     def pieces_layout(self, participant: str) -> Layout:
         """Return the layout of a participant's pieces."""
@@ -99,6 +106,12 @@ def summands(
 def layout_of(pieces: Mapping[str, int]) -> Layout:
     """Return the layout of an update that holds pieces of totals."""
     return Layout(numbered(pieces), tuple((size,) for size in pieces.values()))
+
+
+def expected_header(task: Task, round_: Round, participant: str, num_examples: int) -> UpdateHeader:
+    """Return what an update of a round must say about itself, by the ledger's records."""
+    salt = None if round_.sending is None else ANY_SALT
+    return UpdateHeader(task.id, round_.number, participant, round_.base, num_examples, task.quantisation.f, salt)
 
 
 def header_of(

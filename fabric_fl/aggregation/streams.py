@@ -11,7 +11,7 @@ from io import FileIO
 import numpy as np
 
 from fabric_fl.aggregation import ring
-from fabric_fl.aggregation.codec import DTYPES, read_layout
+from fabric_fl.aggregation.codec import DTYPES, read_layout, with_any_salt
 from fabric_fl.aggregation.errors import BOUND, HEADER, SIZE, AggregationError, BlobError
 from fabric_fl.aggregation.files import BlobFile, Fingerprint, fingerprint, open_blob, read_into
 from fabric_fl.aggregation.header import Header, decode_header, header_length
@@ -56,7 +56,7 @@ class UpdateStream:
 
     def _open(self, layout: Layout) -> None:
         update, inputs = self.update, self._inputs
-        # Only one header and one size are right: a hostile header is compared, never parsed.
+        # Apart from its salt only one header is right, and one size: a hostile header is compared, never parsed.
         expected = inputs.file_header(update, layout)
         if expected is None:
             self.refused = HEADER
@@ -78,7 +78,7 @@ class UpdateStream:
             self._copy = CopyFile(update.copy)
         begins = self._file.read(len(header))
         self._take(begins)
-        if begins != header:
+        if with_any_salt(begins) != header:
             self.refused = HEADER
 
     @property

@@ -17,7 +17,6 @@ from fabric_fl.aggregation import (
     BlobFile,
     Layout,
     RoundInputs,
-    UpdateHeader,
     UpdateInput,
     aggregate,
     header_of,
@@ -26,6 +25,7 @@ from fabric_fl.aggregation import (
 )
 from fabric_fl.aggregation.codec import DTYPES, model_header, state_header
 from fabric_fl.aggregation.header import Header
+from fabric_fl.aggregation.rounds import expected_header
 from fabric_fl.analyses.linked.tasks import pieces_of
 from fabric_fl.audit.finding import Finding
 from fabric_fl.blobs import BlobReader, BlobUnavailableError
@@ -130,9 +130,7 @@ def round_inputs(
     for update, reveal in updates:
         if reveal is None or update.participant not in wanted:
             continue
-        header = UpdateHeader(
-            task.id, round_.number, update.participant, round_.base, reveal.num_examples, task.quantisation.f
-        )
+        header = expected_header(task, round_, update.participant, reveal.num_examples)
         path = None
         expected = header_of(header, means.layout, task.quantisation.bound, groups, pieces)
         if expected and reveal.size == expected.file_size:  # nobody ever read an update of another size
@@ -154,6 +152,7 @@ def round_inputs(
         rule=task.aggregation.to_json(),
         groups=groups,
         pieces=pieces,
+        is_salted=round_.sending is not None,
     )
 
 

@@ -238,6 +238,7 @@ def _task(target: str, trainers: tuple[str, ...]) -> str:
         lines.append(f"trainers: {UNANSWERED}  # names as registered, such as [City Hospital, Clinic 2, Clinic 3]")
     if trainers and len(trainers) < _MASKED:
         lines.append("# two cannot hide their updates: of a sum, each knows the other's part; nobody reads data")
+        lines.append("sending: sealed  # an update takes one transaction, as a masked one does")
     else:
         lines.append("masking: {groups: 1}  # nobody reads one organisation's update, only the sum of all")
     lines.append("scoring: {rule: merit}  # contribution scores need three or more trainers, and no masking")

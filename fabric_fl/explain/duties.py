@@ -22,7 +22,7 @@ _PROCESS = {
     "masks:Join": "join the task, with a key for the masks",
     "exchanges:Post": "go on computing with the others",
     "updates:Submit": "train, and commit to the update",
-    "updates:Publish": "train, and publish the masked update",
+    "updates:Publish": "train, and send the update",
     "updates:Reveal": "publish the update",
     "attestations:Submit": "recompute the round, and attest the result",
     "scores:Open": "open the scores",

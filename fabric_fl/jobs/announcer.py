@@ -48,12 +48,13 @@ class Announcer:
         self._next_check = time.monotonic() + _SOON_S
         self._refusals: set[Refusal] = set()
 
-    def look(self, status: TaskStatus, refused: Iterable[Refusal] = ()) -> None:
+    def look(self, status: TaskStatus, refused: Iterable[Refusal] = (), unpublished: tuple[str, ...] = ()) -> None:
         """Tell whom the task waits for, if that is new: at once who has not joined, others after some seconds.
 
         Args:
             status: The task's.
             refused: What this organisation has found in a round that gives no model because of it.
+            unpublished: Trainers whose files this organisation waits for, which the ledger does not show.
         """
         number = status.round.number
         hopeless = [refusal for refusal in refused if refusal.round == number]
@@ -63,7 +64,8 @@ class Announcer:
         self._tell_refusals(status, hopeless)
         if self._has_stopped(status):
             return
-        now = tuple(wait for wait in map(self._of_others, waits(status)) if wait.organisations)
+        awaited = (Wait("reveal", unpublished),) if unpublished else waits(status)
+        now = tuple(wait for wait in map(self._of_others, awaited) if wait.organisations)
         if hopeless:  # nobody will attest this round
             now = tuple(wait for wait in now if wait.what != "result")
         if now != self._now:

@@ -21,6 +21,7 @@ from fabric_fl.blobs import BlobUnavailableError
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.announcer import with_names
 from fabric_fl.jobs.masking import MaskedRole
+from fabric_fl.jobs.ownupdate import hand_over
 from fabric_fl.jobs.participation import Participation
 from fabric_fl.learning import DataError
 from fabric_fl.learning.trainer import offered
@@ -79,7 +80,7 @@ class CrossingRole:
             return True
         published = status.reveals.get(me)
         if published is not None:
-            return self._masked.hand_over(round_.number, published.digest)
+            return hand_over(self._part, round_.number, published.digest)
         if round_.status != OPEN or me not in round_.selected:
             return False
         if self.fault is not None or self._disputed == round_.number:
@@ -221,7 +222,7 @@ class CrossingRole:
         assert entry is not None  # written just before, or by an earlier process
         part.ledger.publish_update(part.task.id, round_.number, digest=entry.digest, size=entry.size)
         part.done("submitted", round_.number)
-        self._masked.hand_over(round_.number, entry.digest)
+        hand_over(self._part, round_.number, entry.digest)
 
     # ---------------------------------------------------------------- lies, and the end
 

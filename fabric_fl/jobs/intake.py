@@ -20,7 +20,7 @@ from fabric_fl.blobs import BlobReader, BlobUnavailableError
 
 _AT_ONCE = 4  # stores that are waited for
 _HANDED_OVER_S = 0.3
-"""How long a masked update may be missing: its member's store has it right after the ledger."""
+"""Seconds to wait for an update whose digest is on the ledger: its author is about to put it into its store."""
 
 
 class Intake:

@@ -73,7 +73,7 @@ class Job:
                 try:
                     status = known or member.ledger.status(task.id)
                     awaited = status.awaited
-                    self._announcer.look(status, self._validator.refusals)
+                    self._announcer.look(status, self._validator.refusals, self._validator.unpublished)
                     bar.look(status)
                     has_acted, has_ended = self._act(status)
                     awaited = self._trainer.awaited or awaited
@@ -107,6 +107,7 @@ class Job:
         """Let each role do what is due. Return whether any did something, and whether nothing is left to do."""
         validator = self._validator
         self._part.models.know(status.model)
+        self._trainer.unseal(status)  # First, because all validators wait for the file.
         has_acted = any([self._settler.act(status, validator), validator.act(status), self._trainer.act(status)])
         has_ended = status.finished and not self._settler.pending(status)
         if self._horizon is not None and not self._member.shares_store():

@@ -14,7 +14,7 @@ from fabric_fl.aggregation.masking.keystream import PairMask
 from fabric_fl.aggregation.masking.vectors import require_masks
 from fabric_fl.aggregation.masking.weighing import Weighing, exchange_mask, masked_blob
 from fabric_fl.jobs.journal import Journal, MaskingEntry, Member, UpdateEntry, tasks_with_keys
-from fabric_fl.jobs.ownupdate import own_update
+from fabric_fl.jobs.ownupdate import hand_over, own_update
 from fabric_fl.jobs.participation import Participation
 from fabric_fl.jobs.publication import ModelPublisher
 from fabric_fl.learning import TrainResult
@@ -177,26 +177,8 @@ class MaskedRole:
             part.spending.recall()
         part.ledger.publish_update(part.task.id, round_.number, digest=entry.digest, size=entry.size)
         part.done("submitted", round_.number)
-        self.hand_over(round_.number, entry.digest)
+        hand_over(part, round_.number, entry.digest)
         return True
-
-    def hand_over(self, number: int, digest: str) -> bool:
-        """Put the update that the ledger has from this organisation into the store; return whether it did."""
-        part = self._part
-        path = part.journal.update_path(number)
-        if not path.exists():
-            return False
-        entry = part.journal.update(number)
-        named = entry is not None and entry.digest == digest
-        if named:
-            if part.spending is not None:
-                part.spending.keep()
-            part.journal.keep_masked(number)
-            part.store.adopt(path, digest, durable=False)  # the others wait for it, and the journal had it on the disk
-            part.store.sync([digest])
-            part.done("published", number)
-        part.journal.forget_blob(number)  # only the update that the ledger names ever leaves the folder
-        return named
 
     def _weight(self, round_: Round) -> int:
         """Return how much this organisation weighs in all rounds: its examples, within what is allowed.

@@ -1,4 +1,4 @@
-"""What this organisation has sent for a model before: it is sent again, and not trained anew."""
+"""The file of this organisation's own update: handing it over, and finding it again instead of training anew."""
 
 from __future__ import annotations
 
@@ -10,6 +10,25 @@ from fabric_fl.blobs import BlobMissingError, BlobUnavailableError
 from fabric_fl.jobs.participation import Participation
 
 logger = logging.getLogger(__name__)
+
+
+def hand_over(part: Participation, number: int, digest: str) -> bool:
+    """Move a round's update from the journal to the store, if the ledger names it; return whether it was moved."""
+    path = part.journal.update_path(number)
+    if not path.exists():
+        return False
+    entry = part.journal.update(number)
+    named = entry is not None and entry.digest == digest
+    if named:
+        if part.spending is not None:
+            part.spending.keep()
+        if part.task.masking is not None:
+            part.journal.keep_masked(number)
+        part.store.adopt(path, digest, durable=False)  # the others wait for it, and the journal had it on the disk
+        part.store.sync([digest])
+        part.done("published", number)
+    part.journal.forget_blob(number)  # only the update that the ledger names ever leaves the folder
+    return named
 
 
 def own_update(part: Participation, number: int, digest: str, size: int, others: Iterable[str]) -> Path | None:

@@ -35,7 +35,11 @@ class Patience:
 
     def over(self, *phase: object) -> bool:
         """Return whether the phase has lasted longer than the patience, counted from the first time of asking."""
-        return time.monotonic() - self._since.setdefault(phase, time.monotonic()) >= self._seconds
+        return self.elapsed(*phase) >= self._seconds
+
+    def elapsed(self, *phase: object) -> float:
+        """Return for how many seconds the phase has lasted, counted from the first time of asking."""
+        return time.monotonic() - self._since.setdefault(phase, time.monotonic())
 
     def forget(self, but: Collection[object] = ()) -> None:
         """Forget all phases but those of these rounds; called when a round ends, so that the memory stays small."""

@@ -1,4 +1,4 @@
-"""The trainer's part of a round: train, journal, commit to the update, and reveal it once the round is sealed."""
+"""The trainer's part of a round: train, journal, commit to the update, and disclose it once the round is sealed."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from dataclasses import replace
 
 from fabric_fl.aggregation import ModelBlob, UpdateBlob, decode_update
 from fabric_fl.jobs.crossing import CrossingRole
-from fabric_fl.jobs.journal import UpdateEntry
+from fabric_fl.jobs.journal import UpdateEntry, new_nonce
 from fabric_fl.jobs.masking import MaskedRole
-from fabric_fl.jobs.ownupdate import own_update
+from fabric_fl.jobs.ownupdate import hand_over, own_update
 from fabric_fl.jobs.participation import Participation
 from fabric_fl.jobs.publication import ModelPublisher
 from fabric_fl.jobs.scaffold import Scaffold
@@ -72,15 +72,35 @@ class TrainerRole:
         sends = status.due("updates:Publish") or status.due("updates:Submit")
         if sends and (self._awaits_sponsor(status) or not self._trains_at_once(round_)):
             return False
-        if status.due("updates:Publish"):
+        if sends and round_.groups is not None:
             return self._masked.publish(round_)
-        if status.due("updates:Submit"):
+        if sends:
             self._submit(round_, self._part.journal.update(round_.number) or self._train(round_))
             return True
         if round_.groups is not None:  # killed after the ledger had the update, and before the others could read it
             published = status.reveals.get(self._part.msp_id)
-            return published is not None and self._masked.hand_over(round_.number, published.digest)
+            return published is not None and hand_over(self._part, round_.number, published.digest)
         return status.due("updates:Reveal") and self._reveal(round_)
+
+    def unseal(self, status: TaskStatus) -> None:
+        """With `sending: sealed`, hand over the own update once no trainer can send one any more.
+
+        The file stays in the private folder if the round has gone on without it, or its declaration is revoked.
+        """
+        part, round_ = self._part, status.round
+        published = status.reveals.get(part.msp_id)
+        if round_.sending is None or published is None or not status.sealed or round_.final:
+            return
+        if part.msp_id not in (round_.included or round_.set or ()):
+            return
+        if not part.journal.update_path(round_.number).exists() or self._has_revoked(round_):
+            return
+        if hand_over(part, round_.number, published.digest):
+            part.done("revealed", round_.number)
+
+    def _has_revoked(self, round_: Round) -> bool:
+        part, number = self._part, round_.declarations.get(self._part.msp_id)
+        return number is not None and part.ledger.declaration(part.msp_id, part.task.purpose or "", number).revoked
 
     @property
     def awaited(self) -> Mapping[str, int]:
@@ -237,6 +257,8 @@ class TrainerRole:
             blob = None if part.task.privacy is None else self._sent_before(round_)
             blob = blob or self._update(round_)
         folder.result()
+        if round_.sending is not None:
+            blob = replace(blob, header=replace(blob.header, salt=new_nonce()))
         entry = part.journal.record_update(round_.number, round_.base, blob)
         part.done("journaled", round_.number)
         return entry
@@ -297,10 +319,15 @@ class TrainerRole:
         self._publisher.sync()
         if part.spending is not None:
             part.spending.recall()
-        commitment = update_commitment(
-            part.task.id, round_.number, part.msp_id, round_.base, entry.num_examples, entry.digest, entry.nonce
-        )
-        part.ledger.submit_update(part.task.id, round_.number, commitment)
+        if round_.sending is None:
+            commitment = update_commitment(
+                part.task.id, round_.number, part.msp_id, round_.base, entry.num_examples, entry.digest, entry.nonce
+            )
+            part.ledger.submit_update(part.task.id, round_.number, commitment)
+        else:
+            part.ledger.publish_update(
+                part.task.id, round_.number, digest=entry.digest, size=entry.size, num_examples=entry.num_examples
+            )
         part.done("submitted", round_.number)
 
     def _reveal(self, round_: Round) -> bool:

@@ -18,10 +18,10 @@ from fabric_fl.aggregation import (
     AggregationResult,
     AggregationWorker,
     RoundInputs,
-    UpdateHeader,
     UpdateInput,
     header_of,
 )
+from fabric_fl.aggregation.rounds import expected_header
 from fabric_fl.analyses.linked.tasks import pieces_of
 from fabric_fl.blobs import BlobStore
 from fabric_fl.jobs.divergence import Divergence
@@ -41,6 +41,9 @@ _TURN_S = 0.3
 
 _LOOK_AGAIN_S = 0.5
 """How long the loop waits for stores behind a URL before it does other work."""
+
+_FIRST_LOOK_S = 0.02
+"""Seconds until the stores are first asked again for a file whose digest is on the ledger."""
 
 _SUSPENDED_S = 10.0
 """How often to ask whether those who are waited for may still take part."""
@@ -82,7 +85,8 @@ class ValidatorRole:
     Attributes:
         refusals: Of a round that gives no model because of them.
         lacking: Trainers of whom no store is known here, and whose update no other store has.
-        turn_in_s: In how many seconds it is this organisation's turn to commit, if nobody does before.
+        unpublished: Trainers whose digest is on the ledger, and whose file is in no store yet.
+        turn_in_s: In how many seconds this organisation acts without an event: to commit, or to look for files again.
         leaves_s: For how many seconds it leaves a commit to another, once enough have attested. Until then it need not
             read the ledger.
 
@@ -114,6 +118,7 @@ class ValidatorRole:
         self._quorum_since: dict[tuple[int, int], float] = {}
         self.refusals: tuple[Refusal, ...] = ()
         self.lacking: tuple[str, ...] = ()
+        self.unpublished: tuple[str, ...] = ()
         self.turn_in_s = math.inf
         self.leaves_s = 0.0
 
@@ -121,7 +126,7 @@ class ValidatorRole:
         """Take the next step that the round waits for from this organisation; return whether there was one."""
         me, round_ = self._part.msp_id, status.round
         self.turn_in_s, self.leaves_s = math.inf, 0.0
-        self.lacking = ()
+        self.lacking = self.unpublished = ()
         unsettled = (
             committed.round for committed in status.unsettled
         )  # whose validators may have been voted out since
@@ -245,7 +250,11 @@ class ValidatorRole:
                 return None
             here = {update.participant for update in updates}
             sent = [participant for participant in candidates if participant in status.reveals]
-            self.lacking = self._part.reader.unknown(participant for participant in sent if participant not in here)
+            absent = tuple(participant for participant in sent if participant not in here)
+            self.lacking = self._part.reader.unknown(absent)
+            if round_.publishes:  # No event says when a file arrives, so look again: soon at first, then less often.
+                self.unpublished = absent
+                self.turn_in_s = _FIRST_LOOK_S + self._patience.elapsed(round_.number, "unpublished") / 2
             # Once the ledger has fixed what is included, a sum of anything else cannot be attested.
             fixed = round_.included is not None
             if fixed or not self._waited(frozenset(candidates) - here, round_.number, round_.attempt, "missing"):
@@ -280,9 +289,7 @@ class ValidatorRole:
             reveal = reveals.get(participant)
             if reveal is None:
                 continue
-            header = UpdateHeader(
-                part.task.id, round_.number, participant, round_.base, reveal.num_examples, part.task.quantisation.f
-            )
+            header = expected_header(part.task, round_, participant, reveal.num_examples)
             update = UpdateInput(participant, None, reveal.digest, reveal.size, reveal.num_examples)
             expected = header_of(header, layout, part.task.quantisation.bound, part.weights.of(round_), pieces)
             (wanted if expected and reveal.size == expected.file_size else refused).append(update)
@@ -291,7 +298,7 @@ class ValidatorRole:
             return part.models.sources([participant, *round_.validators])
 
         directory = part.journal.folder(round_.number) if copying else None
-        if directory is not None and round_.groups is not None:
+        if directory is not None and round_.publishes:
             self._intake.await_handing_over(wanted)
         return (*refused, *self._intake.gather(wanted, sources, directory, wait_s))
 
@@ -318,6 +325,7 @@ class ValidatorRole:
             rule=part.task.aggregation.to_json(),
             groups=part.weights.of(round_),
             pieces=pieces_of(part.task, round_),
+            is_salted=round_.sending is not None,
         )
         computation = Computation(*self._intake.aggregate(inputs, part.journal.folder(round_.number)))
         self._computed[round_.number, round_.attempt] = computation

@@ -60,7 +60,7 @@ class Wakeups:
         """
         round_ = last.round
         with self._happened:
-            if round_.status != OPEN or round_.groups is not None or last.exchange is not None:
+            if round_.status != OPEN or round_.publishes or last.exchange is not None:
                 return None
             if not self._counts.keys() <= {_SUBMIT, _REVEAL} or self._submitted != (
                 round_.number,

@@ -156,7 +156,7 @@ class TaskStatus(Answer):
         if round_.status == WAITING:
             return {"tasks:Join" if self.task.masking is None else "masks:Join": len(self.absent)}
         if round_.status == OPEN:
-            publishes = "updates:Submit" if round_.groups is None else "updates:Publish"
+            publishes = "updates:Publish" if round_.publishes else "updates:Submit"
             return {publishes: len(round_.selected) - len(self.submitted)}
         missing = sum(participant not in self.reveals for participant in round_.included or round_.set or ())
         if missing:

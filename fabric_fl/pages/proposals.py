@@ -107,6 +107,8 @@ def proposal(
     if groups := values.get("groups", "").strip():
         parts = values.get("parts", "").strip()
         spec["masking"] = {"groups": _number(groups if parts in ("", "1") else parts)}
+    elif not like:
+        spec["sending"] = "sealed"
     if like:
         kind = like["model"]["kind"]
         if not kind_of(kind).continues and len(trainers) != len(like["trainers"]):

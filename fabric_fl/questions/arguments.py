@@ -59,6 +59,8 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
             if "optimizer" not in training:
                 fields["training"] = optimizer_fields(brought.model.optimizer) | training
     _take_optimizers(fields)
+    if "masking" not in fields:
+        fields.setdefault("sending", "sealed")
     if unused := [name for name in _OF_TORCH if name in fields]:
         raise _error(f"{unused[0]} is for a model that is a torch.nn.Module")
     written = json.dumps({name: _plain(name, value) for name, value in fields.items() if value is not None})

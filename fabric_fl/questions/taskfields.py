@@ -99,6 +99,10 @@ FIELDS: Mapping[str, TaskField] = {
         "`joined`: when all trainers have joined; or `at once`",
         otherwise="`joined` under the rules `merit` and `standing`",
     ),
+    "sending": TaskField(
+        "`sealed` (recommended): an update takes [one transaction](protocol.md#sending-an-update); or `in two steps`",
+        otherwise="`in two steps`, which older versions know too; with `masking` it is always one",
+    ),
     "patience_s": TaskField("how many seconds processes wait for each other before they vote to go on", 300),
     "training": TaskField(
         "how each trainer trains in a round",

@@ -171,6 +171,8 @@ def read_task(
     notes = tuple(_write_millionths(given["stop"], fields["stop"])) if "stop" in fields else ()
     if "start" in fields:
         given["start"] = _START[fields["start"].string("|".join(_START), " or ".join(_START))]
+    if "sending" in fields and fields["sending"].string("sealed|in two steps", "sealed or in two steps") != "sealed":
+        del given["sending"]
     if "worth" in fields and (fields["worth"].is_text("none") or not fields["worth"].boolean()):  # as on the ledger
         given["worth"] = "none"
     trainers = sum(1 for _ in fields["trainers"].sequence())

@@ -125,7 +125,7 @@ DECLARATIONS = (
         "eligible = [participant for participant in eligible if participant in declared]",
         "pass",
     ),
-    dropped("an update may weigh more than was declared", "updates", "claim.num_examples > most"),
+    dropped("an update may weigh more than was declared", "updates", "weight > most"),
 )
 ROUNDS = (
     Mutant(

@@ -367,3 +367,16 @@ def test_the_commands_export_verify_and_replay(tasks: Tasks, tmp_path: Path) -> 
     digest = subprocess.run(["sha256sum", model], capture_output=True, text=True, check=True).stdout.split()[0]
     assert rebuilt["rounds"][-1]["rebuilt"] == digest
     assert all("Org2MSP" not in round_["included"] for round_ in rebuilt["rounds"])
+
+
+def test_a_task_with_sealed_sending_is_verified_from_its_export(tmp_path: Path) -> None:
+    with three_organisations() as running:
+        running.create("sealed", rounds=2, sending="sealed", scoring={"rule": "merit"})
+        running.finish("sealed")
+        with running.network.gateway("org2") as gateway:
+            network = gateway.network(running.network.channel)
+            done = export(network, "fl", "sealed", tmp_path / "sealed.tar", reader_of(running, "Org2MSP"))
+
+    assert (done.missing, done.blobs) == ((), 7)  # the initial model, and three updates of each round
+    verification = verify(tmp_path / "sealed.tar")
+    assert (verification.findings, len(verification.rounds), verification.holds) == ((), 2, True)

@@ -11,8 +11,10 @@ from organisations import ORGANISATIONS
 from task_processes import Network, each_or_all, finish, running_network, undisturbed
 from waiting import wait_for
 
+from fabric_fl.blobs import BlobStore
 from fabric_fl.network.consortium import Consortium
 from fabric_fl.testing import FL_CHAINCODE
+from hlf.profile import ConnectionProfile
 
 STEPS = ("trained", "journaled", "submitted", "published", "revealed", "aggregated", "scored", "attested")
 LATE_STEPS = ("committed", "opened")
@@ -37,6 +39,21 @@ def test_an_organisation_killed_after_a_step_goes_on_to_the_same_digests(
         pass
     finish([*others, network.start(1, task)])
     assert network.digests(task) == undisturbed(task, tmp_path, rounds=3)
+
+
+def test_an_organisation_killed_between_its_digest_and_its_file_hands_the_file_over_later(
+    network: Network, tmp_path: Path
+) -> None:
+    task, ledger = "killed-sealed", network.ledgers["Org1MSP"]
+    network.create_task(task, sending="sealed", patience_s=300)
+    others = [network.start(0, task), network.start(2, task)]
+    for _ in network.kill_after(task, ["submitted"]):
+        wait_for(lambda: ledger.status(task).sealed, 60)
+        sent = ledger.status(task).reveals["Org2MSP"].digest
+        assert not BlobStore(ConnectionProfile.load(network.folders[1]).participant.store).has(sent)
+    finish([*others, network.start(1, task)])
+    assert ledger.update(task, 1, "Org2MSP").reveal.digest == sent
+    assert network.digests(task) == undisturbed(task, tmp_path)
 
 
 @pytest.mark.parametrize("step", LATE_STEPS)

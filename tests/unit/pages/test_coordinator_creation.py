@@ -187,6 +187,7 @@ target: sick
 """
 EVERY_FIELD = {
     "id": "whole",
+    "sending": "sealed",
     "trainers": list(ORGANISATIONS),
     "k": 5,
     "min_updates": 5,

@@ -1,7 +1,7 @@
 """`python -m bench.precision`: what quantisation costs in accuracy, for the choice of f and the bound.
 
 The hospitals of `bench/patients.py` train for ten rounds by FedAvg, once summed in float64 and once for each f and
-bound; everything else is equal. The table stands in docs/codec.md.
+bound; everything else is equal. The table is in precision.md.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""`python -m bench.pay` simulates what docs/pay.md shows and writes its tables there."""
+"""`python -m bench.pay` simulates what the scoring rules pay, and writes the tables into README.md."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from bench.pay import goals
 from bench.pay.cases import ATTACKED, RULES, Attacked, attacked
 from bench.pay.senders import ATTACKS
 
-PAGE = Path(__file__).parents[2] / "docs" / "pay.md"
+PAGE = Path(__file__).with_name("README.md")
 MARKS = ("<!-- measured -->\n", "<!-- /measured -->")
 SEED = 271_828  # the rule merit was tuned with other seeds
 ATTACK_SEEDS, ROUNDS = 3, 10

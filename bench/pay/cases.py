@@ -1,4 +1,4 @@
-"""Attacks against each robust rule: the second and third table of docs/pay.md."""
+"""Attacks against each robust rule: the second and third table of README.md."""
 
 from __future__ import annotations
 

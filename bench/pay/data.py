@@ -47,7 +47,7 @@ class Dataset(NamedTuple):
 
 @cache
 def dataset(name: str) -> Dataset:
-    """Return `digits`, `cancer`, `diabetes`, `voters`, `friedman` or `synthetic`; docs/pay.md credits them."""
+    """Return `digits`, `cancer`, `diabetes`, `voters`, `friedman` or `synthetic`; README.md credits them."""
     from sklearn import datasets  # only now, because it takes long
 
     if name == "digits":

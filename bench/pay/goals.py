@@ -1,4 +1,4 @@
-"""What a fair rule should pay in which case: the rows and columns of the first table of docs/pay.md.
+"""What a fair rule should pay in which case: the rows and columns of the first table of README.md.
 
 References:
     Fraboni et al. 2021, Free-rider Attacks on Model Aggregation in Federated Learning (copies with noise).

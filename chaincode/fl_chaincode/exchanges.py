@@ -1,7 +1,7 @@
 """Exchanges: what four organisations send each other while a round is open, in a task with `crossing`.
 
 A message has one or more authors, whose seats, 0 to 3, stand at the end of its name. Blobs hold the messages; here are
-their digests. Where authors of one message differ, nobody goes on to the next exchange. See docs/crossing.md.
+their digests. If the authors of a message differ, the exchanges stop. See docs/crossing-protocol.md.
 """
 
 import re

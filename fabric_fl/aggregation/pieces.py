@@ -1,7 +1,7 @@
 """The sum of a cross-industry round: four updates hold pieces of totals, each of which two of them have.
 
 Copies of a piece must agree. All pieces of one total add up to it modulo 2^64, and the model holds totals in digits.
-docs/crossing.md says what they are; here they are names with numbers.
+docs/crossing-protocol.md says what they are; here they are names with numbers.
 """
 
 from __future__ import annotations

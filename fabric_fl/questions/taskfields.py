@@ -54,30 +54,30 @@ FIELDS: Mapping[str, TaskField] = {
         "the kind of model and what it takes, see below", otherwise="`{kind: numpy-mlp}`, where `data` says the columns"
     ),
     "data": TaskField(
-        "a file: the [schema](data.md#for-the-sponsor) of everybody's tables; or with `link` several",
+        "the file with the [schema](data.md#write-a-schema) of all tables; with `link`, one file for each holder",
         otherwise="trainers are given arrays",
     ),
     "link": TaskField(
-        "where `data` lists files of different organisations: how [their people](crossing.md#what-people-do) are known",
-        otherwise="everybody has the same columns",
+        "in a [linked analysis](crossing.md#run-one): how the records of one person are matched",
+        otherwise="all have the same columns",
     ),
     "numbers": TaskField(
-        "`trusted`: columns of [different organisations](crossing.md#what-people-do) may be numbers",
-        otherwise="they are yes or no, and levels",
+        "`trusted` allows uncut numbers in a [linked analysis](crossing.md#run-one)",
+        otherwise="only yes-no columns and categories",
     ),
     "policy": TaskField(
         "a rule for [decisions](decisions.md), learnt from logs: its `actions`, `state`, `discount` and `scale`",
-        otherwise="the model answers for records",
+        otherwise="the model predicts a column",
     ),
     "plan": TaskField(
         "what the others are asked: `question`, `about` which column, whether it was a `trial`, `until`, `message`; "
-        "and the `curves` that follow a `cox` model by themselves, such as `{time: days, by: therapy}`",
-        otherwise="the columns and the model alone say it",
+        "and the `curves` that follow a `cox` model automatically, such as `{time: days, by: therapy}`",
+        otherwise="no plan",
     ),
     "purpose": TaskField("trainers must have declared data for it", otherwise="any data"),
     "validators": TaskField(
         "who recomputes every round, by name or MSP id",
-        otherwise="the trainers; if there are more than seven, seven of them, drawn by lot",
+        otherwise="the trainers; if there are more than seven, seven of them",
     ),
     "q": TaskField("how many validators must compute the same bytes", otherwise="more than half of them"),
     "k": TaskField(
@@ -87,7 +87,7 @@ FIELDS: Mapping[str, TaskField] = {
         "how many updates a model needs", otherwise="more than half of `k`; with `masking` one whole group"
     ),
     "masking": TaskField(
-        "`{groups: 1}`: nobody reads an update, only the sum of a group", otherwise="validators read each update"
+        "`{groups: 1}`: only the sum of a group's updates can be read", otherwise="validators read each update"
     ),
     "privacy": TaskField(
         "`{epsilon: 3}`: noise protects single records, and is charged to [privacy budgets](privacy.md)",
@@ -103,7 +103,7 @@ FIELDS: Mapping[str, TaskField] = {
         "`sealed` (recommended): an update takes [one transaction](protocol.md#sending-an-update); or `in two steps`",
         otherwise="`in two steps`, which older versions know too; with `masking` it is always one",
     ),
-    "patience_s": TaskField("how many seconds processes wait for each other before they vote to go on", 300),
+    "patience_s": TaskField("how many seconds processes wait for each other before they vote to continue", 300),
     "training": TaskField(
         "how each trainer trains in a round",
         {"optimizer": "sgd", "learning_rate": "0.1", "epochs": 1, "batch_size": 16},
@@ -125,21 +125,21 @@ FIELDS: Mapping[str, TaskField] = {
     "max_examples": TaskField("for how many examples an update counts at most", 1_000_000),
     "metrics": TaskField("what validators measure besides loss and accuracy, see below", otherwise="nothing else"),
     "worst": TaskField(
-        "a model is refused if its loss is more than so many times that of the model before", otherwise="no limit"
+        "a model is rejected if its loss is more than so many times that of the previous one", otherwise="no limit"
     ),
     "worth": TaskField(
-        "`false`: after the last model nobody adds up [whether it was worth it](data.md#was-it-worth-it) for all",
-        otherwise="with `masking` and `data` everybody does, unless there is `privacy`",
+        "`false` skips the round that computes the [benefit](data.md#does-the-common-model-help) for all organisations",
+        otherwise="it runs with `masking` and `data`, unless there is `privacy`",
     ),
     "scoring": TaskField(
         "how updates are [scored and paid](pay.md): `merit` (recommended), `standing`, `leave-one-out` or `none`",
         {"rule": "standing"},
     ),
-    "budget": TaskField("tokens that the sponsor pays, in equal parts for each round", 0),
+    "budget": TaskField("the reward budget: tokens that the creator pays, in equal parts for each round", 0),
     "horizon_rounds": TaskField(
-        "for how many models everybody keeps the updates, so that rounds can be recomputed",
+        "for how many models the updates are kept, so that rounds can be recomputed",
         20,
-        otherwise="`rounds`, where that takes less than 1 GB; else 20",
+        otherwise="`rounds`, if that takes less than 1 GB; else 20",
     ),
 }
 

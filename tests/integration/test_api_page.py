@@ -27,7 +27,8 @@ def run_page(name):
 @pytest.mark.tff
 def test_the_examples_for_tensorflow_federated_run_as_they_are_printed(tmp_path):
     """They run in a separate program, because they start TensorFlow Federated's own executor."""
-    script = "".join(re.findall(r"^```python\n(.*?)^```$", (DOCS / "tff.md").read_text(), re.MULTILINE | re.DOTALL))
+    page = (DOCS / "tff.md").read_text().partition("\n## Continue in plain TFF")[0]  # export tests run the rest
+    script = "".join(re.findall(r"^```python\n(.*?)^```$", page, re.MULTILINE | re.DOTALL))
     printed = run_program(f"{script}\nimport os, sys\nsys.stdout.flush()\nos._exit(0)", tmp_path)
 
     accuracies = [float(line.split()[2]) for line in printed.splitlines() if line[0].isdigit()]

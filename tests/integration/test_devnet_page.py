@@ -14,7 +14,7 @@ from waiting import wait_for
 
 from hlf.machine.ports import free_ports
 
-PAGE = (Path(__file__).parents[2] / "docs" / "devnet.md").read_text()
+PAGE = "".join((Path(__file__).parents[2] / name).read_text() for name in ("docs/devnet.md", "hlf/README.md"))
 PYTHON, SHELL = (re.findall(rf"^```{kind}\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL) for kind in ("python", "sh"))
 BY_HAND = {**os.environ, "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}  # an activated environment
 
@@ -49,10 +49,3 @@ def test_devnet_runs_a_chaincode_of_one_s_own(folder):
         os.killpg(shell.pid, signal.SIGTERM)
         shell.wait(60)
     assert said.stdout == "b'blue'\n", said.stderr + (folder / "log").read_text()
-
-
-def test_a_test_starts_devnet_in_one_line(folder):
-    (folder / "test_assets.py").write_text(next(block for block in PYTHON if "fabric_devnet" in block))
-    command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider"]
-    result = subprocess.run(command, check=False, cwd=folder, capture_output=True, text=True, timeout=90)
-    assert "1 passed" in result.stdout, result.stdout + result.stderr

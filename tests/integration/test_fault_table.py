@@ -1,6 +1,6 @@
 """Every way to lie or to fail that fault_rows.py names, through the real protocol on devnet, and what came of it.
 
-What is compared with docs/verification.md was read off the ledger, the stores and a replay, fault by fault;
+What is compared with faults.md was read from the ledger, the stores and a replay, fault by fault;
 UPDATE_FAULTS=1 writes it there.
 """
 
@@ -23,7 +23,7 @@ from fabric_fl.aggregation import AggregationWorker
 from hlf.channel.channelconfig import ChannelConfig
 from hlf.protoutil import unpack_envelope
 
-PAGE = Path(__file__).parents[2] / "docs" / "verification.md"
+PAGE = Path(__file__).with_name("faults.md")
 BEGIN, END = "<!-- faults -->\n", "<!-- /faults -->\n"
 AT_ONCE = 8
 

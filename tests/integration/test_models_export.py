@@ -46,7 +46,7 @@ print(json.dumps([model(tf.constant(json.loads(rows))).numpy().tolist() for mode
 assert not any(name.startswith("fabric_fl") for name in sys.modules)
 """
 
-PAGE = (Path(__file__).parents[2] / "docs" / "verification.md").read_text()
+PAGE = "".join((Path(__file__).parents[2] / "docs" / name).read_text() for name in ("verification.md", "tff.md"))
 COMMANDS = re.findall(r"^```sh\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 (THEIR_PROGRAM,) = re.findall(r"^```python\n(process = tff.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 WITH_TFF = f"""

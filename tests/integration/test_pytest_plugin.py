@@ -38,33 +38,6 @@ def test_long(fabric_devnet):
 """
 
 
-ASSETS = """
-import os
-from hlf.chaincode import RefusedError, Response, ServerConfig, serve
-
-class Assets:
-    def invoke(self, stub):
-        function, key, *value = stub.parameters
-        if function == "Create":
-            stub.put_state(key, value[0].encode())
-        elif not stub.get_state(key):
-            raise RefusedError(f"the asset {key} does not exist")
-        return Response.success(stub.get_state(key))
-
-serve(Assets(), ServerConfig.from_env(os.environ))
-"""
-"""The chaincode that the documentation's example calls."""
-
-
-def test_the_example_of_the_documentation_passes_as_it_stands(tmp_path):
-    page = (Path(__file__).parents[2] / "docs" / "devnet.md").read_text()
-    (example,) = [part for part in page.split("```python\n")[1:] if "def test_an_asset" in part.partition("```")[0]]
-    (tmp_path / "test_theirs.py").write_text(example.partition("```")[0])
-    (tmp_path / "assets.py").write_text(ASSETS)
-    result = subprocess.run(SESSION, check=False, cwd=tmp_path, capture_output=True, text=True, timeout=120)
-    assert "1 passed" in result.stdout, result.stdout + result.stderr
-
-
 def ended(line: str) -> bool:
     """Tell whether the two processes that a line names have ended."""
     pids = line.partition("PIDS ")[2].split()

@@ -29,8 +29,8 @@ from fl_chaincode.records import Task
 
 pytestmark = pytest.mark.tff
 
-PAGE = (Path(__file__).parents[2] / "docs" / "verification.md").read_text()
-(PROGRAM,) = re.findall(r"^```python\n(from fabric_fl.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
+PAGE = (Path(__file__).parents[2] / "docs" / "tff.md").read_text()
+(PROGRAM,) = re.findall(r"^```python\n(from fabric_fl.learning.export.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 
 ROUNDS = times(2, 10)
 TEST = data(2000, 99)

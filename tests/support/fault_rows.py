@@ -1,4 +1,4 @@
-"""The faults of docs/verification.md: who deviates how, and what everybody else must be left with."""
+"""The faults of tests/integration/faults.md: who deviates how, and what everybody else must be left with."""
 
 from __future__ import annotations
 

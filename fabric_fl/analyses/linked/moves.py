@@ -1,6 +1,6 @@
 """Numbers in four parts, of which each seat lacks one, and the moves by which seats compute with them.
 
-All is arithmetic on unsigned 64-bit integers modulo 2^64, as numpy's uint64 has it. docs/crossing.md says why each
+All is arithmetic on unsigned 64-bit integers modulo 2^64, as in numpy. docs/crossing-protocol.md says why each
 message tells its reader nothing.
 
 References:

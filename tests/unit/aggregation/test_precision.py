@@ -1,4 +1,4 @@
-"""What docs/codec.md says that quantisation costs, measured again."""
+"""What bench/precision.md says that quantisation costs, measured again."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ import pytest
 
 from bench import precision
 
-PAGE = Path(__file__).parents[3] / "docs" / "codec.md"
+ROOT = Path(__file__).parents[3]
+PAGE = ROOT / "bench" / "precision.md"
 ROW = re.compile(r"^\| (\d+) \| ([\d.]+) \| ([\d.]+) % \| (\S+) \| (\S+) \| (\S+) \|$", re.MULTILINE)
 ROWS = {(int(f), float(reach)): tuple(map(float, rest)) for f, reach, *rest in ROW.findall(PAGE.read_text())}
 ONE_PATIENT = 100 / 114
@@ -51,5 +52,5 @@ def test_what_the_page_advises_clips_nothing_and_costs_no_accuracy(exact: precis
     advised = precision.run(24, 64.0)
     assert advised.clipped == 0
     assert advised.accuracy == exact.accuracy
-    assert "**f = 24 and bound = 2^30**" in PAGE.read_text()
+    assert "**f = 24 and bound = 2^30**" in (ROOT / "docs" / "codec.md").read_text()
     assert float(f"{exact.largest:.2f}") == pytest.approx(1.57, rel=0.05)

@@ -1,4 +1,4 @@
-"""Every message is what docs/crossing.md says: a slow program, written from the page alone, gets the same."""
+"""Every message is what docs/crossing-protocol.md says: a slow program, written from it, gets the same."""
 
 from __future__ import annotations
 

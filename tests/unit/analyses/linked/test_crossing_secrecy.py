@@ -1,4 +1,4 @@
-"""What one seat can learn from messages: nothing but what docs/crossing.md lists.
+"""What one seat can learn from messages: nothing but what docs/crossing-protocol.md lists.
 
 A seat knows three of the four keys, and can read every blob. So each message is looked at without the keystreams that
 it can take off: what is left must be as random as the one keystream that it lacks.

@@ -16,7 +16,7 @@ from fabric_fl.analyses.columns import Factor, Predictors
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.first.regression import Regression
 from fabric_fl.analyses.fitted import fit_of
-from fabric_fl.analyses.likelihood import COX, LINEAR, LOGISTIC, POISSON
+from fabric_fl.analyses.likelihood import LINEAR, LOGISTIC, POISSON
 from fabric_fl.analyses.rounds import Rounds
 from fabric_fl.analyses.study import Model, Study
 from fabric_fl.analyses.trees import BITS, Grown, Trees
@@ -85,22 +85,12 @@ class Calculator:
     notes: tuple[str, ...] = ()
 
 
-def has_calculator(kind: str) -> bool:
-    """Return whether a study of this kind that says something of single people makes a calculator."""
-    return kind != COX
-
-
 def calculator_of(study: Study, model: Model) -> Calculator:
-    """Return the calculator that a committed model makes.
+    """Return the calculator of a committed model. `Analysis.calculator` knows which kinds have one.
 
     Raises:
         StudyError: It makes none (FL-CALCULATOR); the message says why.
     """
-    if not has_calculator(study.kind):
-        raise _none(
-            "a Cox model has no calculator: it tells how much sooner or later, and has no common baseline from which "
-            "somebody's own risk would follow"
-        )
     if isinstance(study, Trees):
         return _of_trees(study, study.grown(model))
     if isinstance(study, Rounds):

@@ -1,8 +1,7 @@
-"""All kinds of studies by the names that tasks have for them. A new one is its class and a line in `STUDIES`.
+"""All kinds of analyses by their names in tasks. A new kind is its class and a line in `STUDIES`.
 
-The options of a task say with `v` which class computes it. Without `v` it is one of those in `_FIRST`, so that older
-tasks are read, gone on with and audited as ever. Other packages add studies by the entry point `fabric_fl.kinds`.
-Importing this loads no study: text such as ``module:name`` is imported when it is needed.
+Other packages add kinds by the entry point `fabric_fl.kinds`. Importing this module loads no kind: text such as
+``module:name`` is imported when it is needed.
 """
 
 from __future__ import annotations
@@ -12,61 +11,83 @@ from collections.abc import Mapping
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from fabric_fl.analyses.added import PACKAGE, added_kind, require_package
+from fabric_fl.analyses.added import PACKAGE, AddedKindError, added_kind, require_package
 from fabric_fl.analyses.errors import StudyError
 
 if TYPE_CHECKING:
+    from fabric_fl.analyses.analysis import Analysis
     from fabric_fl.analyses.study import Study
     from fabric_fl.data.terms import Terms
 
 STUDIES: Mapping[str, str] = {
-    "linear": "fabric_fl.analyses.families:Linear",
-    "logistic": "fabric_fl.analyses.families:Logistic",
-    "poisson": "fabric_fl.analyses.families:Poisson",
-    "cox": "fabric_fl.analyses.families:Cox",
-    "survival": "fabric_fl.analyses.curves:Curves",
-    "summary": "fabric_fl.analyses.describe:Description",
-    "trees": "fabric_fl.analyses.trees:Trees",
+    "linear": "fabric_fl.analyses.kinds.regressions:Linear",
+    "logistic": "fabric_fl.analyses.kinds.regressions:Logistic",
+    "poisson": "fabric_fl.analyses.kinds.regressions:Poisson",
+    "cox": "fabric_fl.analyses.kinds.regressions:Cox",
+    "survival": "fabric_fl.analyses.kinds.survival:Survival",
+    "summary": "fabric_fl.analyses.kinds.summary:Summary",
+    "trees": "fabric_fl.analyses.kinds.trees:BoostedTrees",
 }
+"""The `Analysis` of each kind that adds up totals over each organisation's own records."""
 
-OTHERS = frozenset({"keras", "numpy-mlp", "torch", "counts", "worth", "crossed-linear", "crossed-logistic"})
-"""Kinds of models that fabric-fl knows and that are no studies: no package adds them."""
-
-_FIRST: Mapping[str, str] = {
-    **dict.fromkeys(("linear", "logistic", "poisson", "cox"), "fabric_fl.analyses.first.regression:Regression"),
-    "survival": "fabric_fl.analyses.first.survival:Survival",
-    "summary": "fabric_fl.analyses.first.summary:Summary",
+LINKED: Mapping[str, str] = {
+    "crossed-linear": "fabric_fl.analyses.kinds.linked:LinkedLinear",
+    "crossed-logistic": "fabric_fl.analyses.kinds.linked:LinkedLogistic",
 }
+"""The `Analysis` of each kind whose columns come from different organisations."""
+
+OTHERS = frozenset({"keras", "numpy-mlp", "torch", "counts", "worth", *LINKED})
+"""Kinds of models that fabric-fl knows and that no `Study` computes: no package adds them."""
 
 
-_BY_GROUP: Mapping[str, str] = {"summary": "fabric_fl.analyses.groups:Groups"}
-"""What computes a kind whose option `by` names groups, where that is another class."""
+def analysis_class(kind: str) -> type[Analysis]:
+    """Return the class of a kind in `STUDIES` or `LINKED`."""
+    module, _, name = (STUDIES.get(kind) or LINKED[kind]).partition(":")
+    analysis: type[Analysis] = getattr(import_module(module), name)
+    return analysis
 
 
-_LIFE_TABLE = "fabric_fl.analyses.lifetable:LifeTable"
-"""What computes new curves for which nobody says how long a step is."""
-_LIFE_TABLES = 3
-"""The version in their options."""
+def analysis_of(kind: str, options: str | Mapping[str, Any], terms: Terms) -> Analysis | None:
+    """Return the object that says everything about an analysis; None for other kinds of models.
+
+    Args:
+        kind: The kind of model.
+        options: Its options: the `architecture` in a task's record, or the `model` of a plan.
+        terms: The task's terms.
+    """
+    from fabric_fl.analyses.analysis import Analysis, Undescribed
+
+    if terms.crossing is not None and f"crossed-{kind}" in LINKED:  # a plan names it as its task file does
+        kind = f"crossed-{kind}"
+    made: type | None = analysis_class(kind) if kind in STUDIES or kind in LINKED else _added_class(kind)
+    if made is None:
+        return None
+    fields = {"organisations": 1, **_fields(options)}
+    try:
+        return made(kind, fields, terms) if issubclass(made, Analysis) else Undescribed(kind, fields, terms)
+    except StudyError:  # its task fails with this error, but pages must still list that task
+        return Undescribed(kind, fields, terms)
 
 
-def _class_of(kind: str, fields: Mapping[str, Any], *, first: bool) -> type[Study]:
-    """Return the class that computes a study with these options."""
-    if kind == "survival" and fields.get("v") == _LIFE_TABLES:
-        return _imported(_LIFE_TABLE)
-    if fields.get("by") is None or kind not in _BY_GROUP:
-        return study_class(kind, first=first)
-    return _imported(_BY_GROUP[kind])
+def _fields(options: str | Mapping[str, Any]) -> dict[str, Any]:
+    try:
+        fields = dict(json.loads(options) if isinstance(options, str) else options)
+    except (TypeError, ValueError, RecursionError):
+        return {}
+    return {name: value for name, value in fields.items() if name not in ("kind", PACKAGE)}
 
 
-def _imported(name: str) -> type[Study]:
-    module, _, name = name.partition(":")
-    study: type[Study] = getattr(import_module(module), name)
-    return study
+def _added_class(kind: str) -> type[Study] | None:
+    try:
+        added = None if kind in OTHERS else added_kind(kind)
+    except AddedKindError:
+        return None
+    return None if added is None else as_study(added.made)
 
 
 def study_class(kind: str, *, first: bool = False) -> type[Study]:
-    """Return the class of one of `STUDIES`; the one that computes its first tasks where there is another."""
-    return _imported((first and _FIRST.get(kind)) or STUDIES[kind])
+    """Return the class that lists the options of a kind in `STUDIES`, or that computes its tasks without a version."""
+    return analysis_class(kind).computed_by({} if first else None)
 
 
 def as_study(made: Any) -> type[Study] | None:
@@ -96,9 +117,7 @@ def new_study(kind: str, fields: Mapping[str, Any], terms: Terms) -> Study:
     """
     if kind not in STUDIES:
         return _added(kind, fields, terms)
-    if kind == "survival" and fields.get("step") is None and fields.get("v") is None:
-        fields = {**fields, "v": _LIFE_TABLES}
-    return _class_of(kind, fields, first=kind == "survival" and fields.get("by") is None)(kind, fields, terms)
+    return analysis_class(kind).new_study(kind, fields, terms)
 
 
 def read_study(kind: str, architecture: str, terms: Terms) -> Study:
@@ -111,7 +130,7 @@ def read_study(kind: str, architecture: str, terms: Terms) -> Study:
     try:
         fields: dict[str, Any] = json.loads(architecture)
         if kind in STUDIES:
-            return _class_of(kind, fields, first=fields.get("v") is None)(kind, fields, terms)
+            return analysis_class(kind).computed_by(fields)(kind, fields, terms)
         require_package(kind, architecture)
         return _added(kind, {name: value for name, value in fields.items() if name != PACKAGE}, terms)
     except (AttributeError, KeyError, TypeError, ValueError, RecursionError) as error:

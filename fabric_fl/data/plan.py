@@ -13,6 +13,12 @@ from hlf.machine.strictyaml import Field
 
 _LINE, _TEXT = r"[^\x00-\x1f\x7f]{1,300}", r"[^\x00-\x09\x0b-\x1f\x7f]{1,2000}"
 _ID = r"[a-z0-9][a-z0-9-]{0,62}"
+_MOST_LOOKS = 100
+
+FIRST_DAY, BEFORE_RANDOMISATION = "first-day", "before-randomisation"
+COMPETING_EVENTS, SAME_LENGTH = "competing-events", "same-length"
+DESIGN = (FIRST_DAY, BEFORE_RANDOMISATION, COMPETING_EVENTS, SAME_LENGTH)
+"""Keys of the questions about a study's design, which no table answers."""
 
 
 @dataclass(frozen=True)
@@ -29,6 +35,9 @@ class Plan:
         message: What the sponsor writes to the others.
         replaces: The ID of an earlier question that this one corrects. It counts only if both have the same creator.
         population: The patients that the question is about. Only analyses of the same ones are compared.
+        predicts: Whether the question is how likely the outcome is for a new person.
+        design: The analyst's answers to the questions in `DESIGN`.
+        looks: How often the analysis will be run at most, as more patients arrive; 0 if that is not planned.
     """
 
     question: str
@@ -40,6 +49,9 @@ class Plan:
     curves: Mapping[str, Any] = field(default_factory=dict)
     replaces: str = ""
     population: Population | None = None
+    predicts: bool = False
+    design: Mapping[str, bool] = field(default_factory=dict)
+    looks: int = 0
 
     @property
     def has_lapsed(self) -> bool:
@@ -52,6 +64,7 @@ class Plan:
         said = {"question": self.question, "model": dict(self.model), "about": self.about, "trial": self.trial}
         said |= {"until": self.until, "message": self.message, "curves": dict(self.curves)}
         said |= {"replaces": self.replaces, "population": self.population and self.population.to_json()}
+        said |= {"predicts": self.predicts, "design": dict(self.design), "looks": self.looks}
         return {name: value for name, value in said.items() if value}
 
 
@@ -62,7 +75,7 @@ def plan_of(place: Field) -> Plan:
         Exception: As reading a field raises it; it names the field.
     """
     optional = ("model", "about", "trial", "until", "message", "curves", "replaces", "population")
-    fields = place.mapping(("question",), optional)
+    fields = place.mapping(("question",), (*optional, "predicts", "design", "looks"))
     trial = "trial" in fields and fields["trial"].boolean()
     if trial and "about" not in fields:
         raise fields["trial"].error("say with `about` which column was given by lot")
@@ -77,9 +90,16 @@ def plan_of(place: Field) -> Plan:
         until=until,
         message=fields["message"].string(_TEXT, "a text of up to 2,000 letters") if "message" in fields else "",
         curves=_curves(fields["curves"]) if "curves" in fields else {},
+        predicts="predicts" in fields and fields["predicts"].boolean(),
+        design=_design(fields["design"]) if "design" in fields else {},
+        looks=fields["looks"].integer(1, _MOST_LOOKS) if "looks" in fields else 0,
         replaces=fields["replaces"].string(_ID, "the ID of an earlier question") if "replaces" in fields else "",
         population=population_of(fields["population"]) if "population" in fields else None,
     )
+
+
+def _design(place: Field) -> dict[str, bool]:
+    return {key: answer.boolean() for key, answer in place.mapping((), DESIGN).items()}
 
 
 def _curves(place: Field) -> dict[str, Any]:

@@ -12,7 +12,7 @@ import numpy as np
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.report import Report
-from fabric_fl.analyses.studies import new_study, read_study
+from fabric_fl.analyses.studies import STUDIES, analysis_class, new_study, read_study
 from fabric_fl.analyses.study import Model, Study
 from fabric_fl.analyses.trees import Trees
 from fabric_fl.countingtask import in_threes
@@ -50,8 +50,7 @@ def requested_study(kind: str, options: Mapping[str, Any], terms: Terms, organis
     Raises:
         StudyError: It does not fit the schema.
     """
-    # By default, no difference between two totals of new trees reveals a small group.
-    defaults = {"strict": True} if kind == "trees" else {}
+    defaults = analysis_class(kind).defaults if kind in STUDIES else {}
     return new_study(kind, {**defaults, **options, "organisations": organisations}, terms)
 
 

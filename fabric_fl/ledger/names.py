@@ -6,6 +6,7 @@ A sentence is made of parts, so that an organisation whose MSP id is `All` chang
     named(waits, {"Org2MSP": "Hospital 2"})  # heart waits for Hospital 2 (Org2MSP) to join
 """
 
+# ruff: noqa: PLC0414 - the three functions of `_words` are imported from here, too
 from __future__ import annotations
 
 import datetime
@@ -14,7 +15,9 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Self
 
-_WORDS = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten", "eleven", "twelve")
+from fabric_fl._words import capitalised as capitalised
+from fabric_fl._words import in_words as in_words
+from fabric_fl._words import listed as listed
 
 
 class Sentence(str):
@@ -105,19 +108,9 @@ def _both(msp_id: str, names: Mapping[str, str], *, ids: bool) -> str:
     return f"{name} ({msp_id})" if name and ids else name or msp_id
 
 
-def listed(names: Sequence[str]) -> str:
-    """Return names as people list them: "heart, lungs and skin"."""
-    return " and ".join(filter(None, (", ".join(names[:-1]), names[-1])))
-
-
 def all_of(msp_ids: Sequence[str]) -> Sentence:
     """Return organisations as people list them: "Org1MSP, Org2MSP and Org3MSP"."""
     return joined(" and ", filter(None, (organisations(msp_ids[:-1]), called(msp_ids[-1]))))
-
-
-def capitalised(text: str) -> str:
-    """Return a text that begins with a capital; names in it stay as they are."""
-    return text[:1].upper() + text[1:]
 
 
 def date_in_words(text: str) -> str:
@@ -125,8 +118,3 @@ def date_in_words(text: str) -> str:
     day, _, time = text.partition(" ")
     date = datetime.date.fromisoformat(day)
     return f"{date.day} {date:%B %Y}" + (f", {time}" if time else "")
-
-
-def in_words(number: int) -> str:
-    """Return a number as people write it in a sentence: small ones as words."""
-    return _WORDS[number] if number < len(_WORDS) else str(number)

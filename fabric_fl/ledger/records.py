@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Generic
 
 from fabric_fl.ledger.calls import ContractCalls, R, decoded, parsed
+from fl_chaincode.records import Task
 
 PAGE = 100  # records that one query asks for
 
@@ -90,6 +91,10 @@ class RecordCalls(ContractCalls):
             bookmark = answer["bookmark"]
             if bookmark is None:
                 return
+
+    def created_ms(self, task: str) -> int:
+        """Return when a task was created: milliseconds since 1970, by its creator's clock."""
+        return min(version.timestamp_ms for version in self.history(Task.key_of(task)))
 
     def describe(self) -> dict[str, Any]:
         """Return the schema of all contracts, in the form of Fabric's contract metadata."""

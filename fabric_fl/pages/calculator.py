@@ -11,11 +11,11 @@ from starlette.responses import HTMLResponse, Response
 from starlette.routing import Route
 
 from fabric_fl.aggregation import ModelBlob
-from fabric_fl.analyses.calculator import Calculator, calculator_of
+from fabric_fl.analyses.calculator import Calculator
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.studies import is_study
 from fabric_fl.errors import FabricFLError
 from fabric_fl.explain.checked import checked_by_others
+from fabric_fl.explain.headline import analysis_in
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.studies import committed_numbers, study_of
 from fabric_fl.ledger.mirror import Reading, mirrored_ledger
@@ -72,14 +72,15 @@ def ward(task: Task, model: Model, blob: ModelBlob, validations: Iterable[Valida
     Raises:
         StudyError: It makes none (FL-CALCULATOR); the message says why.
     """
-    if not is_study(task.model.kind, task.model.architecture):
+    analysis = analysis_in(task)
+    if analysis is None:
         raise StudyError(
             f"a model of the kind {task.model.kind} has no calculator: regressions and trees have one",
             code="FL-CALCULATOR",
             remedy=f"`fabric-fl models predict {task.id} --data FILE --out said.csv` tells what it says of a table.",
         )
     study, numbers = study_of(TrainingTask.from_spec(task)), committed_numbers(blob)
-    it = calculator_of(study, numbers)
+    it = analysis.calculator(numbers)
     people = study.report(numbers).title.rstrip(".")
     return Ward(it, task.id, model.j, model.digest, f"{people}.", checked_by_others(task, model.digest, validations))
 

@@ -15,8 +15,8 @@ from markupsafe import Markup
 
 from fabric_fl.aggregation.millionths import NUM_EXAMPLES
 from fabric_fl.analyses.studies import is_study
-from fabric_fl.data.plan import Plan
 from fabric_fl.explain.best import BestModel, best_model
+from fabric_fl.explain.context import context_of
 from fabric_fl.explain.headline import Headline, headline
 from fabric_fl.explain.methods import methods
 from fabric_fl.explain.outcome import Outcome, guesses, outcome, terms_of
@@ -61,6 +61,7 @@ class ClosingReport:
         revoked: A sentence for each piece of revoked data from which the newest model has learnt.
         sums: Those from which a study can be solved again; None of other kinds.
         curves: Those that were drawn beside the answer; None where there are none.
+        answer: The result of an analysis in words; None for other kinds.
     """
 
     task: Task
@@ -79,15 +80,7 @@ class ClosingReport:
     revoked: tuple[str, ...] = ()
     sums: Sums | None = None
     curves: Report | None = None
-
-    @property
-    def answer(self) -> Headline | None:
-        """Return what a study has found, in a sentence."""
-        terms = terms_of(self.task.data)
-        if terms is None or self.table is None:
-            return None
-        plan = terms.plan or Plan("")
-        return headline(self.task.model.kind, terms, self.table, about=plan.about, trial=plan.trial, curves=self.curves)
+    answer: Headline | None = None
 
     @property
     def pictured(self) -> KindResult:
@@ -223,6 +216,7 @@ def closing_report(
         revoked=tuple(named(data.sentence, names, ids=False) for data in revoked_data(ledger, task)),
         sums=None if table is None or model is None else _committed_sums(record, model, table),
         curves=curves,
+        answer=None if table is None else headline(record, table, context_of(ledger, record, curves)),
     )
 
 

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import datetime
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 from typing import Any
 
+from fabric_fl.analyses.analysis import Undescribed
 from fabric_fl.analyses.report import Report
 from fabric_fl.data import Terms
+from fabric_fl.data.plan import Plan
 from fabric_fl.data.spreadsheet import csv_line
 from fabric_fl.errors import FabricFLError
-from fabric_fl.explain.headline import Headline, headline
+from fabric_fl.explain.context import context_of
+from fabric_fl.explain.headline import Headline, analysis_in
 from fabric_fl.explain.journal import Described, variables
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.kinds import kind_of, part_of
@@ -24,9 +27,6 @@ from fabric_fl.pages.rendering import environment
 from fabric_fl.pages.tables import Table, findings, people, typeset
 from fabric_fl.question import BENEFIT
 from fl_chaincode.records import Head, Model, Reveal, Task
-
-_BESIDE = ("summary", "survival")
-"""Kinds of studies whose tables belong into the paper of another one over the same columns, in their order."""
 
 
 @dataclass(frozen=True)
@@ -91,24 +91,24 @@ def paper_of(ledger: FLLedger, name: str, models: Callable[[Task], CommittedMode
             remedy="`fabric-fl task show TASK` says for whom it waits. A paper is written once it has settled.",
         )
     studies = _Studies(ledger)
-    terms = Terms.from_text(task.data or "")
-    described = studies.described(task, terms, report)
-    plan, target = described.plan, terms.schema.target
+    described = studies.described(task, report)
+    terms, plan = described.analysis.terms, described.analysis.plan
+    target = terms.schema.target
     own = findings(report, target, name="ratios" if "crude" in report.records[-1] else "results")
     beside = [
-        (other, more, findings(more, target, name=f"{other.model.kind}-{other.id}"))
-        for other in studies.beside(task)
+        (other, more, findings(more, target, name=f"{other.model.kind}-{other.id}"), place)
+        for other, place in studies.beside(task)
         if (more := _report(ledger, other, models)) is not None and more.records
     ]
-    tables = [*people(report), *(table for other, _, table in beside if other.model.kind == "summary"), own]
-    tables += [table for other, _, table in beside if other.model.kind != "summary"]
+    tables = [*people(report), *(_baseline(table, plan) for *_, table, place in beside if place < 0), own]
+    tables += [table for *_, table, place in beside if place > 0]
     tables.append(Table("variables", "What each column means", ("", "values"), list(variables(terms))))
-    drawn = [picture for each in (report, *(more for _, more, _ in beside)) for picture in figures(each, target)]
+    drawn = [picture for each in (report, *(more for _, more, *_ in beside)) for picture in figures(each, target)]
     methods = [*described.methods(f"Table {len(tables)}")]
     methods.append(("Other studies", " ".join(_others(studies, task, [other for other, *_ in beside], tables))))
     return Paper(
         title=plan.question or name,
-        answer=headline(task.model.kind, terms, report, about=plan.about, trial=plan.trial),
+        answer=described.answer,
         tables=tables,
         figures=[Figure(f"figure-{number}", *picture) for number, picture in enumerate(drawn, 1)],
         methods=methods,
@@ -116,6 +116,19 @@ def paper_of(ledger: FLLedger, name: str, models: Callable[[Task], CommittedMode
         open=list(described.open()),
         trial=plan.trial,
         covariance=report.covariance,
+    )
+
+
+def _baseline(table: Table, plan: Plan) -> Table:
+    """Return a Table 1. CONSORT allows no tests of randomised groups, even if its own task had no plan."""
+    if not plan.trial or table.header[-1] != "p" or not table.header[1].startswith(f"{plan.about}: "):
+        return table
+    return replace(
+        table,
+        header=table.header[:-1],
+        rows=[row[:-1] for row in table.rows],
+        notes=[note for note in table.notes if not note.startswith("Tests: ")],
+        records=[{**record, "p": None, "rank_p": None} for record in table.records],
     )
 
 
@@ -147,14 +160,16 @@ class _Studies:
     def _day(self, key: str) -> datetime.date:
         return datetime.datetime.fromtimestamp(self.written_ms(key) / 1000, datetime.UTC).date()
 
-    def described(self, task: Task, terms: Terms, report: Report) -> Described:
+    def described(self, task: Task, report: Report) -> Described:
         head = self.head(task)
+        analysis = analysis_in(task) or Undescribed(task.model.kind, {}, Terms.from_text(task.data or ""))
         names = {participant.msp_id: participant.name for participant in self._ledger.participants()}
         return Described(
             task=task,
             head=head,
-            terms=terms,
+            analysis=analysis,
             report=report,
+            context=context_of(self._ledger, task),
             names=[names.get(msp_id, msp_id) for msp_id in task.trainers],
             planned=self._day(Task.key_of(task.id)),
             ended=self._day(Model.key_of(task.id, head.j)),
@@ -163,21 +178,20 @@ class _Studies:
     def head(self, task: Task) -> Head:
         return Head.from_json(self._ledger.record(Head.key_of(task.id)))
 
-    def beside(self, task: Task) -> Iterator[Task]:
-        """Yield the newest description and the newest curves of the same columns by the same organisations."""
-        columns = _columns(task)
-        for kind in _BESIDE:
-            alike = [
-                other
-                for other in self._ledger.tasks()
-                if other.model.kind == kind
-                and other.id != task.id
-                and other.trainers == task.trainers
-                and _columns(other) == columns
-                and self._ledger.latest_model(other.id).j
-            ]
-            if alike:
-                yield max(alike, key=lambda other: self.written_ms(Task.key_of(other.id)))
+    def beside(self, task: Task) -> Iterator[tuple[Task, int]]:
+        """Yield the newest analysis of each kind that accompanies this one, with its `Analysis.companion`.
+
+        It has the same columns and organisations.
+        """
+        newest: dict[str, tuple[Task, int]] = {}
+        others = [other for other in self._ledger.tasks() if other.id != task.id and other.trainers == task.trainers]
+        for other in sorted(others, key=lambda other: self.written_ms(Task.key_of(other.id))):
+            analysis = analysis_in(other)
+            if analysis is None or not analysis.companion or analysis.kind != other.model.kind:
+                continue
+            if _columns(other) == _columns(task) and self.head(other).j:
+                newest[other.model.kind] = other, analysis.companion
+        return iter(newest.values())
 
     def earlier(self, task: Task) -> Iterator[Task]:
         """Yield the studies that have read these organisations' tables before, even if only in one round."""

@@ -14,15 +14,15 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, Response
 from starlette.routing import Route
 
-from fabric_fl.analyses.calculator import has_calculator
+from fabric_fl.analyses.analysis import Context
 from fabric_fl.analyses.report import Report
-from fabric_fl.analyses.studies import is_study
 from fabric_fl.data import Terms
 from fabric_fl.desk.decisions import Done
 from fabric_fl.errors import FabricFLError
 from fabric_fl.explain.checked import checked_by_others
+from fabric_fl.explain.context import context_of, look_of
 from fabric_fl.explain.duties import run_command
-from fabric_fl.explain.headline import Headline
+from fabric_fl.explain.headline import Headline, analysis_in
 from fabric_fl.explain.outcome import guesses, terms_of
 from fabric_fl.explain.planned import planned
 from fabric_fl.explain.revoked import revoked_data
@@ -222,8 +222,9 @@ class Pages:
     def answer(self, reading: Reading, name: str) -> Headline | None:
         """Return a task's answer; None while it has none."""
         task, head = needed(reading, Task, name), needed(reading, Head, name)
-        curves = report_of(self._curves(reading, name))
-        return answer_of(task, self._results.of(task, head), reports.task_outcome(reading, task), curves=curves)
+        look = look_of(mirrored_ledger(reading), Task.from_json(task))
+        context = Context(report_of(self._curves(reading, name)), look=look)
+        return answer_of(task, self._results.of(task, head), reports.task_outcome(reading, task), context=context)
 
     def _made(self, template: str, answer: Answer, request: Request) -> str:
         with self._service.reading() as reading:
@@ -252,12 +253,12 @@ class Pages:
             }
         it = reports.task_report(reading, caller, name, before(request))
         result, terms = reports.task_outcome(reading, it.task), terms_of(it.task.get("data"))
-        kind, architecture = it.task["model"]["kind"], it.task["model"]["architecture"]
-        answers = kind_of(kind).answers
+        record = Task.from_json(it.task)
+        answers, analysis = kind_of(record.model.kind).answers, analysis_in(record)
         known = {} if answers else guesses(it.task["model"]["loss"], terms)
         own = self._results.of(it.task, it.head)
         worth, curves = self._worth(reading, name), self._curves(reading, name)
-        answer = answer_of(it.task, own, result, worth, report_of(curves))
+        answer = answer_of(it.task, own, result, worth, context_of(mirrored_ledger(reading), record, report_of(curves)))
         return {
             "it": it,
             "main": reports.counts_for(reading, name),
@@ -275,12 +276,12 @@ class Pages:
             "answer": answer,
             "worth": worth,
             "left_out": "" if worth else left_out(mirrored_ledger(reading, caller), Task.from_json(it.task)),
-            "checks": list(checks_of(it.task, answer, report_of(own))) if it.head["j"] else [],
+            "checks": list(checks_of(it.task, answer)) if it.head["j"] else [],
             "compared": self._compared(name),
             "use": use_command(it.task),
             "file": file_name(name, reports.number_to_use(reading, it.task)) if predicts(it.task) else None,
             "example": example_record(it.task) if predicts(it.task) else None,
-            "calculates": predicts(it.task) and is_study(kind, architecture) and has_calculator(kind),
+            "calculates": predicts(it.task) and analysis is not None and analysis.has_calculator,
             "validated": self._validated(reading, it.task) if it.head["j"] and can_be_checked(it.task) else "",
             "revoked": revoked_data(mirrored_ledger(reading, caller), name),
         }

@@ -116,6 +116,11 @@ class _LedgerAtOneMoment(FLLedger):
         value = self._reading.get(Head.key_of(task))
         return super().head(task) if value is None else decoded(Head, value)
 
+    def created_ms(self, task: str) -> int:
+        # The plus makes SQLite search the calls that create tasks, and not all calls of this task.
+        rows = self._reading.rows("SELECT time_ms FROM call WHERE function = 'tasks:Create' AND +task = ?", task)
+        return int(rows[0][0] or 0) if rows else 0
+
     def scores(self, task: str) -> ScoreBoard:
         if ("scores", task) not in self._reading.answers:
             self._reading.answers["scores", task] = super().scores(task)

@@ -10,6 +10,7 @@ from studies import schema, tables_of
 
 from fabric_fl.analyses.calculator import calculator_of
 from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.studies import analysis_of
 from fabric_fl.data.block import missing_in
 
 COUNTED = SCHEMA.replace("target: diabetes", "target: days")
@@ -73,13 +74,8 @@ def test_a_calculator_warns_where_fewer_than_ten_people_were():
     assert (stage.choices, stage.few) == (("I", "II", "III"), ())
 
 
-@pytest.mark.parametrize(
-    ("kind", "fields", "why"),
-    [
-        ("cox", {"time": "days", "columns": ["age"]}, "no common baseline"),
-        ("summary", {}, "says nothing of single people"),
-    ],
-)
-def test_a_study_without_a_calculator_says_why(kind, fields, why):
-    with pytest.raises(StudyError, match=why):
-        calculator_of(*study(kind, **fields))
+@pytest.mark.parametrize(("kind", "fields"), [("cox", {"time": "days", "columns": ["age"]}), ("summary", {})])
+def test_an_analysis_without_a_calculator_says_why(kind, fields):
+    made, model = study(kind, **fields)
+    with pytest.raises(StudyError, match="does not predict a person's own outcome"):
+        analysis_of(kind, made.architecture, made.terms).calculator(model)

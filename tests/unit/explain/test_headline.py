@@ -1,6 +1,8 @@
-"""The answer in one sentence, beside what other programs find in the same records."""
+"""Results in words, also of earlier versions, beside what other programs find in the same records."""
 
+import json
 import re
+from dataclasses import replace
 from functools import cache
 from pathlib import Path
 
@@ -10,10 +12,14 @@ import pytest
 import scenes
 from studies import lifelines, run, schema, settled, statsmodels, tables_of, told_in_threes
 
+from fabric_fl.analyses.analysis import Context
+from fabric_fl.analyses.kinds.pooled import latest_time
+from fabric_fl.analyses.kinds.sentences import duration
 from fabric_fl.analyses.report import Report
-from fabric_fl.analyses.studies import new_study
+from fabric_fl.analyses.studies import analysis_of, new_study, read_study
 from fabric_fl.data import Terms
-from fabric_fl.explain.headline import _time, headline
+from fabric_fl.data.plan import Plan
+from fabric_fl.explain.headline import prediction_headline
 from fabric_fl.explain.outcome import outcome
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # of the programs that are compared with
@@ -40,16 +46,24 @@ def patients():
     return people, np.arange(len(people)) % 3
 
 
+def answer(kind, target="relapse", plan=None, curves=None, **options):
+    """Return the result in words. `v` names an earlier version, and None the one without a number."""
+    analysis, report = analysed(kind, target, json.dumps(plan or {}), json.dumps(options))
+    return analysis.answer(report, Context(curves))
+
+
 @cache
-def answer(kind, target="relapse", **options):
-    """Return the terms and what a study has found."""
+def analysed(kind, target, plan, options):
     people, sites = patients()
-    options = {name: list(value) if isinstance(value, tuple) else value for name, value in options.items()}
     tables = tables_of([people[sites == site] for site in range(3)], schema(SCHEMA % target))
-    terms = told_in_threes(tables)
-    study = new_study(kind, {"organisations": 3, **options}, terms)
-    model, _ = (settled if study.iterates else run)(study, tables)
-    return terms, study.report(model)
+    terms = replace(told_in_threes(tables), plan=Plan("?", **json.loads(plan)))
+    options = {"organisations": 3, **json.loads(options)}
+    if "v" in options:
+        study = read_study(kind, json.dumps({name: value for name, value in options.items() if value}), terms)
+    else:
+        study = new_study(kind, options, terms)
+    model, _ = (settled if kind in ("logistic", "cox") else run)(study, tables)
+    return analysis_of(kind, study.architecture, terms), study.report(model)
 
 
 def hazards(*names):
@@ -59,58 +73,55 @@ def hazards(*names):
     return model.fit()
 
 
-def test_a_cause_is_told_only_after_a_trial():
-    terms, report = answer("cox", time="days", columns=("therapy", "age"))
-    rarer = 100 * (1 - np.exp(hazards("therapy", "age").params[0]))
+@pytest.mark.parametrize("version", [None, 2, 3])
+def test_an_earlier_cox_model_names_the_direction_and_calls_its_ratio_a_hazard_ratio(version):
+    pool = hazards("therapy", "age")
+    ratio, (low, high) = np.exp(pool.params[0]), np.exp(pool.conf_int()[0])
 
-    trial = headline("cox", terms, report, about="therapy", trial=True)
-    assert trial.sentence == f"Therapy makes relapse {rarer:.0f} % rarer."
-    assert trial.limits == ""
-    seen = headline("cox", terms, report, about="therapy")
-    assert seen.sentence == f"At any time, relapse was {rarer:.0f} % rarer with therapy."
-    assert seen.limits == "Therapy was not given by lot: this does not prove that it is the cause."
+    said = answer("cox", plan={"about": "therapy"}, time="days", columns=["therapy", "age"], v=version)
 
-
-def test_no_difference_is_told_that_the_interval_does_not_show():
-    terms, report = answer("cox", time="days", columns=("therapy", "age", "drugs"))
-    pool = hazards("therapy", "age", "drugs")
-    low, high = np.exp(pool.conf_int()[2])
-    shown = 100 * (1 - np.exp(-(1.959964 + 0.841621) * pool.bse[2] / np.sqrt(2)))
-
-    assert low < 1 < high
-    told = headline("cox", terms, report, about="drugs", trial=True)
-    assert told.sentence == (
-        f"No difference in relapse can be told with drugs: between {100 * (1 - low):.0f} % rarer and "
-        f"{100 * (high - 1):.1f} % more frequent. With twice as many people, one of {shown:.0f} % would show in 4 of 5 "
-        "cases."
+    if said.shows_ratio:
+        assert said.sentence == "Relapse tended to occur later with therapy (p < 0.001)."
+        assert f"Hazard ratio {ratio:.2f} (95% interval {low:.2f} to {high:.2f}; the other way round " in said.numbers
+    else:  # only version 3 tests it, and lifelines agrees that the hazards are not proportional
+        assert version == 3
+        assert said.sentence.startswith("The association between therapy and the risk of relapse changes over time")
+    assert said.cautions[0] == (
+        "Therapy was not randomised. The result is adjusted only for age and organisation; other differences may "
+        "explain it."
     )
-    assert "because" not in told.sentence
-    assert "makes" not in told.sentence
 
 
-def test_of_several_columns_those_are_counted_that_go_along():
-    names = ("therapy", "age", "drugs", "symptom")
-    terms, report = answer("cox", time="days", columns=names)
-    p = dict(zip(names, hazards(*names).pvalues, strict=True))
+def test_no_difference_is_claimed_that_the_interval_does_not_show():
+    pool = hazards("therapy", "age", "drugs")
 
-    assert [name for name in sorted(p, key=p.get) if p[name] < 0.05] == ["therapy", "symptom", "age"]
-    told = headline("cox", terms, report)
-    assert told.sentence == "Three of four columns go along with relapse, therapy most clearly."
+    said = answer("cox", plan={"about": "drugs"}, time="days", columns=["therapy", "age", "drugs"], v=2)
 
-
-def test_levels_of_a_category_are_judged_together():
-    terms, report = answer("cox", time="days", columns=("arm",))
-    people, _ = patients()
-    arms = pd.get_dummies(people.arm).drop(columns=0).astype(float)
-    largest = min(hazards_of(arms).params)
-
-    told = headline("cox", terms, report, about="arm", trial=True)
-    assert told.sentence == f"Arm 1 instead of 0 makes relapse {100 * (1 - np.exp(largest)):.0f} % rarer."
+    assert said.sentence == (
+        f"The data do not show a difference in the risk of relapse by drugs (p = {pool.pvalues[2]:.3f})."
+    )
+    assert not said.claims
 
 
-def hazards_of(columns):
-    people, sites = patients()
-    return statsmodels.PHReg(people.days, columns, people.relapse, strata=sites, ties="efron").fit()
+@pytest.mark.parametrize("version", [None, 3])
+def test_of_several_columns_those_are_named_that_remain_after_holms_correction(version):
+    from statsmodels.stats.multitest import multipletests
+
+    names = ["therapy", "age", "drugs", "symptom"]
+    p = hazards(*names).pvalues
+    remain = multipletests(p, method="holm")[0]
+
+    said = answer("cox", time="days", columns=names, v=version)
+
+    assert set(said.associated) == {name for name, remains in zip(names, remain, strict=True) if remains}
+    assert said.sentence == "Of four columns, three are associated with relapse: therapy, symptom and age."
+
+
+@pytest.mark.parametrize("version", [None, 2])
+def test_levels_of_a_category_are_judged_together(version):
+    said = answer("cox", plan={"about": "arm", "trial": True}, time="days", columns=["arm"], v=version)
+
+    assert said.sentence == "The risk of relapse differs by arm (p < 0.001)."
 
 
 def levels():
@@ -118,29 +129,35 @@ def levels():
     return pd.get_dummies(patients()[1]).astype(float)
 
 
-def test_of_a_logistic_regression_the_odds_are_told():
-    terms, report = answer("logistic", columns=("therapy", "symptom"))
+def test_odds_stand_among_the_numbers_and_never_in_the_sentence():
     people, _ = patients()
     design = np.column_stack([people[["therapy", "symptom"]], levels()]).astype(float)
     pool = statsmodels.GLM(people.relapse, design, statsmodels.families.Binomial()).fit()
 
-    told = headline("logistic", terms, report, about="symptom")
-    assert told.sentence == f"The odds of relapse were {np.exp(pool.params[1]):.1f} times as high with symptom."
+    said = answer("logistic", plan={"about": "symptom"}, columns=["therapy", "symptom"], v=3)
+
+    assert said.sentence == "The risk of relapse was higher with symptom (p < 0.001)."
+    assert f"Odds ratio {np.exp(pool.params[1]):.2f} (95% interval" in said.numbers
 
 
-def test_of_a_number_the_difference_is_told_in_its_unit():
-    terms, report = answer("linear", "cells", columns=("therapy", "age"))
+def test_an_earlier_trial_names_no_cause_because_it_did_not_count_who_was_excluded():
+    said = answer("logistic", plan={"about": "therapy", "trial": True}, columns=["therapy"], v=3)
+
+    assert said.sentence == "The risk of relapse was lower with therapy (p < 0.001)."
+    assert "did not count how many people were excluded" in said.limits
+
+
+def test_of_a_number_the_difference_is_given_per_unit():
     people, _ = patients()
     pool = statsmodels.OLS(people.cells, np.column_stack([people[["therapy", "age"]], levels()]).astype(float)).fit()
 
-    told = headline("linear", terms, report, about="therapy", trial=True)
-    assert told.sentence == f"Therapy makes cells {pool.params[0]:.1f} higher."
-    older = headline("linear", terms, report, about="age").sentence
-    assert older == f"Cells was {-pool.params[1]:.2f} lower for each year more of age."
+    said = answer("linear", "cells", plan={"about": "age"}, columns=["therapy", "age"], v=3)
+
+    assert said.sentence.startswith("The mean of cells was lower with a higher age")
+    assert f"Difference per year: {pool.params[1]:.2f} (95% interval" in said.numbers
 
 
-def test_curves_tell_how_many_of_100_had_no_event():
-    terms, report = answer("survival", time="days", by="therapy", step=1)
+def test_pooled_curves_say_how_many_in_100_had_no_event_and_that_they_are_pooled():
     people, _ = patients()
     curves = [
         statsmodels.SurvfuncRight(group.days, group.relapse)
@@ -149,23 +166,24 @@ def test_curves_tell_how_many_of_100_had_no_event():
     after = 3 * 365.25
     left = [100 * curve.surv_prob[np.searchsorted(curve.surv_times, after, "right") - 1] for curve in curves]
 
-    told = headline("survival", terms, report)
-    assert told.sentence == "How soon relapse came differed by therapy."
-    assert told.people == (
-        f"After three years, {left[0]:.0f} of 100 with therapy and {left[1]:.0f} of 100 without therapy had no relapse."
+    said = answer("survival", time="days", by="therapy", step=1)
+
+    assert said.sentence == "The risk of relapse differs by therapy (p < 0.001)."
+    assert said.people == (
+        f"After three years, {left[0]:.0f} in 100 with therapy and {left[1]:.0f} in 100 without therapy had no relapse."
     )
-    assert headline("survival", terms, report, trial=True).sentence == "Therapy changes how soon relapse comes."
+    assert "The result is not adjusted for anything" in said.limits
+    assert "The curves pool all organisations" in said.limits
 
 
 def test_a_life_table_tells_the_same_at_a_round_time():
     people, _ = patients()
-    terms, report = answer("survival", time="days", by="therapy")
     groups = [people[people.therapy == therapy] for therapy in (1, 0)]
     curves = [lifelines.KaplanMeierFitter().fit(group.days, group.relapse) for group in groups]
     left = [100 * float(curve.predict(2 * 365.25)) for curve in curves]
     told = re.fullmatch(
-        r"After two years, (\d+) of 100 with therapy and (\d+) of 100 without therapy had no relapse.",
-        headline("survival", terms, report).people,
+        r"After two years, (\d+) in 100 with therapy and (\d+) in 100 without therapy had no relapse.",
+        answer("survival", time="days", by="therapy", v=3).people,
     )
     assert [float(number) for number in told.groups()] == pytest.approx(left, abs=1)
 
@@ -173,34 +191,32 @@ def test_a_life_table_tells_the_same_at_a_round_time():
 @pytest.mark.parametrize(
     ("unit", "last", "said", "time"),
     [
-        ("days", 187, "After six months", 182.625),
-        ("days", 40, "After one month", 30.4375),
-        ("days", 29, "After 20 days", 20),
-        ("weeks", 52, "After eleven months", 52.18 * 11 / 12),
-        ("months", 25, "After two years", 24),
-        ("km", 187, "After 100 km", 100),
+        ("days", 187, "six months", 182.625),
+        ("days", 40, "one month", 30.4375),
+        ("days", 29, "20 days", 20),
+        ("weeks", 52, "eleven months", 52.18 * 11 / 12),
+        ("months", 25, "two years", 24),
+        ("km", 187, "100 km", 100),
     ],
 )
 def test_a_time_is_told_as_people_say_it(unit, last, said, time):
-    told, beginning = _time([[{"time": float(last), "at_risk": 20}]], unit)
-    assert (pytest.approx(told), beginning) == (time, said)
+    latest = latest_time([[{"time": float(last), "at_risk": 20}]], unit)
+    assert (latest.value, duration(latest)) == (pytest.approx(time), said)
 
 
 def test_one_curve_is_told_without_the_table():
-    terms, report = answer("survival", time="days")
-    told = headline("survival", terms, report)
-    assert told.sentence == "After two years, 83 of 100 had no relapse."
-    assert told.numbers == "2,139 records of 3 organisations, 521 yes."
+    said = answer("survival", time="days", v=3)
+    assert said.sentence == "After two years, 83 in 100 had no relapse."
+    assert said.numbers.startswith("2,139 records of 3 organisations, 521 yes")
 
 
 def test_a_description_begins_with_what_was_asked_about():
-    terms, report = answer("summary")
     people, _ = patients()
     relapsed, treated = (100 * people[name].mean() for name in ("relapse", "therapy"))
 
-    told = headline("summary", terms, report).sentence
-    assert told.startswith(f"Of 2,139 records, {relapsed:.0f} of 100 have relapse, the mean days is ")
-    assert told.endswith(f" days and {treated:.0f} of 100 have therapy.")
+    said = answer("summary").sentence
+    assert said.startswith(f"Of 2,139 records, {relapsed:.0f} in 100 have relapse, the mean of days is ")
+    assert said.endswith(f" days and {treated:.0f} in 100 have therapy.")
 
 
 def told_of(accuracy, examples):
@@ -210,25 +226,14 @@ def told_of(accuracy, examples):
     terms = Terms(schema(f"{columns}target: relapse\n"), counts, "data")
     metrics = {"accuracy": accuracy * 10**4, "loss": 500_000, "num_examples": examples * 10**6}
     result = outcome("binary_crossentropy", terms.to_text(), {1: metrics})
-    return headline("keras", terms, outcome=result).sentence
+    return prediction_headline(terms, result).sentence
 
 
 def test_a_prediction_stands_beside_always_giving_the_same_answer():
-    both = "Of 100 records the model is right about {}, and always saying “no” about 74."
+    both = "The model is right for {} in 100 records; always saying “no” is right for 74."
 
-    assert told_of(76, 250) == both.format(76) + " No difference can be told."
+    assert told_of(76, 250) == both.format(76) + " The data do not show a difference."
     assert told_of(90, 250) == both.format(90)
-
-
-def test_there_is_no_answer_before_the_first_result():
-    people, sites = patients()
-    tables = tables_of([people[sites == site] for site in range(3)], schema(SCHEMA % "relapse"))
-    terms = told_in_threes(tables)
-    study = new_study("cox", {"organisations": 3, "time": "days"}, terms)
-    model, _ = run(study, tables, lambda _: True)
-
-    assert headline("cox", terms, study.report(model)) is None
-    assert headline("cox", terms) is None
 
 
 def test_model_and_simplest_guess_are_judged_on_the_same_records_where_all_have_added_them_up():
@@ -236,10 +241,11 @@ def test_model_and_simplest_guess_are_judged_on_the_same_records_where_all_have_
     result = outcome("binary_crossentropy", terms.to_text(), {1: {"accuracy": 800_000, "loss": 400_000}})
     facts = {"records": 1000.0, "right_common": 760.0, "right_guess": 740.0}
     worth = Report("1,000 held-out records of 3 organisations: 18 % smaller.", (), (), ({"model": "common"},), facts)
-    told = headline("keras", terms, outcome=result, worth=worth)
+    told = prediction_headline(terms, result, worth)
 
     assert told.sentence == (
-        "Of 100 records the model is right about 76, and always saying “no” about 74. No difference can be told."
+        "The model is right for 76 in 100 records; always saying “no” is right for 74. The data do not show a "
+        "difference."
     )
     assert told.people == worth.title
-    assert told.numbers == "Measured on 1,000 records of which nobody's model has learnt."
+    assert told.numbers == "Measured on 1,000 held-out records."

@@ -89,9 +89,7 @@ def test_who_approves_the_counting_reads_what_leaves_for_the_answer(file):
 def test_a_plan_says_what_leaves_a_house(file):
     told = planned(counted(read_task_file(file()))[0])
 
-    assert (
-        "no record leaves its house. What leaves are sums over all records there, such as how many had relapse" in told
-    )
+    assert "no record leaves its organisation, only totals over its records, such as how many had relapse" in told
 
 
 def test_the_task_that_was_planned_is_taken(file):

@@ -41,7 +41,7 @@ def read(pages, path):
 def test_the_answer_says_it_of_100_people_and_draws_a_curve_for_each_group(pages):
     text = read(pages, "/tasks/sooner")
 
-    assert re.search(r"At time \d+, \d+ of 100 with stage I, \d+ of 100 with stage II and \d+ of 100 with", text)
+    assert re.search(r"time of \d+, \d+ in 100 with stage I, \d+ in 100 with stage II and \d+ in 100 with", text)
     assert "had no diabetes." in text
     assert pages.get("/tasks/sooner").text.count('class="band ') == 3
 
@@ -58,7 +58,7 @@ def test_the_notes_below_the_curves_call_the_event_as_people_do(pages):
 @pytest.mark.parametrize("path", ["/tasks/sooner/report", "/tasks/sooner/report.html"])
 def test_the_closing_report_has_the_curves_too(pages, path):
     assert pages.get(path).text.count('class="band ') == 3
-    assert re.search(r"\d+ of 100 with stage I, .* had no diabetes\.", read(pages, path))
+    assert re.search(r"\d+ in 100 with stage I, .* had no diabetes\.", read(pages, path))
 
 
 def test_a_reviewer_is_told_where_the_sums_of_the_curves_are(pages):

@@ -54,9 +54,7 @@ def test_the_file_brings_a_policy_that_lets_it_load_and_send_nothing(pages):
 
 
 def test_a_cox_model_has_no_calculator_and_the_page_says_why(pages):
-    assert "has no common baseline from which somebody's own risk would follow" in read(
-        pages, "/tasks/sooner/calculator"
-    )
+    assert "it does not predict a person's own outcome" in read(pages, "/tasks/sooner/calculator")
     assert pages.get("/tasks/sooner/calculator.html").status >= 400
     assert 'href="/tasks/sooner/calculator"' not in pages.get("/tasks/sooner").text  # nobody is sent there
     assert 'href="/tasks/risk/calculator"' in pages.get("/tasks/risk").text

@@ -277,7 +277,7 @@ def test_a_task_begins_with_its_result(hospitals):
     text = read(hospitals, "/tasks/heart")
 
     assert "Predicts death from age, sex, systolic pressure and diabetes." in text
-    assert "Of 100 records the model is right about 86, and always saying “no” about 71." in text
+    assert "The model is right for 86 in 100 records; always saying “no” is right for 71." in text
     assert "On the records of Lakeview Medical Centre the newest model is worse than the first one was." in text
     assert text.index("right about 86") < text.index("fabric-fl models predict heart") < text.index("Round 39")
 

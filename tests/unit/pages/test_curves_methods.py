@@ -12,16 +12,18 @@ from served_pages import ATTRIBUTES, ServedPages
 from fabric_fl.blobs import BlobStore
 from hlf.devnet.identity import Organization
 
-INTERVALS = "with Greenwood's 95 % intervals on the log-log scale"
+POOLED = "curves of the pooled records were computed over “days”"
+INTERVALS = "with Greenwood's 95% intervals on the log-log scale."
+TESTED = "The groups of stage were compared with the log-rank test"
 TOLD = {
     "groups": (
-        {"by": "stage"},
-        f"Life-table (actuarial) curves {INTERVALS}, and the log-rank test with a stratum for each organisation, over",
+        {"by": "stage", "v": 3},
+        f"Life-table (actuarial) {POOLED}, {INTERVALS} {TESTED}, stratified by organisation.",
     ),
-    "all": ({}, f"Life-table (actuarial) curves {INTERVALS}, over"),
-    "days": ({"by": "stage", "step": 1}, f"Kaplan-Meier curves {INTERVALS}, and the log-rank test, over"),
-    "months": ({"step": 30}, f"Kaplan-Meier curves in steps of 30 (days) {INTERVALS}, over"),
-    "first": ({"by": "stage", "first": True}, f"Kaplan-Meier curves {INTERVALS}, and the log-rank test, over"),
+    "all": ({"v": 3}, f"Life-table (actuarial) {POOLED}, {INTERVALS}"),
+    "days": ({"by": "stage", "step": 1}, f"Kaplan-Meier {POOLED}, {INTERVALS} {TESTED}."),
+    "months": ({"step": 30}, f"Kaplan-Meier {POOLED} in steps of 30, {INTERVALS}"),
+    "first": ({"by": "stage", "first": True}, f"Kaplan-Meier {POOLED}, {INTERVALS} {TESTED}."),
 }
 
 
@@ -40,4 +42,4 @@ def pages(tmp_path_factory):
 def test_the_closing_report_says_which_curves_were_drawn_and_what_was_tested(pages, name):
     text = re.sub(r"\s+", " ", unescape(re.sub(r"<[^>]+>", " ", pages.get(f"/tasks/{name}/report").text)))
 
-    assert f"Methods, to be quoted {TOLD[name][1]} the records of three organisations" in text
+    assert f"Methods, to be quoted {TOLD[name][1]} The results of three organisations" in text

@@ -44,13 +44,11 @@ def test_a_reader_of_the_ledger_writes_all_that_a_journal_asks_for(release, tmp_
     }
     assert re.search(r">prio</th>\s*<td[^>]*>1\.\d+ \(1\.\d+ to 1\.\d+\)</td>", page)
     assert re.search(r">records of 3 organisations</th>\s*<td[^>]*>432</td>", page)
-    assert "Logistic regression with a level for each organisation, over the records of three organisations" in page
+    assert "Logistic regression with a separate intercept for each organisation related arrest to fin, age" in page
     assert "organisations recomputed each round (model SHA-256 " in page
-    assert "is not proven." in page
+    assert "Nothing proves that each organisation sent what its records give." in page
     assert "No earlier study has read these organisations' tables." in page  # counting is none
     assert "Org1MSP, Org2MSP and Org3MSP analysed their records together" in page
-    assert "Each result is at equal values of the others: fin, age and prio." in page
-    assert "No record was left out for lack of a value." in page
     rows = list(csv.DictReader(io.StringIO(files["ratios.csv"].removeprefix("\ufeff"))))
     assert {"coefficient", "standard_error", "crude", "organisations_p"} <= rows[1].keys()
     for name, text in files.items():

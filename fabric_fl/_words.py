@@ -1,0 +1,22 @@
+"""Lists, capitals and small numbers in sentences."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+_WORDS = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten", "eleven", "twelve")
+
+
+def listed(names: Sequence[str]) -> str:
+    """Return names as people list them: "heart, lungs and skin"."""
+    return " and ".join(filter(None, (", ".join(names[:-1]), names[-1])))
+
+
+def capitalised(text: str) -> str:
+    """Return a text that begins with a capital; names in it stay as they are."""
+    return text[:1].upper() + text[1:]
+
+
+def in_words(number: int) -> str:
+    """Return a number as people write it in a sentence: small ones as words."""
+    return _WORDS[number] if number < len(_WORDS) else str(number)

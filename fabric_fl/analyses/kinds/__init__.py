@@ -1,0 +1,1 @@
+"""The `Analysis` of each kind, and the sentences that several kinds share."""

@@ -1,0 +1,248 @@
+"""Linear, logistic, Poisson and Cox regression."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import cached_property
+from typing import Any, ClassVar
+
+from fabric_fl._words import capitalised, listed
+from fabric_fl.analyses import families
+from fabric_fl.analyses.analysis import Context, Headline, Picture
+from fabric_fl.analyses.calculator import Calculator, calculator_of
+from fabric_fl.analyses.findings import Findings
+from fabric_fl.analyses.first import regression as first
+from fabric_fl.analyses.kinds.comparing import Comparing
+from fabric_fl.analyses.kinds.pooled import is_pooled, pooled_risks, pooled_warning
+from fabric_fl.analyses.kinds.sentences import duration, names
+from fabric_fl.analyses.kinds.table import findings_in
+from fabric_fl.analyses.report import Report, counted
+from fabric_fl.analyses.study import Model, Study
+from fabric_fl.data.schema import Number
+from fabric_fl.data.spoken import spoken
+
+EXACT_TOTALS = (
+    "With few organisations, the combined totals are precise enough to work out each organisation's number of people, "
+    "of outcomes, and of people in each category."
+)
+
+
+class Regression(Comparing):
+    """What all regressions have in common.
+
+    Attributes:
+        name: What a paper calls it.
+        study: What computes its tasks that have a version.
+        sandwich: The name of its robust standard errors.
+    """
+
+    name: ClassVar[str]
+    study: ClassVar[type[Study]]
+    sandwich: ClassVar[str] = "HC0"
+    has_calculator: ClassVar[bool] = True
+
+    @classmethod
+    def computed_by(cls, fields: Mapping[str, Any] | None) -> type[Study]:
+        return first.Regression if fields is not None and fields.get("v") is None else cls.study
+
+    @cached_property
+    def _terms(self) -> list[list[str]]:
+        """Return the terms of the model, each with its one or two columns."""
+        known = [column.name for column in self.terms.schema.features if column.name != self.fields.get("time")]
+        return [[name] if name in known else name.split(":") for name in self.fields.get("columns") or known]
+
+    @property
+    def columns(self) -> Sequence[str]:
+        return list(dict.fromkeys(name for term in self._terms for name in term))
+
+    @property
+    def adjusts_for_organisation(self) -> bool:
+        return "v" in self.fields and not self.fields.get("level")
+
+    def findings(self, report: Report) -> Findings:
+        if report.findings is not None:
+            return report.findings
+        in_table = findings_in(report, self.kind, self.columns, self.plan.about)
+        return replace(in_table, is_robust=bool(self.fields.get("robust")))
+
+    def planned(self) -> str:
+        subject = f"the time until {self.outcome}" if self.is_timed else self.measure.subject()
+        if self.plan.predicts:
+            return f"a model predicts {subject} from {names(self.columns)}"
+        if not self.plan.about:
+            return f"the result shows how each column is associated with {subject}, adjusted for all others"
+        others = [name for name in self.columns if name != self.plan.about]
+        return f"{subject} is compared by {spoken(self.plan.about)}" + (
+            f", adjusted for {names(others)}" if others else ""
+        )
+
+    def answer(self, report: Report, context: Context) -> Headline:
+        if not self.fields.get("penalty") or self.plan.predicts:
+            return super().answer(report, context)
+        shrunk = (
+            f"Its {self.effect}s are shrunk towards {self.is_ratio:d}, so they support no conclusion about a column."
+        )
+        return Headline(f"This model predicts {self.outcome}.", shrunk, self.title(report), shows_ratio=False)
+
+    def picture(self, report: Report) -> Picture:
+        findings = self.findings(report)
+        if self.plan.predicts and self.has_calculator:
+            return Picture.CALCULATOR
+        if findings.curves is not None:
+            return Picture.CURVES
+        if self.is_risk and findings.comparison is not None:
+            return Picture.DOTS
+        return Picture.FOREST if report.picture else Picture.TABLE
+
+    def methods(self, report: Report) -> Iterator[str]:
+        findings = self.findings(report)
+        used = [column.name for column in findings.columns if column.has_estimate]
+        yield f"{self.name} {self._intercepts} related {self.outcome} to {names(used or self.columns)}."
+        yield from self._model()
+        yield self._errors(findings)
+        if self.fields.get("penalty"):
+            shrunk = f"shrunk towards {self.is_ratio:d} (ridge, {self.fields['penalty']:g})"
+            yield f"{capitalised(self.effect)}s are {shrunk}, so they have no intervals or p-values."
+        if alike := [each.name for each in findings.columns if any(effect.same_outcome for effect in each.effects)]:
+            yield f"A log-F(1,1) prior was used, because everyone in a group of {names(alike)} had the same outcome."
+        yield from self._standardised(findings)
+        yield from self._tests(findings)
+
+    @property
+    def _intercepts(self) -> str:
+        separate = "with a separate intercept for each organisation"
+        return separate if self.adjusts_for_organisation else "with one common intercept"
+
+    def _model(self) -> Iterator[str]:
+        products = [term for term in self._terms if len(term) == 2]
+        if squares := [first for first, second in products if first == second]:
+            yield f"The model has the square of {names(squares)}."
+        if pairs := [f"{spoken(first)} with {spoken(second)}" for first, second in products if first != second]:
+            yield f"The model has the planned interaction of {listed(pairs)}."
+        if within := self.fields.get("within"):
+            yield f"Results are given for each subgroup of {spoken(within)}, as planned."
+        if references := self.fields.get("reference"):
+            yield f"The reference is {listed([f'“{level}” for {spoken(name)}' for name, level in references.items()])}."
+
+    def _errors(self, findings: Findings) -> str:
+        if not findings.is_robust:
+            return "Standard errors are model-based."
+        if findings.people is None:
+            clustered = "" if self.terms.schema.group is None or "v" not in self.fields else " and clustered by patient"
+        else:
+            clustered = f" and clustered by patient ({findings.people:,} patients with {findings.records:,} records)"
+            clustered *= findings.people < findings.records
+        return f"Standard errors are robust ({self.sandwich}){clustered}."
+
+    def _standardised(self, findings: Findings) -> Iterator[str]:
+        comparison = findings.comparison
+        if comparison is None:
+            return
+        what = "Risks" if self.is_risk else "Means"
+        if comparison.time:
+            what += f" within {duration(comparison.time)}"
+        if findings.curves is not None and not findings.curves.is_adjusted:
+            yield f"{what} are from the Kaplan-Meier curves of each organisation, weighted by its people."
+        else:
+            delta = "; intervals use the delta method" * self.is_ratio
+            yield f"{what} are standardised to {comparison.people:,} people{delta}."
+
+    def _tests(self, findings: Findings) -> Iterator[str]:
+        tested = [column for column in findings.columns if column.p is not None]
+        if tested:
+            yield "Tests are two-sided Wald tests, and intervals are 95% confidence intervals."
+        if tested and not findings.about:
+            yield f"A joint test came first, then Holm's correction for {counted(len(tested), 'column')}."
+        if any(column.organisations_p is not None for column in tested):
+            yield "Cochran's Q tested whether the organisations' results differ."
+        if any(column.hazards_p is not None for column in tested):
+            yield "Proportional hazards were checked with the score test against time."
+        if "v" in self.fields:
+            least = self.terms.schema.least
+            yield (
+                f"A group was compared only if it had {2 * least} people, with {(least + 1) // 2} at each of three "
+                f"organisations or {least} at each of two."
+            )
+
+    def limits(self, report: Report) -> Iterator[str]:
+        if unused := [column.name for column in self.findings(report).columns if not column.has_estimate]:
+            yield f"The results are not adjusted for {names(unused)}; the table says why."
+        if not self.adjusts_for_organisation and self.terms.crossing is None:
+            yield "All organisations share one intercept, so differences between them can confound the result."
+        yield from super().limits(report)
+
+    def reveals(self) -> Sequence[str]:
+        return (EXACT_TOTALS,)
+
+    def calculator(self, model: Model) -> Calculator:
+        if not self.has_calculator:
+            return super().calculator(model)
+        return calculator_of(self.computed_by(self.fields)(self.kind, self.fields, self.terms), model)
+
+
+class Linear(Regression):
+    """Compares the means of a number."""
+
+    name, effect, sandwich = "Linear regression", "difference", "HC1"
+    study = families.Linear
+    is_ratio = False
+
+    @property
+    def unit(self) -> str:
+        return (self.target.unit or "") if isinstance(self.target, Number) else ""
+
+
+class Logistic(Regression):
+    """Compares the risks of a yes-or-no outcome."""
+
+    name, effect = "Logistic regression", "odds ratio"
+    study = families.Logistic
+    is_risk = True
+
+
+class Poisson(Regression):
+    """Compares the means of a count."""
+
+    name, effect = "Poisson regression", "rate ratio"
+    study = families.Poisson
+
+    @property
+    def unit(self) -> str:
+        if self.time is None:
+            return ""
+        return f"per {self.time.unit.removesuffix('s')}" if self.time.unit else f"per unit of {spoken(self.time.name)}"
+
+    def _model(self) -> Iterator[str]:
+        if self.time is not None:
+            yield f"The logarithm of the time of observation, “{self.time.name}”, was the offset."
+        yield from super()._model()
+
+
+class Cox(Regression):
+    """Compares the times until an event."""
+
+    name, effect, sandwich = "Cox regression", "hazard ratio", "Lin and Wei"
+    study = families.Cox
+    is_risk = is_timed = True
+    has_calculator = False
+
+    @property
+    def adjusts_for_organisation(self) -> bool:
+        return True
+
+    @property
+    def _intercepts(self) -> str:
+        return "with a separate baseline hazard for each organisation"
+
+    def _model(self) -> Iterator[str]:
+        yield f"The time is “{self.fields.get('time')}”, and ties were handled by Efron's method."
+        yield from super()._model()
+
+    def answer(self, report: Report, context: Context) -> Headline:
+        headline, curves = super().answer(report, context), context.curves
+        if self.findings(report).curves or curves is None or not curves.records or not is_pooled(curves):
+            return headline
+        # An earlier version has no risks of its own, only the pooled curves of a second task.
+        people = f"{headline.people} {pooled_risks(self.terms, curves)}".strip()
+        return replace(headline, people=people, cautions=(*headline.cautions, *pooled_warning(curves)))

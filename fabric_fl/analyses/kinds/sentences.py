@@ -1,0 +1,176 @@
+"""Parts of sentences: groups, p-values, ratios, and risks and means that are rounded so that they fit together."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import Self
+
+from fabric_fl._words import capitalised, in_words, listed
+from fabric_fl.analyses.findings import Comparison, Estimate, Group, Time
+from fabric_fl.data.schema import Column, Number, YesNo
+from fabric_fl.data.spoken import spoken
+
+COUNTED_TWICE = "A person who is in the records of two organisations is counted twice."
+_BASES = (100, 1_000, 10_000, 100_000)
+_MOST_DECIMALS = 8
+
+
+def no_cause(outcome: str) -> str:
+    """Return the warning that belongs to every list of associated columns."""
+    return f"A column that is associated with {outcome} need not be its cause."
+
+
+def names(columns: Iterable[str]) -> str:
+    """Return columns as a sentence lists them."""
+    return listed([spoken(column) for column in columns])
+
+
+def p_text(p: float) -> str:
+    """Return a p-value; near 0.05 with four decimals, so that readers see on which side it is."""
+    return "p < 0.001" if p < 0.001 else f"p = {p:.{4 if 0.045 <= p < 0.055 else 3 if p < 0.1 else 2}f}"
+
+
+def with_level(column: Column, level: str) -> str:
+    """Return who has a level, such as "without therapy" or "with stage 2"."""
+    name = spoken(column.name)
+    if isinstance(column, YesNo) and level in ("yes", "no"):
+        return f"with {name}" if level == "yes" else f"without {name}"
+    return f"with {name} {level}"
+
+
+def who(column: Column, group: Group) -> str:
+    """Return who is in a group, such as "with therapy" or "with age 70 years"."""
+    if not isinstance(column, Number) or group.number is None:
+        return with_level(column, group.level)
+    return f"with {spoken(column.name)} {group.number:,.{column.decimals}f} {column.unit or ''}".rstrip()
+
+
+def duration(time: Time) -> str:
+    """Return a time as people say it, such as "three years"."""
+    if not time.unit:
+        return f"a time of {time.count:g}"
+    count = in_words(int(time.count)) if time.count == int(time.count) else f"{time.count:g}"
+    return f"{count} {time.unit.removesuffix('s') if time.count == 1 else time.unit}"
+
+
+def excludes_zero(estimate: Estimate) -> bool:
+    """Return whether an estimate has an interval that lies on one side of 0."""
+    return estimate.low is not None and estimate.high is not None and (estimate.low > 0 or estimate.high < 0)
+
+
+def both_ways(name: str, ratio: Estimate) -> str:
+    """Return a ratio with its interval, and the same with the two groups exchanged; "" if it has no interval."""
+    value, low, high = ratio.value, ratio.low, ratio.high
+    if not (value and low and high):
+        return ""
+    least = next((places for places in range(2, _MOST_DECIMALS) if high - low >= 3 * 10.0**-places), 2)
+
+    def shown(number: float) -> str:
+        return f"{number:,.{0 if number >= 100 else max(least, _decimals(number, 2))}f}"
+
+    interval, inverse = f"{shown(low)} to {shown(high)}", f"{shown(1 / value)}, {shown(1 / high)} to {shown(1 / low)}"
+    return f"{capitalised(name)} {shown(value)} (95% interval {interval}; the other way round {inverse})"
+
+
+@dataclass(frozen=True)
+class Scale:
+    """How the numbers of one sentence are rounded and named.
+
+    Attributes:
+        base: Risks are given per so many people; 0 for means.
+        decimals: The decimals of means.
+        unit: What follows a mean, with a space before it.
+        less: The word for a difference below 0.
+        more: The word for one above 0.
+    """
+
+    base: int = 0
+    decimals: int = 0
+    unit: str = ""
+    less: str = "less"
+    more: str = "more"
+
+    @classmethod
+    def of_risks(cls, risks: Sequence[float], difference: Estimate | None = None, *, is_shown: bool = False) -> Self:
+        """Return the smallest base at which each risk is at least 5 and no end of a clear interval is 0.
+
+        Args:
+            risks: Those that stand side by side.
+            difference: The difference of the two, if its interval is shown.
+            is_shown: Whether the difference itself is shown. The base is then ten times as large if only that makes it
+                the difference of the rounded risks.
+        """
+        smallest, end = min((risk for risk in risks if risk > 0), default=1.0), _nearer_end(difference)
+        suitable = [base for base in _BASES if round(base * smallest) >= 5 and (not end or round(base * end))]
+        if not suitable:
+            return cls(base=_BASES[-1] if end or max(risks) < 0.001 else 1_000, less="fewer")
+        if difference is not None and is_shown:
+            exact, (first, second) = difference.value, risks
+            fitting = [
+                base for base in suitable[:2] if round(base * second) - round(base * first) == round(base * exact)
+            ]
+            suitable = fitting or suitable
+        return cls(base=suitable[0], less="fewer")
+
+    @classmethod
+    def of_means(
+        cls, means: Sequence[Estimate], difference: Estimate | None, unit: str, words: Sequence[str] = ("less", "more")
+    ) -> Self:
+        """Return as many decimals as the uncertainty justifies, and enough that no end of a clear interval is 0."""
+        widths = [each.high - each.low for each in (difference, *means) if each and each.high and each.low is not None]
+        width = next(filter(None, widths), max(abs(mean.value) for mean in means) / 10 or 1.0)
+        decimals, end = _decimals(width / 4, 1), _nearer_end(difference)
+        while end and not round(end, decimals) and decimals < _MOST_DECIMALS:
+            decimals += 1
+        return cls(0, decimals, f" {unit}" if unit else "", *words)
+
+    def value(self, number: float) -> str:
+        """Return a risk or a mean: "9 in 100", "5.2 kg"."""
+        if not self.base:
+            return f"{self._rounded(number) + 0.0:,.{self.decimals}f}{self.unit}"
+        return f"{self.digits(number) if self._rounded(number) else 'fewer than 1'} in {self.base:,}"
+
+    def digits(self, number: float) -> str:
+        """Return the size of a number without its sign, unit or base."""
+        return f"{abs(self._rounded(number)):,.{self.decimals}f}"
+
+    def change(self, number: float) -> str:
+        """Return a difference: "8 fewer", "3.3 kg more", "no difference"."""
+        if not self._rounded(number):
+            return "no difference"
+        return f"{self.digits(number)}{self.unit} {self.less if number < 0 else self.more}"
+
+    def gap(self, comparison: Comparison) -> str:
+        """Return the difference between two groups as they are shown, so that readers can check it."""
+        first, second = (self._rounded(group.estimate.value) for group in comparison.groups)
+        return self.change((second - first) / (self.base or 1))
+
+    def span(self, difference: Estimate) -> str:
+        """Return the interval of a difference: "3 to 14 fewer", "anything from 8 fewer to 4 more"."""
+        low, high = difference.low or 0.0, difference.high or 0.0
+        if self._rounded(low) * self._rounded(high) <= 0:
+            return f"anything from {self.change(low)} to {self.change(high)}"
+        near, far = sorted((low, high), key=abs)
+        return f"{self.digits(near)} to {self.change(far)}"
+
+    def groups(self, column: Column, comparison: Comparison, between: str = ", ") -> str:
+        """Return each group's risk or mean. Of two levels, the reference comes last."""
+        groups = comparison.groups[::-1] if len(comparison.groups) == 2 else comparison.groups
+        return between.join(f"{self.value(group.estimate.value)} {who(column, group)}" for group in groups)
+
+    def _rounded(self, number: float) -> float:
+        return round(number * (self.base or 1), self.decimals)
+
+
+def _nearer_end(difference: Estimate | None) -> float:
+    """Return how close an interval that excludes 0 comes to it; 0 for other intervals."""
+    if difference is None or not excludes_zero(difference):
+        return 0.0
+    return min(abs(difference.low or 0.0), abs(difference.high or 0.0))
+
+
+def _decimals(number: float, digits: int) -> int:
+    """Return how many decimals show so many significant digits of a positive number."""
+    return min(_MOST_DECIMALS, max(0, digits - 1 - math.floor(math.log10(number))))

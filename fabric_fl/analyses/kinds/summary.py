@@ -1,0 +1,95 @@
+"""Descriptions of people: all together, or by group as in a journal's Table 1."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from fabric_fl._words import listed
+from fabric_fl.analyses.analysis import Analysis, Context, Headline, Picture
+from fabric_fl.analyses.describe import Description
+from fabric_fl.analyses.first import summary as first
+from fabric_fl.analyses.groups import Groups
+from fabric_fl.analyses.kinds.sentences import COUNTED_TWICE, names
+from fabric_fl.analyses.report import Report, measured
+from fabric_fl.analyses.study import Study
+from fabric_fl.data.schema import Category, Column, Number
+from fabric_fl.data.spoken import spoken
+from fabric_fl.data.terms import Terms
+
+
+class Summary(Analysis):
+    """Means, proportions and correlations."""
+
+    is_test = False
+    companion = -1
+
+    @classmethod
+    def computed_by(cls, fields: Mapping[str, Any] | None) -> type[Study]:
+        if fields is None:
+            return Description
+        if fields.get("by") is not None:
+            return Groups
+        return first.Summary if fields.get("v") is None else Description
+
+    @classmethod
+    def new_study(cls, kind: str, fields: Mapping[str, Any], terms: Terms) -> Study:
+        return (Description if fields.get("by") is None else Groups)(kind, fields, terms)
+
+    @property
+    def _columns(self) -> str:
+        return names(self.fields["columns"]) if self.fields.get("columns") else "all columns"
+
+    def planned(self) -> str:
+        if by := self.fields.get("by"):
+            return f"the result has the means, quartiles and proportions of {self._columns}, by {spoken(by)}"
+        return f"the result has the means, proportions and correlations of {self._columns}"
+
+    def answer(self, report: Report, context: Context) -> Headline:
+        if "group" in report.records[0]:
+            return Headline(f"{report.title.rstrip('.')}.")
+        others = [column for column in self.terms.schema.columns if column is not self.target]
+        parts = [part for column in (self.target, *others) if (part := _typical(column, report))]
+        records = f"{round(report.facts['records']):,} records"
+        sentence = f"Of {records}, {listed(parts[:3])}." if parts else f"These are {records}."
+        return Headline(sentence, numbers=report.title)
+
+    def picture(self, report: Report) -> Picture:
+        return Picture.TABLE
+
+    def methods(self, report: Report) -> Iterator[str]:
+        by = self.fields.get("by")
+        if not by:
+            yield f"Means, standard deviations, proportions and Pearson's correlations describe {self._columns}."
+            return
+        yield f"Means, standard deviations, quartiles and proportions describe {self._columns}, by {spoken(by)}."
+        yield "Quartiles are estimated from counts in ranges."
+        if _is_tested(report):
+            yield "Groups were compared with Welch's test, the Kruskal-Wallis test, and Pearson's or Fisher's test."
+
+    def limits(self, report: Report) -> Iterator[str]:
+        if _is_tested(report):
+            yield "No p-value was corrected for multiple testing."
+        yield COUNTED_TWICE
+
+
+def _is_tested(report: Report) -> bool:
+    return any(record.get("p") is not None for record in report.records)
+
+
+def _typical(column: Column, report: Report) -> str:
+    """Return the mean of a number, the proportion of yes, or the most frequent level; "" if the report has none."""
+    known = {record["term"]: record for record in report.records if record["mean"] is not None}
+    if isinstance(column, Number):
+        record = known.get(column.name)
+        if record is None or record["deviation"] is None:
+            return ""
+        unit = f" {column.unit}" if column.unit else ""
+        return f"the mean of {spoken(column.name)} is {measured(record['mean'], record['deviation'] / 10)}{unit}"
+    if isinstance(column, Category):
+        levels = {f"{column.name}: {level}": level for level in column.answers}
+        shares = {name: record["mean"] for name, record in known.items() if name in levels}
+        most = max(shares, key=lambda name: shares[name], default="")
+        return f"{100 * shares[most]:.0f} in 100 have {spoken(column.name)} {levels[most]}" if most else ""
+    record = known.get(f"{column.name}: yes")
+    return "" if record is None else f"{100 * record['mean']:.0f} in 100 have {spoken(column.name)}"

@@ -1,0 +1,101 @@
+"""Survival curves, and the log-rank test of whether groups differ."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from fabric_fl._words import capitalised
+from fabric_fl.analyses import lifetable
+from fabric_fl.analyses.analysis import Context, Headline, Picture
+from fabric_fl.analyses.curves import Curves
+from fabric_fl.analyses.findings import ColumnFindings, Findings
+from fabric_fl.analyses.first import survival as first
+from fabric_fl.analyses.kinds.comparing import Comparing
+from fabric_fl.analyses.kinds.pooled import is_pooled, pooled_risks, pooled_warning
+from fabric_fl.analyses.report import Report
+from fabric_fl.analyses.study import Study
+from fabric_fl.data.spoken import spoken
+from fabric_fl.data.terms import Terms
+
+
+class Survival(Comparing):
+    """Shows how many are without an event after each time."""
+
+    is_risk = is_timed = True
+    companion = 1
+
+    @classmethod
+    def computed_by(cls, fields: Mapping[str, Any] | None) -> type[Study]:
+        if fields is not None and fields.get("v") is None:
+            return first.Survival
+        return lifetable.LifeTable if fields and fields["v"] == lifetable.VERSION else Curves
+
+    @classmethod
+    def new_study(cls, kind: str, fields: Mapping[str, Any], terms: Terms) -> Study:
+        if fields.get("v") == lifetable.VERSION or (fields.get("v") is None and fields.get("step") is None):
+            return lifetable.LifeTable(kind, {**fields, "v": lifetable.VERSION}, terms)
+        return (first.Survival if fields.get("by") is None else Curves)(kind, fields, terms)
+
+    @property
+    def columns(self) -> Sequence[str]:
+        return [self.fields["by"]] if self.fields.get("by") else []
+
+    @property
+    def adjusts_for_organisation(self) -> bool:
+        return int(self.fields.get("v", 0)) >= lifetable.VERSION
+
+    def findings(self, report: Report) -> Findings:
+        if not is_pooled(report):
+            assert report.findings is not None
+            return report.findings
+        p = report.facts.get("log_rank_p")
+        columns = () if p is None else (ColumnFindings(self.fields["by"], (), p),)
+        records, events = (round(report.facts[name]) for name in ("records", "events"))
+        about = columns[0].name if columns else ""
+        return Findings(self.kind, self.fields["organisations"], records, outcomes=events, columns=columns, about=about)
+
+    def planned(self) -> str:
+        by = f", by {spoken(self.fields['by'])}" if self.columns else ""
+        return f"survival curves show the risk of {self.outcome} up to each time{by}"
+
+    def answer(self, report: Report, context: Context) -> Headline:
+        headline, findings = super().answer(report, context), self.findings(report)
+        if findings.column is None:
+            return replace(headline, sentence=self._of_all(report, findings), people="")
+        if not is_pooled(report):
+            return headline
+        cautions = (*headline.cautions, *pooled_warning(report))
+        if self.terms.schema.group is not None:
+            cautions += ("The test counts records. If patients have several, its p-value is too small.",)
+        return replace(headline, people=pooled_risks(self.terms, report), cautions=cautions)
+
+    def _of_all(self, report: Report, findings: Findings) -> str:
+        """Return the sentence for a single curve."""
+        comparison = findings.comparison
+        if comparison is None:
+            return (is_pooled(report) and pooled_risks(self.terms, report)) or f"{report.title.rstrip('.')}."
+        risk, scale = comparison.groups[0].estimate, self.measure.scale(comparison)
+        interval = f" (95% interval: {scale.digits(risk.low or 0)} to {scale.digits(risk.high)})" if risk.high else ""
+        return f"{capitalised(self.measure.subject(comparison))} was {scale.value(risk.value)}{interval}."
+
+    def picture(self, report: Report) -> Picture:
+        return Picture.CURVES if report.picture else Picture.TABLE
+
+    def methods(self, report: Report) -> Iterator[str]:
+        time, step = self.fields["time"], self.fields.get("step", 1)
+        if not is_pooled(report):
+            yield f"The Kaplan-Meier curves of each organisation over “{time}” were weighted by its people."
+        else:
+            curves = "Life-table (actuarial)" if self.fields.get("v") == lifetable.VERSION else "Kaplan-Meier"
+            steps = "" if step == 1 else f" in steps of {step:g}"
+            yield (
+                f"{curves} curves of the pooled records were computed over “{time}”{steps}, with Greenwood's 95% "
+                "intervals on the log-log scale."
+            )
+        findings = self.findings(report)
+        if findings.column is not None:
+            test = "robust score test, clustered by patient" if findings.is_robust else "log-rank test"
+            strata = ", stratified by organisation" * self.adjusts_for_organisation
+            yield f"The groups of {spoken(findings.about)} were compared with the {test}{strata}."

@@ -1,0 +1,59 @@
+"""Boosted trees."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, ClassVar
+
+from fabric_fl.analyses.analysis import Analysis, Context, Headline, Picture
+from fabric_fl.analyses.calculator import Calculator, calculator_of
+from fabric_fl.analyses.kinds.sentences import COUNTED_TWICE, names, no_cause
+from fabric_fl.analyses.report import Report, counted
+from fabric_fl.analyses.study import Model, Study
+from fabric_fl.analyses.trees import Trees
+from fabric_fl.data.spoken import spoken
+
+
+class BoostedTrees(Analysis):
+    """Predicts the target from histograms of the other columns."""
+
+    defaults: ClassVar = {"strict": True}  # so that no difference between two totals reveals a small group
+    is_test = False
+    has_calculator = True
+
+    @classmethod
+    def computed_by(cls, fields: Mapping[str, Any] | None) -> type[Study]:
+        return Trees
+
+    @property
+    def _trees(self) -> Trees:
+        return Trees(self.kind, self.fields, self.terms)
+
+    def planned(self) -> str:
+        return f"boosted trees learn to predict {self.outcome}, and are tested on held-out records"
+
+    def answer(self, report: Report, context: Context) -> Headline:
+        if not report.picture:  # a scorecard
+            return Headline(f"{report.title}.")
+        first = spoken(report.records[0]["column"])
+        return Headline(f"To predict {self.outcome}, the trees rely most on {first}.", numbers=f"{report.title}.")
+
+    def picture(self, report: Report) -> Picture:
+        return Picture.BARS if report.picture else Picture.TABLE
+
+    def methods(self, report: Report) -> Iterator[str]:
+        trees = self._trees
+        yield (
+            f"Gradient boosting grew up to {counted(trees.trees, 'tree')} of depth {trees.depth} from histograms of "
+            f"{names(trees.columns_read)}, with up to {trees.bins} bins, a learning rate of {trees.rate:g} and an L2 "
+            f"penalty of {trees.penalty:g}."
+        )
+        if trees.strict:
+            yield f"Records stayed together in fixed groups of at least {self.terms.schema.least} in all histograms."
+
+    def limits(self, report: Report) -> Iterator[str]:
+        yield no_cause(self.outcome)
+        yield COUNTED_TWICE
+
+    def calculator(self, model: Model) -> Calculator:
+        return calculator_of(self._trees, model)

@@ -19,12 +19,12 @@ if TYPE_CHECKING:
     from fabric_fl.desk.approvals import Approvals, Asked, Decision
 
 with_name = click.option("--by", required=True, metavar="NAME", help="Who decides.")
-with_reason = click.option("--why", required=True, help="In a sentence. It stays in this house.")
+with_reason = click.option("--why", required=True, help="The reason. Only your organisation can read it.")
 
 
 @click.group()
 def approval() -> None:
-    """Have somebody approve what leaves the house, before it takes part in a question."""
+    """Request and record approvals for sharing data."""
 
 
 @approval.command()
@@ -32,8 +32,10 @@ def approval() -> None:
 @click.option("--data", type=click.Path(path_type=Path), help="As for `participant run`.")
 @click.option("--log", type=click.Path(path_type=Path), help="As for `participant run`.")
 @click.option("--holdout", help="As for `participant run`.")
-@click.option("--called", default="", help="What people call the file.")
-@click.option("--by", default="the data manager", show_default=True, metavar="NAME", help="Who has brought the data.")
+@click.option("--called", default="", help="The name under which approvers see the file.")
+@click.option(
+    "--by", default="the data manager", show_default=True, metavar="NAME", help="The person who provides the data."
+)
 @click.option("--out", "target", type=click.Path(path_type=Path, dir_okay=False), help="A page to print, .html.")
 @with_reading
 @with_corrections
@@ -51,9 +53,9 @@ def ask(
     profile: Path,
     out: Output,
 ) -> None:
-    """Say what would leave the house for TASK, and ask for an approval of exactly that. Nothing is sent.
+    """Show what TASK would send from your organisation, and request approval for exactly that. This sends nothing.
 
-    Name the data and its options as `participant run` gets them. Without any, the organisation's machines have it.
+    Pass the data and its options as `participant run` will get them. Without data, the request is for your devices.
     """
     from fabric_fl.desk.asking import Part
     from fabric_fl.desk.asking import ask as asked_for
@@ -71,8 +73,8 @@ def ask(
         with new_file(target) as page:
             page.write_text(printed(asked), encoding="utf-8")
     signed = command_line("approval", "paper", task, "--by", "NAME")
-    lines = [*_lines(asked), "", "Nothing was sent. The page of the coordinator shows this to whoever approves."]
-    lines.append(f"Once somebody has signed it on paper: {signed}")
+    lines = [*_lines(asked), "", "Nothing was sent. Approvers see the request in the web interface."]
+    lines.append(f"After an approver has signed it on paper: {signed}")
     out.text("\n".join(lines), _value(asked))
 
 
@@ -83,7 +85,7 @@ def ask(
 @with_profile
 @with_output
 def paper(task: str, by: str, newer: bool, profile: Path, out: Output) -> None:
-    """Record that NAME has approved on paper what was asked for TASK."""
+    """Record that NAME has approved the request for TASK on paper."""
     from fabric_fl.desk.approvals import ON_PAPER
     from fabric_fl.desk.decisions import declare_approved
     from hlf.profile import ConnectionProfile
@@ -108,7 +110,7 @@ def paper(task: str, by: str, newer: bool, profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def refuse(task: str, by: str, why: str, profile: Path, out: Output) -> None:
-    """Refuse what was asked for TASK. The others read that this organisation does not take part."""
+    """Decline the request for TASK. The other organisations see that yours does not take part."""
     from fabric_fl.desk.approvals import ON_PAPER
     from fabric_fl.desk.asking import decline
 
@@ -126,7 +128,7 @@ def refuse(task: str, by: str, why: str, profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def take_back(task: str, by: str, why: str, profile: Path, out: Output) -> None:
-    """Take the approval of TASK back. Nothing more leaves the house; what was added up stays added up."""
+    """Withdraw the approval for TASK. Nothing more is sent; totals that include your data do not change."""
     from fabric_fl.desk.approvals import ON_PAPER, Approvals
     from fabric_fl.desk.folder import Desk
     from fabric_fl.explain.leaving import TAKEN_BACK
@@ -140,7 +142,7 @@ def take_back(task: str, by: str, why: str, profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def show(task: str, profile: Path, out: Output) -> None:
-    """Show what was asked for TASK, and who has decided what."""
+    """Show the request for TASK, and all decisions on it."""
     approvals, asked = _asked(profile, task)
     decisions = approvals.decisions(task)
     value = {"asked": _value(asked), "decisions": [_decided(decision) for decision in decisions]}
@@ -167,10 +169,10 @@ def _lines(asked: Asked) -> list[str]:
     parts = {
         "The plan": page.plan,
         "How your table is read": page.match,
-        "This stays here": page.stays,
-        "This leaves the house": page.leaves,
-        "The group will know": page.known,
-        "Who could learn more than that": [f"{who}: {what}" for who, what in page.learn],
+        "Stays in your organisation": page.stays,
+        "Is sent": page.leaves,
+        "All members will see": page.known,
+        "Who could find out more": [f"{who}: {what}" for who, what in page.learn],
         "Earlier questions, and warnings about this table": page.earlier,
     }
     told = (["", f"{heading}:", *(f"- {text}" for text in texts)] for heading, texts in parts.items() if texts)

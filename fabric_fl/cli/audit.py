@@ -47,7 +47,7 @@ class _TaskOrCommand(click.Group):
 
 @click.group(cls=_TaskOrCommand)
 def audit() -> None:
-    """Recompute what was decided: `audit TASK` from ledger and blobs, `audit verify FILE` from an export alone."""
+    """Recompute a task: `audit TASK` from the ledger and the stores, `audit verify FILE` from an export."""
 
 
 @audit.command("task")
@@ -55,11 +55,11 @@ def audit() -> None:
 @with_profile
 @with_output
 def audit_task(task: str, profile: Path, out: Output) -> None:
-    """Recompute every round of TASK from ledger and blobs alone.
+    """Recompute every round of TASK from the ledger and the blob stores.
 
-    Exit code 1 when what was committed does not follow; 3 when nothing is known to be wrong, but not all could be
-    recomputed: blobs within the task's horizon are gone, or nothing has been committed. Who was outvoted is listed, and
-    changes neither.
+    The exit code is 1 if a committed result is wrong. It is 3 if nothing is known to be wrong, but blobs within the
+    task's horizon are missing, or nothing has been committed. Outvoted validators are listed, and do not change the
+    exit code.
     """
     from fabric_fl.audit import replay_task
     from fabric_fl.cli import replayed
@@ -81,7 +81,7 @@ def audit_task(task: str, profile: Path, out: Output) -> None:
 @audit.command("export")
 @click.argument("task")
 @click.argument("file", type=click.Path(path_type=Path, dir_okay=False))
-@click.option("--no-blobs", is_flag=True, help="Leave the blobs out, as for those who may not read them.")
+@click.option("--no-blobs", is_flag=True, help="Leave the blobs out, for a reader who may not see updates.")
 @with_profile
 @with_output
 def export_(task: str, file: Path, no_blobs: bool, profile: Path, out: Output) -> None:
@@ -98,7 +98,7 @@ def export_(task: str, file: Path, no_blobs: bool, profile: Path, out: Output) -
     if done.withheld:
         held += f", no updates of {numbered(done.withheld)} ({session.msp_id} does not validate them)"
     if done.missing:
-        held += f", {len(done.missing)} blobs are no longer to be had"
+        held += f", {len(done.missing)} blobs are no longer available"
     out.text(f"{file}: {done.blocks} blocks, {held}, {value['size']} bytes", value)
 
 
@@ -131,7 +131,7 @@ def verify_(file: Path, roots: Path | None, out: Output) -> None:
     required=True,
     multiple=True,
     metavar="ORG",
-    help="MSP id of who is left out; repeat it for several, in a masked task for a whole group.",
+    help="MSP ID of the organisation to leave out. Repeat it for several; in a masked task, name a whole group.",
 )
 @click.option("--output", type=click.Path(path_type=Path, dir_okay=False), help="File for the last model.")
 @with_profile
@@ -180,7 +180,7 @@ def replay_(task: str, organisations: tuple[str, ...], output: Path | None, prof
 @with_profile
 @with_output
 def audit_records(task: str, profile: Path, out: Output) -> None:
-    """Print TASK's records and the chain they stand in, always as JSON: what docs/audit.md asks Fabric's `peer` for."""
+    """Print TASK's records and the state of the chain as JSON, as docs/audit.md reads them with Fabric's `peer`."""
     from fabric_fl.audit import evidence
     from hlf.gateway import connect
     from hlf.profile import ConnectionProfile

@@ -20,7 +20,7 @@ from fabric_fl.cli.session import open_session, with_profile
 @with_profile
 @with_output
 def calculator(task: str, target: Path, number: int | None, profile: Path, out: Output) -> None:
-    """Write a page that tells what a committed model of TASK says of one person.
+    """Write a page that computes the prediction of TASK's model for one person.
 
     It opens in any browser, needs no network and sends nothing. Regressions and trees have one.
     """

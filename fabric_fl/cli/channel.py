@@ -59,7 +59,12 @@ def dismiss(organisation: str, file: Path, home: Path, out: Output) -> None:
 @_with_file
 def renew_orderer(orderer: str, file: Path, home: Path, out: Output) -> None:
     """Propose the new TLS certificate of ORDERER."""
-    _write(_change(home).renew_orderer(orderer), file, out, "administrators of a majority of those who order")
+    _write(
+        _change(home).renew_orderer(orderer),
+        file,
+        out,
+        "administrators of a majority of the organisations that run orderers",
+    )
 
 
 def _change(home: Path) -> ChannelChange:
@@ -77,7 +82,7 @@ def _write(proposal: bytes, file: Path, out: Output, signers: str) -> None:
     ]
     lines = [
         f"{file} needs the signatures of {signers}: each but the last signs, the last one sends it.",
-        "An administrator's shell begins with `. .network/ORG/admin.env`, with the name of the own organisation.",
+        "An administrator's shell begins with `. .network/ORG/admin.env`, where ORG is your organisation.",
         *commands,
     ]
     out.text("\n  ".join(lines), {"file": str(file), "signers": signers, "commands": commands})

@@ -22,9 +22,11 @@ if TYPE_CHECKING:
 
 @click.command()
 @click.argument("task")
-@click.option("--data", required=True, type=click.Path(path_type=Path), help="A table of records with their answers.")
+@click.option("--data", required=True, type=click.Path(path_type=Path), help="A table of records with known outcomes.")
 @click.option("--number", type=click.IntRange(1), help="Number of the model; default: the best.")
-@click.option("--sign", is_flag=True, help="Put the result on the ledger, in round numbers, for good.")
+@click.option(
+    "--sign", is_flag=True, help="Publish the result on the ledger, in rounded numbers. It cannot be removed."
+)
 @with_reading
 @with_allow
 @with_profile

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 @click.argument("task")
 @click.option("--number", type=click.IntRange(1), help="Number of the common model; default: the best.")
 @click.option("--data", type=click.Path(path_type=Path), help="Default: the file that the organisation took part with.")
-@click.option("--holdout", help="With --data: what nobody trained on, a file or a share of the table such as 0.2.")
+@click.option("--holdout", help="With --data: the held-out records, as a file or a share of the table such as 0.2.")
 @with_reading
 @with_allow
 @with_profile
@@ -39,9 +39,9 @@ def compare(
     profile: Path,
     out: Output,
 ) -> None:
-    """Compare the common model of TASK with one trained on the organisation's own data alone.
+    """Compare the common model of TASK with one trained only on your organisation's data.
 
-    Both answer for the records that were held out. The result stays in the organisation's private folder.
+    Both are tested on the held-out records. The result stays in your organisation's private folder.
     """
     from fabric_fl.cli.dataset import trainer_for
     from fabric_fl.learning.kinds import require_trainer
@@ -61,7 +61,7 @@ def compare(
         )
     if own.is_log:
         raise FabricFLError(
-            "a rule for decisions is worth what it earns, which no held-out part of a log tells",
+            "the value of a decision rule cannot be measured on a held-out part of a log",
             code="FL-DATA-HOLDOUT",
             remedy="Try it in a simulator, or on a few machines: docs/decisions.md.",
         )

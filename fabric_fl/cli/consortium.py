@@ -48,8 +48,8 @@ def show(profile: Path, out: Output) -> None:
 @consortium.command()
 @click.argument("kind", type=click.Choice(_BY_VOTES))
 @click.argument("subject")
-@click.option("--request-id", help="Of the motion; default: that of the open one about the same, or a new one.")
-@click.option("--no", is_flag=True, help="Vote against it: an open motion, about which nobody asks you again.")
+@click.option("--request-id", help="ID of the motion; default: the open motion on the same subject, or a new one.")
+@click.option("--no", is_flag=True, help="Vote against an open motion. You are not asked about it again.")
 @with_profile
 @with_output
 def vote(kind: str, subject: str, request_id: str | None, no: bool, profile: Path, out: Output) -> None:
@@ -70,7 +70,7 @@ def vote(kind: str, subject: str, request_id: str | None, no: bool, profile: Pat
 @with_profile
 @with_output
 def retract(request_id: str, profile: Path, out: Output) -> None:
-    """Take back the vote for or against a motion that is not carried yet."""
+    """Withdraw your vote on a motion that has not been carried yet."""
     from fabric_fl.desk import decisions
 
     with open_session(profile) as session:

@@ -36,7 +36,7 @@ _EXTRA = ("fastapi", "itsdangerous", "jinja2", "prometheus_client")
 
 @click.group()
 def coordinator() -> None:
-    """Show the consortium in a browser: participants, tasks, rounds, pay, proof."""
+    """Run the web interface: questions, results, approvals, members and payments."""
 
 
 def _with_address(command: F) -> F:
@@ -46,7 +46,7 @@ def _with_address(command: F) -> F:
             "--public-host",
             default="",
             metavar="NAME",
-            help="Name by which browsers call a proxy that serves TLS and forwards to this page; people log in.",
+            help="Host name of a TLS proxy that forwards to this server. Everyone must then log in.",
         ),
         click.option(
             "--key", type=click.Path(path_type=Path, dir_okay=False), help="The TLS certificate's key in PEM."
@@ -70,9 +70,9 @@ def _with_address(command: F) -> F:
 @click.option(
     "--home",
     type=click.Path(path_type=Path, file_okay=False),
-    help="The network's directory, whose processes the first page looks after. Default: where the profile lies.",
+    help="The network's folder, whose processes the page Network checks. Default: the folder above the profile.",
 )
-@click.option("--sign", is_flag=True, help="Let coordinators who are logged in create tasks in its name.")
+@click.option("--sign", is_flag=True, help="Sign with the organisation's identity what logged-in people decide.")
 @with_profile
 def serve(
     host: str,
@@ -84,10 +84,10 @@ def serve(
     sign: bool,
     profile: Path,
 ) -> None:
-    """Serve the pages until stopped. Several servers may run: the ledger holds everything.
+    """Serve the web interface until it is stopped.
 
-    On this machine's own address, you read without a log-in. Everybody else logs in with `fabric-fl login`, behind a
-    proxy (--public-host) or at another address, which needs a TLS certificate.
+    On this machine, you can read without logging in. Others log in with `fabric-fl login`, behind a proxy
+    (--public-host) or at another address, which needs a TLS certificate.
     """
     _require_extra()
     from fabric_fl.cli.icon import remember_address
@@ -158,9 +158,9 @@ def service(
     profile: Path,
     out: Output,
 ) -> None:
-    """Write a unit for systemd, which starts the page with the machine. It signs for people who are logged in.
+    """Write a systemd unit that starts the web interface with the machine. It signs for logged-in people.
 
-    Participations that were begun on the page go on when the page ends, and are started again after a reboot.
+    Jobs that were started in the browser continue when the web interface stops, and restart after a reboot.
     """
     from fabric_fl.network.home import shown
     from hlf.machine.systemd import unit, unit_name
@@ -191,14 +191,16 @@ def service(
 @click.command()
 @click.argument("url", required=False)
 @click.option(
-    "--ca", type=click.Path(path_type=Path, dir_okay=False), help="PEM file of who issued the page's TLS certificate."
+    "--ca",
+    type=click.Path(path_type=Path, dir_okay=False),
+    help="PEM file of the authority that issued the server's TLS certificate.",
 )
 @click.option("--open", "opens", is_flag=True, help="Open the link in this machine's browser.")
 @click.option("--icon", is_flag=True, help="Put an icon among this user's programs that logs in and opens the page.")
 @with_profile
 @with_output
 def login(url: str | None, ca: Path | None, opens: bool, icon: bool, profile: Path, out: Output) -> None:
-    """Log in to the coordinator's page at URL with the profile's identity; print a link for the browser.
+    """Log in to the web interface at URL with the profile's identity, and print a link for the browser.
 
     Without URL it is the page that was started last from this profile.
     """

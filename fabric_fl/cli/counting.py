@@ -44,7 +44,8 @@ def await_counts(
             time.sleep(_LOOK_S)
     except KeyboardInterrupt:
         click.echo(
-            f"\nThe counting goes on without this command. To create the task when it is done:\n  {again}", err=True
+            f"\nThe initial counts continue without this command. To create the task when it is done:\n  {again}",
+            err=True,
         )
         sys.exit(130)
     return ready
@@ -60,7 +61,7 @@ def missing_lines(ledger: FLLedger, msp_id: str, name: str, profile: Path) -> It
         names = {participant.msp_id: participant.name for participant in ledger.participants()}
         yield from commands(status.task, absent, msp_id, profile, names)
     else:
-        yield "All are there, and count."
+        yield "All organisations have joined, and are counting."
 
 
 def commands(
@@ -73,7 +74,7 @@ def commands(
 
     command = run_command(counting.to_json())
     others = [named(member, names) for member in missing if member != msp_id]
-    yield f"Before {name_of(counting)} trains, everybody's data is counted. These are still missing:"
+    yield f"Before {name_of(counting)} starts, each organisation counts its records. These are still missing:"
     if msp_id in missing:
         yield f"- Your own organisation. In another window: {command} --profile {profile or 'FOLDER'}"
     if others:

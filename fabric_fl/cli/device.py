@@ -14,7 +14,7 @@ from fabric_fl.cli.session import with_profile
 
 @click.group()
 def device() -> None:
-    """Let many machines take part as one organisation."""
+    """Train on many devices as one organisation."""
 
 
 @device.command()
@@ -64,7 +64,7 @@ def list_(profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def remove(name: str, profile: Path, out: Output) -> None:
-    """Refuse the machine NAME from its next call on."""
+    """Reject the machine NAME from its next call on."""
     from fabric_fl.devices.register import Register
 
     with Register(_folder(profile)) as register:

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 @home_option()
 @with_output
 def doctor(home: Path, out: Output) -> None:
-    """Examine a network; exit code 1 when something is the matter."""
+    """Diagnose a network and suggest fixes; exit code 1 if there is a problem."""
     from fabric_fl.network.doctor import examine
 
     checks = []

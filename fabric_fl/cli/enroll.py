@@ -26,7 +26,7 @@ class IdentityExists(FabricFLError):  # noqa: N818 -- what is the matter
     type=click.File("r"),
     help="File with the enrolment secret, - for stdin. Default: FABRIC_FL_ENROLLMENT_SECRET, else it is asked for.",
 )
-@click.option("--attribute", "attributes", multiple=True, help="Attribute that the certificate shall carry.")
+@click.option("--attribute", "attributes", multiple=True, help="An attribute to put into the certificate.")
 @click.option("--out", "target", type=click.Path(path_type=Path), help="MSP directory to write. Default: PROFILE/msp.")
 @with_profile
 @with_output

@@ -23,13 +23,13 @@ _MASKED = "Updates were masked, so all were paid equally for training. With --pl
     "trade", type=click.Choice(["hospital", "bank", "plant", "city", "study", "cross", "machines", "scans"])
 )
 @click.option(
-    "--home", type=click.Path(path_type=Path), help="Where files and network lie; default: a temporary folder."
+    "--home", type=click.Path(path_type=Path), help="Folder for the files and the network; default: a temporary one."
 )
 @click.option("--plain", is_flag=True, help="Train without masks: validators read and score each update.")
-@click.option("--seeds", type=click.IntRange(1, 100), help="Of machines: simulate so many times; default: once.")
+@click.option("--seeds", type=click.IntRange(1, 100), help="For `machines`: the number of simulations; default: one.")
 @with_output
 def example(trade: str, home: Path | None, plain: bool, seeds: int | None, out: Output) -> None:
-    """Train a common model of TRADE on a network of its own, and compare it with everybody's own model.
+    """Train a common model on public data, on a temporary network, and compare it with each organisation's own.
 
     `study` analyses a trial of four clinics, and compares the result with that of the pooled records. `cross` does so
     with columns that three organisations have of the same people. `machines` learns
@@ -60,7 +60,7 @@ def example(trade: str, home: Path | None, plain: bool, seeds: int | None, out: 
     from fabric_fl.examples.trades import TRADES
 
     if plain and TRADES[trade].model:
-        raise click.UsageError("a study is always masked: its sums tell more than the weights of a network")
+        raise click.UsageError("an analysis is always masked: its totals reveal more than the weights of a network")
     with (
         tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder,
         started(trade, home or Path(folder), tell) as running,

@@ -140,7 +140,7 @@ class RunningExample:
                 session.ledger.issue("budget", sponsor.msp_id, BUDGET)
             draft = self._draft([session.msp_id for session in sessions], kind, plain=plain)
             count_data(sponsor.ledger, sponsor.store, sponsor.reader, draft)
-            self._tell("everybody counts its data, then all train together")
+            self._tell("each organisation counts its records, then all train together")
             processes = resources.enter_context(self._processes())
             while (ready := count_data(sponsor.ledger, sponsor.store, sponsor.reader, draft)) is None:
                 require_running(processes)
@@ -166,7 +166,7 @@ class RunningExample:
             settled = [
                 round_.settlement for round_ in session.ledger.scores(self.task).rounds if round_.settlement is not None
             ]
-        self._tell("each trains a model by itself, too, for as many epochs and with the same scaling")
+        self._tell("each also trains a model on its own data, for as many epochs and with the same scaling")
         training = replace(TrainingTask.from_spec(task), epochs=_EPOCHS * self._example.rounds)
         reached = []
         for (profile, (site, file)), member in zip(self._files.items(), task.trainers, strict=True):

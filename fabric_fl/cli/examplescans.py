@@ -45,7 +45,7 @@ def run_scans(home: Path, tell: Tell, *, plain: bool) -> list[dict[str, Any]]:
         tell(f"{name}: {len(theirs.y)} scans in {file.name}, mostly of {', '.join(map(str, scans.OFTEN[name]))}")
     with network_in(home, len(files), tell):
         common = _common(home / ".network", dict(zip(clinics, files, strict=True)), tell, plain=plain)
-    tell("each trains the same network by itself, too, for as many epochs")
+    tell("each also trains the same network on its own data, for as many epochs")
     read = {name: _read(_alone(file), held_out) for name, file in zip(clinics, files, strict=True)}
     (home / "scans.svg").write_text(scans.picture(held_out, _read(common, held_out), read), encoding="utf-8")
     together = float(np.mean(_read(common, held_out) == held_out.y))

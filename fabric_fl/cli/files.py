@@ -43,7 +43,11 @@ def _remedy(path: Path) -> str:
     except OSError:
         return f"There is no folder {path.parent}; name the file with its folder."
     similar = difflib.get_close_matches(path.name, names, n=1, cutoff=0.8)
-    return f"Is {path.with_name(similar[0])} meant?" if similar else "Name a file that is there and that you may read."
+    return (
+        f"Did you mean {path.with_name(similar[0])}?"
+        if similar
+        else ("Check the name, and that you have permission to read the file.")
+    )
 
 
 @contextmanager

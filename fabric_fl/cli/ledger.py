@@ -17,7 +17,7 @@ from fabric_fl.cli.session import open_session, with_profile
 
 @click.group()
 def ledger() -> None:
-    """Read any record, all of a kind, or a record's history."""
+    """Read ledger records and their history."""
 
 
 @ledger.command()

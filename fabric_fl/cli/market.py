@@ -20,7 +20,7 @@ _STATUSES = ("open", "taken", "settled", "withdrawn", "cancelled")
 
 @click.group()
 def market() -> None:
-    """Offer tokens for money, take offers, show what was traded."""
+    """Sell and buy tokens for money, and show past trades."""
 
 
 @market.command()
@@ -56,7 +56,7 @@ def take(seller: str, offer: str, reference: str, profile: Path, out: Output) ->
 @with_profile
 @with_output
 def withdraw(offer: str, profile: Path, out: Output) -> None:
-    """Take the organisation's own OFFER back, which nobody has taken."""
+    """Withdraw your OFFER, if nobody has taken it."""
     with open_session(profile) as session:
         record = session.ledger.withdraw_offer(offer)
     out.text(_told(record), record.to_json())

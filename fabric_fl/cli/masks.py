@@ -23,10 +23,10 @@ def masks() -> None:
 @with_profile
 @with_output
 def rehearse(task: str, wait: int, profile: Path, out: Output) -> None:
-    """Mask zeros together with the others of the own group in TASK; exit code 1 names who masks wrongly.
+    """Mask zeros with the other members of your group in TASK; exit code 1 if one of them masks wrongly.
 
-    Each member runs this at about the same time, where its trainer runs. It uses keys of its own, so that nothing that
-    it shows helps to read an update.
+    Each member runs this at about the same time, where its trainer runs. It uses separate keys, so it reveals nothing
+    about any update.
     """
     from fabric_fl.jobs.journal import Journal
     from fabric_fl.jobs.rehearsal import rehearse as rehearsed
@@ -54,4 +54,4 @@ def rehearse(task: str, wait: int, profile: Path, out: Output) -> None:
     if rehearsal.wrong:
         out.table(("WHO", "WHY"), list(rehearsal.wrong.items()), value)
         sys.exit(1)
-    out.text(f"The masks of {', '.join(rehearsal.group)} cancel: everybody masks rightly.", value)
+    out.text(f"The masks of {', '.join(rehearsal.group)} cancel: all members mask correctly.", value)

@@ -16,14 +16,14 @@ if TYPE_CHECKING:
     from fl_chaincode.records import Motion
 
 _PAUSE_S = 2.0
-_waits = click.option("--no-wait", is_flag=True, help="Do not wait for the others; the same command goes on later.")
+_waits = click.option("--no-wait", is_flag=True, help="Do not wait for the others; the same command continues later.")
 
 
 @click.command()
 @click.argument("who")
 @click.option("--words", help="The six words that the newcomer has read to you on the telephone.")
 @click.option(
-    "--inside", is_flag=True, help="Its addresses in your own network are meant: somebody has confirmed them."
+    "--inside", is_flag=True, help="Accept addresses in your own network, after the newcomer has confirmed them."
 )
 @_waits
 @with_profile
@@ -32,7 +32,7 @@ def agree(who: str, words: str | None, inside: bool, no_wait: bool, profile: Pat
     """Agree that WHO becomes a member: its name, or the file that it has sent (request.fl).
 
     Your administrator signs the change of the channel, which this machine computes itself. Then it waits until enough
-    members have agreed, and makes your part of the network know the newcomer.
+    members have agreed, and adds the newcomer to your part of the network.
     """
     with open_session(profile) as session:
         members = _members(profile, session.ledger)
@@ -49,7 +49,7 @@ def agree(who: str, words: str | None, inside: bool, no_wait: bool, profile: Pat
 @with_profile
 @with_output
 def refuse(who: str, profile: Path, out: Output) -> None:
-    """Say no to WHO, who asks to join or is to be dismissed. Nobody asks you again."""
+    """Vote against admitting or dismissing WHO. You are not asked again."""
     with open_session(profile) as session:
         members = _members(profile, session.ledger)
         question = members.question(who)
@@ -98,9 +98,9 @@ def leave(yes: bool, profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def follow(no_wait: bool, profile: Path, out: Output) -> None:
-    """Make your part of the network know who was admitted and who has left.
+    """Update your part of the network after members have joined or left.
 
-    `agree` and `dismiss` do so for whom they are about, and the pages of `coordinator serve --sign` for everybody.
+    `agree` and `dismiss` do this for the member concerned, and `coordinator serve --sign` for all members.
     """
     with open_session(profile) as session:
         following = _members(profile, session.ledger).keep_following(lambda line: click.echo(line, err=True), _PAUSE_S)
@@ -152,7 +152,7 @@ def _follow(members: Members, motion: Motion, name: str, *, no_wait: bool, out: 
             click.echo(waits, err=True)
             said = waits
         if no_wait:
-            out.text(f"You have agreed about {name}. The same command goes on later.", motion.to_json())
+            out.text(f"You have agreed about {name}. The same command continues later.", motion.to_json())
             return
         time.sleep(_PAUSE_S)
         motion = members.again(motion)

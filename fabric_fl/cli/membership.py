@@ -99,7 +99,7 @@ def declare(
 ) -> None:
     """Declare the data that the organisation trains on for PURPOSE: a keyed digest and its size, never the data itself.
 
-    The options of `participant run` for a table can stay as they are: those that only tell what values mean do nothing.
+    You can pass the same table options as to `participant run`; those that only explain values are ignored.
     """
     from fabric_fl.desk import decisions
     from hlf.profile import ConnectionProfile
@@ -113,13 +113,15 @@ def declare(
 
 @click.command()
 @click.argument("purpose", required=False)
-@click.option("--epsilon", help="Set the budget: how much all noisy training for PURPOSE may tell of one record.")
-@click.option("--delta", help="How likely it may tell more. Default: 0.00001, or as it is.")
-@click.option("--of", "participant", help="MSP id of another organisation. Default: the own one.")
+@click.option(
+    "--epsilon", help="Set the privacy budget: how much all training for PURPOSE may reveal about one record."
+)
+@click.option("--delta", help="The chance that it reveals more. Default: 0.00001, or as it is.")
+@click.option("--of", "participant", help="MSP id of another organisation. Default: yours.")
 @click.option(
     "--spent",
     type=click.FloatRange(0, 1000),
-    help="Say what was spent, where the organisation's own file is lost and the ledger may have been restored.",
+    help="State what was spent, if your organisation's file is lost and the ledger may have been restored.",
 )
 @with_profile
 @with_output
@@ -134,8 +136,8 @@ def privacy(
 ) -> None:
     """Show the organisation's privacy budgets, or set the one for PURPOSE.
 
-    From then on the organisation trains with noise alone, and the ledger refuses what its budget does not pay. A ledger
-    that was restored from a backup is told what it has forgotten.
+    An organisation with a privacy budget joins only training that adds noise, and the ledger rejects training that
+    would exceed it. If the ledger was restored from a backup, this command reports to it what was spent since.
     """
     from fabric_fl.desk import decisions
     from fabric_fl.ledger.budgets import spent_of
@@ -167,7 +169,7 @@ def privacy(
 @with_profile
 @with_output
 def revoke(purpose: str, number: int, profile: Path, out: Output) -> None:
-    """Revoke declaration NUMBER for PURPOSE for good: it is refused from now on, and the models it went into marked."""
+    """Revoke declaration NUMBER for PURPOSE for good: no round trains on it any more, and its models are marked."""
     from fabric_fl.desk import decisions
 
     with open_session(profile) as session:
@@ -185,7 +187,7 @@ def _tell(done: Done[Record], out: Output) -> None:
 
 
 @click.command()
-@click.option("--of", "participant", help="MSP id of another organisation. Default: the own one.")
+@click.option("--of", "participant", help="MSP id of another organisation. Default: yours.")
 @with_profile
 @with_output
 def declarations(participant: str | None, profile: Path, out: Output) -> None:

@@ -85,7 +85,7 @@ def fetch(task: str, number: int | None, target: Path, profile: Path, out: Outpu
 @with_profile
 @with_output
 def export(task: str, number: int | None, form: str | None, target: Path, profile: Path, out: Output) -> None:
-    """Export a committed model of TASK, for programs that know nothing of this one."""
+    """Export a committed model of TASK, for use without fabric-fl or without a network."""
     form = form or _form_of(target)
     _require_fitting(target, form)
     from fabric_fl.aggregation import read_model, read_state
@@ -155,8 +155,8 @@ def predict(
 ) -> None:
     """Write the table with what a committed model of TASK predicts beside each record.
 
-    The table needs the columns from which the model has learnt, and may have others. What `participant run` was told of
-    this organisation's headers and units holds here, too.
+    The table needs the columns that the model was trained on, and may have others. The headers and units that you
+    passed to `participant run` apply here, too.
     """
     import numpy as np
 

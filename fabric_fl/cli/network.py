@@ -23,7 +23,7 @@ _home = home_option("Directory for all that the network writes.")
 
 @click.group()
 def network() -> None:
-    """Start, show and end a network to run on."""
+    """Start, inspect and stop a network."""
 
 
 class _Chaincode(click.ParamType[ExternalChaincode]):
@@ -44,7 +44,9 @@ class _Chaincode(click.ParamType[ExternalChaincode]):
 @click.option("--orgs", type=click.IntRange(1, 50), help="org1 … orgN on this machine instead of a consortium file.")
 @click.option("--engine", help="fabric or devnet; default: ENGINE, else what is installed.")
 @click.option("--chaincode", "chaincodes", type=_Chaincode(), multiple=True, help="A chaincode process of your own.")
-@click.option("--org", "here", multiple=True, help="Run this organisation's part alone; others run theirs elsewhere.")
+@click.option(
+    "--org", "here", multiple=True, help="Run only this organisation's part; the others run theirs elsewhere."
+)
 @click.option("--memory", is_flag=True, help="Keep the ledger off the disk (devnet).")
 @_home
 @with_output
@@ -131,10 +133,10 @@ def status(home: Path, out: Output) -> None:
 @click.option(
     "--lines", default=50, show_default=True, type=click.IntRange(0), help="How many of the last lines to print."
 )
-@click.option("--follow", is_flag=True, help="Go on printing what is added.")
+@click.option("--follow", is_flag=True, help="Keep printing new lines.")
 @_home
 def logs(name: str | None, lines: int, follow: bool, home: Path) -> None:
-    """Print what the network's processes said; NAME is one that `status` lists."""
+    """Print the logs of the network's processes; NAME is one that `status` lists."""
     command = networks.log_command(name, home, lines=lines, follow=follow)
     sys.exit(subprocess.run(command, check=False).returncode)
 
@@ -166,12 +168,14 @@ def service(home: Path, out: Output) -> None:
 @_home
 @with_output
 def renew(home: Path, out: Output) -> None:
-    """Renew every certificate that ends within a month, while the network serves."""
+    """Renew every certificate that expires within a month, while the network runs."""
     from fabric_fl.network.fabric import renewal
 
     done = renewal.renew(home, tell=lambda line: click.echo(line, err=True))
     lines = (
-        [f"Renewed: {', '.join(done.certificates)}."] if done.certificates else ["No certificate ends within a month."]
+        [f"Renewed: {', '.join(done.certificates)}."]
+        if done.certificates
+        else ["No certificate expires within a month."]
     )
     if done.clients:
         lines.append(f"Start the participants of {', '.join(done.clients)} again within the month: nothing is lost.")
@@ -214,7 +218,7 @@ def package(folder: Path, out: Output) -> None:
 @_home
 @with_output
 def import_(files: tuple[Path, ...], home: Path, out: Output) -> None:
-    """Take what other organisations' machines have shared; compare the fingerprints with what they say."""
+    """Import the files that other organisations have shared. Compare the fingerprints with theirs."""
     from fabric_fl.network.fabric import exchange, sharing
 
     for file in files:

@@ -54,7 +54,7 @@ def confirm(order: str, profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def refund(buyer: str, order: str, profile: Path, out: Output) -> None:
-    """Give BUYER's ORDER back, as its provider."""
+    """Refund BUYER's ORDER, as its provider."""
     with open_session(profile) as session:
         record = session.ledger.refund_order(buyer, order)
     out.text(_told(record), record.to_json())
@@ -76,9 +76,9 @@ def vote(buyer: str, order: str, outcome: str, profile: Path, out: Output) -> No
 
 
 @orders.command(name="list")
-@click.option("--buyer", help="Those of this buyer.")
-@click.option("--provider", help="Those from this provider.")
-@click.option("--status", type=click.Choice(["placed", "settled", "refunded"]), help="Those that stand so.")
+@click.option("--buyer", help="Only orders of this buyer.")
+@click.option("--provider", help="Only orders from this provider.")
+@click.option("--status", type=click.Choice(["placed", "settled", "refunded"]), help="Only orders with this status.")
 @with_profile
 @with_output
 def list_(buyer: str | None, provider: str | None, status: str | None, profile: Path, out: Output) -> None:

@@ -41,7 +41,7 @@ _NO_TASK = "Check its id; `fabric-fl task list` shows what there is. With --wait
 
 @click.group()
 def participant() -> None:
-    """Register, declare data, take part, list who takes part."""
+    """Register your organisation, declare data, and take part in tasks."""
 
 
 for _command in COMMANDS:
@@ -84,7 +84,8 @@ def register(name: str, description: str, contact: str | None, profile: Path, ou
 @click.option(
     "--data",
     type=click.Path(path_type=Path),
-    help="A table, a packed folder, or an .npz file with x and y. Who brings no columns needs none.",
+    help="A table, a packed folder, or an .npz file with x and y. Not needed if your organisation only helps to "
+    "compute.",
 )
 @click.option("--log", type=click.Path(path_type=Path), help="To learn a rule for decisions: an .npz file with a log.")
 @click.option(
@@ -107,17 +108,18 @@ def register(name: str, description: str, contact: str | None, profile: Path, ou
 @click.option(
     "--least", type=click.IntRange(1), default=10, show_default=True, help="But never fewer devices than this."
 )
-@click.option("--holdout", help="What to validate on: another such file, or a share of the table such as 0.2.")
-@click.option("--masked-only", is_flag=True, help="Refuse to train where validators would read single updates.")
+@click.option("--holdout", help="The held-out records: another such file, or a share of the table such as 0.2.")
+@click.option("--masked-only", is_flag=True, help="Do not train if validators can read your updates.")
 @click.option(
     "--accept",
     is_flag=True,
-    help="Join although TASK and other tasks together show somebody's update, or if noise left nothing to learn.",
+    help="Join although TASK and other tasks together reveal an organisation's update, or if noise left nothing to "
+    "learn.",
 )
 @click.option(
     "--wait",
     is_flag=True,
-    help="Where nobody has created TASK yet, or another job takes part for this organisation, wait.",
+    help="Wait if TASK does not exist yet, or if another job of your organisation is taking part.",
 )
 @click.option("--without-noise", is_flag=True, help="Train without noise although there is a privacy budget.")
 @click.option(
@@ -149,7 +151,7 @@ def run(
     profile: Path,
     out: Output,
 ) -> None:
-    """Take part in TASK until it ends: train when selected, validate when the task names the organisation."""
+    """Take part in TASK until it ends: train when selected, and validate if your organisation is a validator."""
     from fabric_fl.cli.dataset import devices_trainer, trainer_for
     from fabric_fl.desk.asking import Part, Permission
     from fabric_fl.desk.folder import Desk
@@ -245,7 +247,7 @@ def _interruptible(task: str) -> Iterator[None]:
     try:
         yield
     except KeyboardInterrupt:
-        _say(f"\nStopped. Nothing is lost: the same command goes on where {task} was left.")
+        _say(f"\nStopped. Nothing is lost: the same command continues {task}.")
         sys.exit(130)
 
 
@@ -269,7 +271,7 @@ def _conclude(me: Participant, model: CommittedModel, own: OwnData | None) -> No
         click.echo(known.sentence)
         return
     again = runnable(command_line("compare", task))
-    _say(f"Training the same model on your own data alone, to compare. Ctrl-C leaves it out; `{again}` does it later.")
+    _say(f"Training the same model on your data only, to compare. Ctrl-C skips this; `{again}` does it later.")
     try:
         click.echo(me.compare(task).sentence)
     except KeyboardInterrupt:
@@ -283,9 +285,9 @@ def _worth(me: Participant, task: str, lines: LiveLines) -> str:
     try:
         return me.worth(task)
     except KeyboardInterrupt:
-        lines.say(f"Stopped. The others wait to learn whether {task} was worth it: the same command goes on.")
+        lines.say(f"Stopped. The others are waiting to compute the benefit of {task}: the same command continues.")
     except FabricFLError as error:  # the training itself has ended well
-        lines.say(f"Nobody learns here whether {task} was worth it: {error.message}")
+        lines.say(f"The benefit of {task} is not computed: {error.message}")
     return ""
 
 
@@ -394,7 +396,7 @@ def _ask_about_spending(me: Participant, task: str) -> None:
 def _meant(task: str, ledger: FLLedger) -> str:
     """Return a question where a task has a similar name; "" where none has."""
     similar = difflib.get_close_matches(task, [known.id for known in ledger.tasks()], n=1, cutoff=0.75)
-    return f"Is {similar[0]} meant? " if similar else ""
+    return f"Did you mean {similar[0]}? " if similar else ""
 
 
 def _kind_when_counted(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from fabric_fl.errors import FabricFLError
 
-_ANSWERS = "`fabric-fl network status` tells which peers answer."
+_ANSWERS = "`fabric-fl network status` shows which peers answer."
 _COMMANDS = {
     "FL-CA-UNAVAILABLE": "`fabric-fl network renew` renews the certificate of a CA that fabric-fl started.",
     "FL-GATEWAY": _ANSWERS,
@@ -16,7 +16,7 @@ _COMMANDS = {
         "fabric-fl started."
     ),
     "FL-IDENTITY-EXPIRED": "`fabric-fl enroll ENROLLMENT_ID` enrols it.",
-    "FL-PROFILE": "`fabric-fl network up` writes the files of its own network anew.",
+    "FL-PROFILE": "`fabric-fl network up` rewrites the files of a network that it started.",
 }
 
 

@@ -56,9 +56,9 @@ def list_(task: str, profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def watch(task: str, tensorboard: Path | None, profile: Path, out: Output) -> None:
-    """Show how the rounds of TASK go on, until the task has ended.
+    """Follow the rounds of TASK until it has ended.
 
-    On a terminal each round has one line, which is written anew; elsewhere each change adds a line.
+    On a terminal each round has one line, which is updated; elsewhere each change adds a line.
     """
     from fabric_fl.explain.progress import watch_and_release
 
@@ -158,8 +158,8 @@ def rounding_note(task: Task, names: Iterable[str]) -> str:
     if task.masking is None or task.masking.v is None or not shares:
         return ""
     return (
-        f"Rounded, so that a masked task tells little of single people: {', '.join(shares)}, to 0.1 of 40 held-out "
-        "examples, to 0.02 of 1,000, and to 0.2 where a trainer does not tell how many there are."
+        f"Rounded, so that a masked task reveals little about single people: {', '.join(shares)}, to 0.1 of 40 "
+        "held-out examples, to 0.02 of 1,000, and to 0.2 if a trainer does not report their number."
     )
 
 

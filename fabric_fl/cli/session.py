@@ -109,6 +109,6 @@ def with_profile(command: F) -> F:
         required=True,
         type=click.Path(path_type=Path),
         callback=remember,
-        help="The organisation's folder, as `network up` writes it.",
+        help="Your organisation's folder, such as .network/org1.",
     )
     return option(command)

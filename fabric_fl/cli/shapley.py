@@ -76,7 +76,7 @@ def show_values(session: Session, task_id: str, number: int, holdout: Path, out:
     click.echo(
         "\nA point is a thousandth of the loss. Each value is what the update adds, averaged over every order in"
     )
-    click.echo("which updates could have come in. This is to look at; pay follows from marks and grades.")
+    click.echo("which updates could have come in. These values do not affect payments.")
 
 
 def _committed(session: Session, task_id: str, number: int) -> Round:

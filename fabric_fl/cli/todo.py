@@ -26,7 +26,7 @@ _VARIABLE = "FABRIC_FL_PROFILE"
 @with_profile
 @with_output
 def todo(profile: Path, out: Output) -> None:
-    """Say what is to be done next: by whom, why, and with which command."""
+    """Show the next steps, who takes them, why, and the commands."""
     steps, names, me = _steps(profile)
     click.get_current_context().find_root().meta.pop(ASKED, None)  # this is said already
     value = [asdict(step) | {"who": list(step.who)} for step in steps]

@@ -15,7 +15,7 @@ from fabric_fl.cli.session import open_session, with_profile
 @with_profile
 @with_output
 def balances(profile: Path, out: Output) -> None:
-    """Show what each participant holds, and the supply."""
+    """Show each organisation's token balance, and the supply."""
     with open_session(profile) as session:
         held = {
             participant.msp_id: session.ledger.balance(participant.msp_id)
@@ -30,7 +30,7 @@ def balances(profile: Path, out: Output) -> None:
 
 @click.group()
 def tokens() -> None:
-    """Issue and transfer tokens, let others spend them."""
+    """Issue and transfer tokens, and allow others to spend them."""
 
 
 @tokens.command()
@@ -55,7 +55,7 @@ def issue(to: str, amount: int, request_id: str, profile: Path, out: Output) -> 
 @with_profile
 @with_output
 def transfer(to: str, amount: int, request_id: str, profile: Path, out: Output) -> None:
-    """Pay AMOUNT tokens of the organisation's own to TO."""
+    """Pay AMOUNT of your organisation's tokens to TO."""
     with open_session(profile) as session:
         record = wallet_of(session).transfer(to, amount, request_id)
     out.text(f"{amount} tokens paid to {to} (request {request_id}).", record.to_json())

@@ -54,6 +54,6 @@ def test_a_command_takes_what_people_are_told_to_type(typed, whole, monkeypatch)
 
 
 def test_the_help_has_each_command_once_below_a_heading():
-    shown = CliRunner().invoke(main, ["--help"]).stdout.partition("\nBegin:")[2]
+    shown = CliRunner().invoke(main, ["--help"]).stdout.partition("\nGet started:")[2]
 
     assert sorted(re.findall(r"^  ([a-z]+)  ", shown, re.MULTILINE)) == sorted(main.list_commands(click.Context(main)))

@@ -16,7 +16,7 @@ _COMMANDS = {
         "fabric-fl started."
     ),
     "FL-IDENTITY-EXPIRED": "`fabric-fl enroll ENROLLMENT_ID` enrols it.",
-    "FL-PROFILE": "`fabric-fl network up` rewrites the files of a network that it started.",
+    "FL-PROFILE": "`fabric-fl network up` creates the folders of a local network, and repairs their files.",
 }
 
 

@@ -100,6 +100,13 @@ def open_session(profile: Path) -> Iterator[Session]:
         context.find_root().meta[ASKED] = profile
 
 
+class _Folder(click.Path):
+    """An organisation's folder, which says what it is when the option is missing."""
+
+    def get_missing_message(self, param: click.Parameter, ctx: click.Context | None = None) -> str:
+        return "Which organisation is this for? Pass its folder, such as `--profile .network/org1`."
+
+
 def with_profile(command: F) -> F:
     """Give the command the option --profile."""
     option = click.option(
@@ -107,7 +114,7 @@ def with_profile(command: F) -> F:
         envvar="FABRIC_FL_PROFILE",
         show_envvar=True,
         required=True,
-        type=click.Path(path_type=Path),
+        type=_Folder(path_type=Path),
         callback=remember,
         help="Your organisation's folder, such as .network/org1.",
     )

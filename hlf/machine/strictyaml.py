@@ -199,7 +199,9 @@ def load(path: Path, error_class: type[Exception]) -> Field:
     """
     try:
         text = read_text(path)
-    except (OSError, UnicodeDecodeError) as error:
+    except OSError as error:
+        raise error_class(f"{path} cannot be read: {error.strerror or error}") from error
+    except UnicodeDecodeError as error:
         raise error_class(f"{path} cannot be read: {error}") from error
     return loads(text, str(path), error_class)
 

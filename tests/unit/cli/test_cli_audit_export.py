@@ -57,7 +57,7 @@ def test_an_export_says_what_it_lacks_and_why(call: Any, exports: list[tuple[Any
     said = call("audit", "export", "task-1", file).stdout
     assert said == (
         f"{file}: 9 blocks, 5 blobs, no updates of rounds 2, 3 (Org1MSP does not validate them), "
-        "1 blobs are no longer to be had, 9 bytes\n"
+        "1 blobs are no longer available, 9 bytes\n"
     )
     value = json.loads(call("audit", "export", "task-1", file, "--no-blobs", "--format", "json").stdout)
     assert (value["withheld"], value["missing"], value["size"]) == ([2, 3], ["f" * 64], 9)

@@ -54,7 +54,7 @@ def test_a_budget_that_is_not_covered_is_told_before_anybody_counts(call, client
         assert call("tokens", "issue", "Org1MSP", 650, "--request-id", "for-trial", organisation=number).exit_code == 0
     told = call("task", "create", file).stdout.splitlines()
     run = "fabric-fl participant run trial --data FILE.csv --holdout 0.2 --profile"
-    assert told[0] == "Before trial trains, everybody's data is counted. These are still missing:"
+    assert told[0] == "Before trial starts, each organisation counts its records. These are still missing:"
     assert told[1].startswith(f"- Your own organisation. In another window: {run} ")
     assert told[2].endswith(f"Hospital 2 (Org2MSP). Each with its own file and folder: {run} FOLDER")
     assert call("task", "list").stdout.splitlines()[1].split() == ["trial", "counting", "-", "Org1MSP", "-"]

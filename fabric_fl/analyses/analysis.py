@@ -10,11 +10,14 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.kinds.implausible import require_acceptable
 from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.study import Model, Study
+from fabric_fl.data.errors import OpenQuestionError
 from fabric_fl.data.plan import Plan
 from fabric_fl.data.question import Question
 from fabric_fl.data.spoken import spoken
+from fabric_fl.data.table import Table
 from fabric_fl.data.terms import Terms
 
 if TYPE_CHECKING:
@@ -100,6 +103,7 @@ class Analysis(ABC):
         effect: What its estimates are called, such as "odds ratio"; "" if it has none.
         is_test: Whether it tests for a difference, so that many such questions find one by chance.
         has_calculator: Whether `calculator` returns one.
+        reveals_categories: Whether its totals can reveal how many people an organisation has in each category.
         companion: The place of its table in the paper of another analysis of the same columns: below 0 before that
             analysis's table, above 0 after it, and 0 for none.
     """
@@ -108,6 +112,7 @@ class Analysis(ABC):
     effect: ClassVar[str] = ""
     is_test: ClassVar[bool] = True
     has_calculator: ClassVar[bool] = False
+    reveals_categories: ClassVar[bool] = False
     companion: ClassVar[int] = 0
 
     def __init__(self, kind: str, fields: Mapping[str, Any], terms: Terms) -> None:
@@ -161,7 +166,7 @@ class Analysis(ABC):
         return [f"The outcome is {self.outcome}."]
 
     def reveals(self) -> Iterable[str]:
-        """Return sentences on what the combined totals reveal about a single organisation."""
+        """Return what the combined totals reveal about a single organisation, as clauses without a full stop."""
         return ()
 
     def questions(self) -> Iterable[Question]:
@@ -175,6 +180,26 @@ class Analysis(ABC):
             StudyError: FL-STUDY-DESIGN.
         """
         return
+
+    def table_questions(self, table: Table) -> Iterable[Question]:
+        """Return what an organisation is asked about its own table. `ReadingOptions.answers` has the answers."""
+        return ()
+
+    def check_table(self, table: Table, answers: Mapping[str, str]) -> list[str]:
+        """Return a warning for each of `table_questions` that may stay open, and has no answer.
+
+        Raises:
+            TableError: An answer is missing (FL-DATA-AMBIGUOUS), or it rules the table out (FL-DATA-DESIGN).
+        """
+        warnings = []
+        for question in self.table_questions(table):
+            if question.key in answers:
+                require_acceptable(question, answers)
+            elif question.assumed:
+                warnings.append(f"{question.sentence}.")
+            else:
+                raise OpenQuestionError(question.text, question)
+        return warnings
 
     def calculator(self, model: Model) -> Calculator:
         """Return the calculator that predicts the outcome of one person from a committed model.

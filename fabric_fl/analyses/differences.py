@@ -18,6 +18,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.analyses.distributions import quantile, t_p
+from fabric_fl.analyses.reach import SEEN
 
 Float64 = npt.NDArray[np.float64]
 Verdict = Literal["common", "own", "none", "few"]
@@ -116,10 +117,10 @@ class Differences:
 
     @property
     def needed(self) -> int | None:
-        """Return how many people would be needed to tell such a difference; None where they are too many to name."""
+        """Return how many people would show such a difference in 4 of 5 cases; None if they are too many to name."""
         if not self.nearer or self.people < 2:
             return None
-        number = self.people * (quantile() * self.error / self.nearer) ** 2
+        number = self.people * (SEEN * self.error / self.nearer) ** 2
         return None if number > _MANY else max(math.ceil(number), LEAST)
 
     def sentence(self, whose: str, who: str) -> str:
@@ -135,8 +136,9 @@ class Differences:
         if self.verdict != "none":
             return f"{told}."
         if self.needed is None:
-            return f"{told}. No difference can be told."
-        return f"{told}. No difference can be told; some {_rounded(self.needed):,} {who} would be needed."
+            return f"{told}. The data do not show a difference."
+        needed = f"about {_rounded(self.needed):,} {who} would show one of this size in 4 of 5 cases"
+        return f"{told}. The data do not show a difference; {needed}."
 
     def _compared(self, whose: str) -> str:
         if not self.own:

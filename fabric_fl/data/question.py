@@ -17,6 +17,7 @@ DAY_NUMBERS, PARTIAL_DATES = "day-numbers", "partial-dates"
 UNIT, PERCENT, CLOCK, FLAGS, ORDER = "unit", "percent", "clock", "flags", "order"
 SAME_PATIENTS = "same-patients"
 """Begins the key of the question whether a table holds patients of a population: `same-patients:heart-failure`."""
+SEVERAL_ROWS, RECORDED, POSSIBLE = "several-rows", "recorded", "possible"
 ALL_SHEETS = "*"
 """Stands for all sheets that have the same columns. Spreadsheets allow this character in no sheet's name."""
 
@@ -27,6 +28,10 @@ _OF_TABLE = {
         "counts": "each row stands for as many records as its count says",
         "visits": "the rows of one patient are combined into one record",
         "records": "each row is one record",
+    },
+    SEVERAL_ROWS: {
+        "periods": "a patient's rows are successive periods",
+        "parallel": "a patient's rows count as parallel observations",
     },
     DAY_NUMBERS: {
         "excel": "dates are days since 1900, as in Excel",
@@ -44,6 +49,11 @@ _OF_COLUMN = {
     CLOCK: {
         "hours": "36:15 in {name} is read as hours and minutes",
         "minutes": "36:15 in {name} is read as minutes and seconds",
+    },
+    RECORDED: {"yes": "{name} counts as recorded", "no": "{name} was not recorded, so you do not take part"},
+    POSSIBLE: {
+        "yes": "the outcome counts as possible in each category of {name}",
+        "no": "the outcome is impossible in a category of {name}, so its people must be removed",
     },
     FLAGS: {"ignore": "H and L after a number in {name} are ignored"},
     ORDER: {

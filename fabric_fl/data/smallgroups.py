@@ -34,14 +34,14 @@ class SmallGroup:
         return f"{self.people} with {' and '.join(filter(None, (', '.join(others), last)))}"
 
 
-def small_groups(table: Table, columns: Sequence[str], least: int) -> list[SmallGroup]:
-    """Return who is alike in up to three categories with fewer than `least` people, the fewest first.
+def small_groups(table: Table, columns: Sequence[str], least: int, together: int = TOGETHER) -> list[SmallGroup]:
+    """Return who is alike in up to `together` categories with fewer than `least` people, the fewest first.
 
     A record that lacks one of the values counts for none of its combinations.
     """
     named = [(name, names) for name in columns if (names := _answers(table.schema.column(name)))]
     people, groups = table.by_group(), list[SmallGroup]()
-    for chosen in combinations(named, min(TOGETHER if len(named) <= _MOST else 2, len(named))):
+    for chosen in combinations(named, min(together, TOGETHER if len(named) <= _MOST else 2, len(named))):
         if not chosen:
             continue
         given = np.logical_and.reduce([table.values[name] != missing_in(table.values[name]) for name, _ in chosen])

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import shlex
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -13,15 +14,19 @@ from fabric_fl.data.crossing import Crossing
 from fabric_fl.data.reading import unread_headers
 from fabric_fl.data.smallgroups import SmallGroup, small_groups
 from fabric_fl.desk.rehearsal import planned_kind, rehearse
+from fabric_fl.explain.headline import analysis_in
 from fabric_fl.learning import DataError
 from fabric_fl.learning.counting import counts_folder, counts_to_send, version_of
 from fabric_fl.learning.kinds import kind_of
 from fabric_fl.learning.tables import OwnRules, OwnTable
+from fabric_fl.ledger.names import capitalised, listed
 from fabric_fl.question import COUNTS, has_rounded_counts, name_of
 
 if TYPE_CHECKING:
     from fl_chaincode.records import Task
     from hlf.profile import ParticipantFile
+
+_FEW = 4
 
 
 @dataclass(frozen=True)
@@ -100,8 +105,26 @@ def leaving(
         obstacle = error.message, error.code, error.remedy
         warnings.append(f"You could not join: {error.message}.")
     held_out, unread = 0 if kept is None else len(kept), unread_headers(file, schema, reading)
-    few = small_groups(trained, columns, schema.least)
+    few, analysis = small_groups(trained, columns, schema.least), analysis_in(task)
+    if analysis is not None and analysis.reveals_categories:
+        warnings += _rare(small_groups(trained, columns, _FEW + 1, together=1), schema)
     return Leaving(schema, counts, sent_before, len(trained), held_out, unread, tuple(warnings), few, obstacle)
+
+
+def _rare(groups: Sequence[SmallGroup], schema: Schema) -> Iterator[str]:
+    """Yield in which categories the organisation has one to four people, and how to keep these numbers secret."""
+    if not groups:
+        return
+    columns = dict.fromkeys(group.properties[0][0] for group in groups if group.properties[0][0] != schema.target)
+    optional = [name for name in columns if schema.column(name).flagged]
+    remedies = [f"to leave out {name}, say that your table lacks it: --absent {shlex.quote(name)}" for name in optional]
+    if required := [name for name in columns if name not in optional]:
+        remedies.append(f"to leave out {listed(required)}, ask the creator to correct the question")
+    which = "; ".join(map(str, groups))
+    yield (
+        f"You have one to four people in these categories, and members may work that out: {which}."
+        + "".join(f" {capitalised(remedy)}." for remedy in remedies)
+    )
 
 
 def _linked(terms: Terms, crossing: Crossing, table: OwnTable, file: Path, owner: str) -> Leaving:

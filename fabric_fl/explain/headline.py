@@ -8,7 +8,7 @@ from dataclasses import replace
 from fabric_fl.analyses.analysis import Analysis, Context
 from fabric_fl.analyses.analysis import Headline as Headline  # noqa: PLC0414 - pages import it from here
 from fabric_fl.analyses.report import Report
-from fabric_fl.analyses.studies import analysis_of
+from fabric_fl.analyses.studies import STUDIES, analysis_class, analysis_of
 from fabric_fl.data.spoken import spoken
 from fabric_fl.data.terms import Terms
 from fabric_fl.explain.outcome import Outcome, terms_of, usual_answer
@@ -22,7 +22,9 @@ def analysis_in(task: Task) -> Analysis | None:
     if terms is None:
         return None
     if task.model.kind == COUNTS and terms.plan is not None:
-        return analysis_of(str(terms.plan.model.get("kind", COUNTS)), terms.plan.model, terms)
+        kind = str(terms.plan.model.get("kind", COUNTS))
+        defaults = analysis_class(kind).defaults if kind in STUDIES else {}
+        return analysis_of(kind, {**defaults, **terms.plan.model}, terms)
     return analysis_of(task.model.kind, task.model.architecture, terms)
 
 

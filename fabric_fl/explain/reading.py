@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from fabric_fl.explain.headline import analysis_in
 from fabric_fl.explain.masked import privacy, readers_apart
 from fabric_fl.learning.kinds import kind_of
 from fabric_fl.ledger.maskedtasks import MaskedTasks
@@ -40,16 +41,10 @@ def _clauses(task: Task, member: str | None, known: MaskedTasks | None) -> Itera
         if two:
             yield TWO, two
     else:
-        what, whose = ("counts" if counts else "sums"), organisations(task.trainers)
-        if member is None:
-            yield (
-                ALONE,
-                f"everybody in this network reads the {what} of "
-                + whose
-                + " added together, and nobody reads those of one alone",
-            )
-        else:
-            yield ALONE, f"everybody on the channel reads the {what} of " + whose + " together, and nobody yours alone"
+        analysis = analysis_in(task)
+        what = "counts" if counts and analysis is None else "totals"
+        yield ALONE, f"members read only the combined {what} of " + organisations(task.trainers)
+        yield from ((ALONE, clause) for clause in (analysis.reveals() if analysis else ()))
         if any(len(group) == LEAST for group in task.groups):
             yield TWO, "any two of these together can read what the third one sends"
     if task.masking is None or known is None:

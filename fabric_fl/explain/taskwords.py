@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-import json
 from typing import Any
 
+from fabric_fl.analyses.studies import analysis_of
 from fabric_fl.explain.duties import learns_from_logs
+from fabric_fl.explain.outcome import terms_of
 from fabric_fl.explain.validators import together
 from fabric_fl.learning.kinds import kind_of
+from fabric_fl.ledger.names import capitalised
 from fl_chaincode.groups import LEAST
 from fl_chaincode.specification import SETTINGS
 
@@ -46,10 +48,10 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
         work.append(
             f"Each update is weighted by its number of records, up to {_count(heaviest, 'time')} the median number."
         )
+    terms = terms_of(task.get("data"))
+    analysis = terms and analysis_of(task["model"]["kind"], task["model"]["architecture"], terms)
     if kind_of(task["model"]["kind"]).results:
-        work = [f"Each adds up its own records ({task['model']['kind']}). The result follows from everybody's sums."]
-    if task["model"]["kind"] == "trees":
-        work.append(told_of_trees(task["model"]["architecture"]))
+        work = [f"Each adds up its own records ({task['model']['kind']}). The result follows from the combined totals."]
     if task.get("crossing"):
         kind = task["model"]["kind"].partition("-")[2]
         work = [f"The four compute a {kind} regression together, over columns that different ones of them have."]
@@ -74,7 +76,10 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
         )
     elif readers and task.get("masking"):
         groups = _count(task["masking"]["groups"], "group")
-        said.append(f"Updates are masked in {groups}: nobody alone sees a single one.")
+        if analysis:
+            said += ["Members read only the combined totals.", *(f"{capitalised(it)}." for it in analysis.reveals())]
+        else:
+            said.append(f"Updates are masked in {groups}: nobody alone sees a single one.")
         if trainers // task["masking"]["groups"] == LEAST:
             said.append("In a group of three, any two together can read what the third one sends.")
     elif readers:
@@ -94,15 +99,6 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
     if task["budget"]:
         said.append(f"It pays {thousands(task['budget'])} tokens in all.")
     return said
-
-
-def told_of_trees(architecture: str) -> str:
-    """Return in a sentence of how few records of an organisation the sums of trees can tell."""
-    if json.loads(architecture).get("strict"):
-        return "However its sums are added and subtracted, they tell of no small group of an organisation's records."
-    return (
-        "No sum tells of a small group of an organisation's records, but the difference of two can tell of single ones."
-    )
 
 
 def _end(task: dict[str, Any], answers: bool) -> str:

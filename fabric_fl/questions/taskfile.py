@@ -11,8 +11,9 @@ from pathlib import Path
 from typing import Any
 
 from fabric_fl.aggregation import BlobError, decode_model, digest
+from fabric_fl.analyses.analysis import Analysis
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.studies import new_study
+from fabric_fl.analyses.studies import analysis_of, new_study
 from fabric_fl.curvestask import KIND as CURVES
 from fabric_fl.data import Terms
 from fabric_fl.data.crossing import TRUSTED, read_parts
@@ -196,6 +197,8 @@ def read_task(
         model, initial, request, follows = _model(asked, path, terms, trainers, private="privacy" in fields)
     else:
         (model, initial), request, follows = described.encoded(), None, described.task
+    if terms is not None and (analysis := analysis_of(model["kind"], model["architecture"], terms)):
+        notes = (*notes, *_open_questions(analysis, fields.get("plan", asked)))
     if terms is not None and terms.policy is not None:
         _require_rule(fields.get("model") or fields["policy"], model, terms.policy)
     fixed = {**kind_of(model["kind"]).fixed(trainers), **follows}
@@ -354,6 +357,21 @@ def _terms(fields: Mapping[str, Field], path: Path) -> Terms | None:
     parts = [_beside(file, path) for file in data.sequence()]
     schema, crossing = read_parts(parts, fields["link"], trusted="numbers" in fields)
     return Terms(schema, crossing=crossing)
+
+
+def _open_questions(analysis: Analysis, place: Field) -> Iterator[str]:
+    """Yield a note for each question about the design that the plan does not answer.
+
+    Raises:
+        TaskFileError: An answer rules the analysis out.
+    """
+    try:
+        analysis.check_design()
+    except StudyError as error:
+        raise place.error(f"{error.message}. {error.remedy.rstrip('.')}") from error
+    for question in analysis.questions():
+        if question.key not in analysis.plan.design:
+            yield place.remark(f"{question.text} Answer in `plan`: `design: {{{question.key}: true}}` or `false`")
 
 
 def _planned(place: Field, terms: Terms | None, model: Field) -> Terms:

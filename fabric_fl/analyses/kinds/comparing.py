@@ -12,6 +12,7 @@ from fabric_fl.analyses.analysis import Analysis, Context, Headline
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.findings import ColumnFindings, Findings
 from fabric_fl.analyses.flow import Flow
+from fabric_fl.analyses.kinds.implausible import no_outcome, several_rows
 from fabric_fl.analyses.kinds.sentences import COUNTED_TWICE, both_ways, names, no_cause, p_text
 from fabric_fl.analyses.kinds.wording import FEW, Measure, Wording
 from fabric_fl.analyses.looks import SIGNIFICANT, Look
@@ -20,6 +21,7 @@ from fabric_fl.data.plan import BEFORE_RANDOMISATION, COMPETING_EVENTS, FIRST_DA
 from fabric_fl.data.question import Question
 from fabric_fl.data.schema import Number
 from fabric_fl.data.spoken import spoken
+from fabric_fl.data.table import Table
 
 
 class Comparing(Analysis):
@@ -236,6 +238,13 @@ class Comparing(Analysis):
         if self.is_timed:
             text = "Can anything else end the observation, such as death from another cause?"
             yield design_question(COMPETING_EVENTS, text, "the result says that its risks are too high", "nothing can")
+
+    def table_questions(self, table: Table) -> Iterator[Question]:
+        must_answer = bool(self.plan.design or self.plan.population)  # tasks of earlier versions have neither
+        if self.is_timed:
+            yield from several_rows(table, must_answer=must_answer)
+        if self.is_risk:
+            yield from no_outcome(table, self.terms, self._not_randomised, must_answer=must_answer)
 
     def check_design(self) -> None:
         if self._first_day and self.plan.design.get(FIRST_DAY) is False:

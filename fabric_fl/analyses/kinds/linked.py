@@ -14,7 +14,7 @@ from fabric_fl.data.spoken import spoken
 class _Linked(Regression):
     """What linking changes. `analyses.linked` computes it, and no `Study`."""
 
-    has_calculator = False
+    has_calculator = reveals_categories = False
 
     def methods(self, report: Report) -> Iterator[str]:
         crossing = self.terms.crossing

@@ -11,21 +11,27 @@ from fabric_fl._words import capitalised, listed
 from fabric_fl.analyses import families
 from fabric_fl.analyses.analysis import Context, Headline, Picture
 from fabric_fl.analyses.calculator import Calculator, calculator_of
+from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.findings import Findings
 from fabric_fl.analyses.first import regression as first
-from fabric_fl.analyses.kinds.comparing import Comparing
+from fabric_fl.analyses.kinds.comparing import Comparing, design_question
 from fabric_fl.analyses.kinds.pooled import is_pooled, pooled_risks, pooled_warning
 from fabric_fl.analyses.kinds.sentences import duration, names
 from fabric_fl.analyses.kinds.table import findings_in
 from fabric_fl.analyses.report import Report, counted
 from fabric_fl.analyses.study import Model, Study
+from fabric_fl.data.plan import SAME_LENGTH
+from fabric_fl.data.question import Question
 from fabric_fl.data.schema import Number
 from fabric_fl.data.spoken import spoken
+from fabric_fl.data.terms import Terms
+from fabric_fl.data.words import heading
 
-EXACT_TOTALS = (
-    "With few organisations, the combined totals are precise enough to work out each organisation's number of people, "
-    "of outcomes, and of people in each category."
+SAME_LENGTH_QUESTION = design_question(
+    SAME_LENGTH, "Was everyone observed for the same length of time?", "risks can be compared", "ask how soon it occurs"
 )
+_FOLLOW_UP = "time days weeks months years followup follow up survival futime tte until to of in observed then"
+"""The words of which the name of a time of observation consists, apart from the name of the outcome."""
 
 
 class Regression(Comparing):
@@ -41,6 +47,7 @@ class Regression(Comparing):
     study: ClassVar[type[Study]]
     sandwich: ClassVar[str] = "HC0"
     has_calculator: ClassVar[bool] = True
+    reveals_categories: ClassVar[bool] = True
 
     @classmethod
     def computed_by(cls, fields: Mapping[str, Any] | None) -> type[Study]:
@@ -173,7 +180,10 @@ class Regression(Comparing):
         yield from super().limits(report)
 
     def reveals(self) -> Sequence[str]:
-        return (EXACT_TOTALS,)
+        return (
+            "with few organisations, these are precise enough to work out each organisation's number of people, of "
+            "outcomes, and of people in each category",
+        )
 
     def calculator(self, model: Model) -> Calculator:
         if not self.has_calculator:
@@ -199,6 +209,46 @@ class Logistic(Regression):
     name, effect = "Logistic regression", "odds ratio"
     study = families.Logistic
     is_risk = True
+
+    @classmethod
+    def new_study(cls, kind: str, fields: Mapping[str, Any], terms: Terms) -> Study:
+        times = _times_observed(terms)
+        if times and "columns" not in fields and "v" not in fields:
+            fields = {**fields, "columns": [each.name for each in terms.schema.features if each.name not in times]}
+        return super().new_study(kind, fields, terms)
+
+    @property
+    def _times_used(self) -> list[str]:
+        """Return the times of observation that the task names among its columns."""
+        return [name for name in _times_observed(self.terms) if name in self.fields.get("columns", ())]
+
+    def cautions(self, findings: Findings, report: Report, headline: Headline) -> Iterator[str]:
+        yield from super().cautions(findings, report, headline)
+        if self._times_used:
+            yield (
+                f"The model has the column “{self._times_used[0]}”. If that is the time until {self.outcome}, it "
+                "follows from the outcome, and this result is wrong."
+            )
+
+    def questions(self) -> Iterator[Question]:
+        yield from super().questions()
+        if _times_observed(self.terms):
+            yield SAME_LENGTH_QUESTION
+
+    def check_design(self) -> None:
+        is_same = self.plan.design.get(SAME_LENGTH)
+        if is_same is False:
+            raise StudyError(
+                f"people who were observed for longer had more time for {self.outcome}, so their risks would be higher",
+                code="FL-STUDY-DESIGN",
+                remedy="Ask how soon it occurs: the kind is cox.",
+            )
+        if is_same and self._times_used:
+            raise StudyError(
+                f"“{self._times_used[0]}” is the time of observation, which cannot explain {self.outcome}",
+                code="FL-STUDY-DESIGN",
+                remedy="Remove it from the columns of the model.",
+            )
 
 
 class Poisson(Regression):
@@ -246,3 +296,10 @@ class Cox(Regression):
         # An earlier version has no risks of its own, only the pooled curves of a second task.
         people = f"{headline.people} {pooled_risks(self.terms, curves)}".strip()
         return replace(headline, people=people, cautions=(*headline.cautions, *pooled_warning(curves)))
+
+
+def _times_observed(terms: Terms) -> list[str]:
+    """Return the columns whose names say only that they are a time, such as "days" or "time to death"."""
+    words = {*_FOLLOW_UP.split(), *heading(f"{terms.schema.target} {spoken(terms.schema.target)}").split()}
+    numbers = (column.name for column in terms.schema.features if isinstance(column, Number))
+    return [name for name in numbers if (own := set(heading(name).split())) and own <= words]

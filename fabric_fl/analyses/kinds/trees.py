@@ -55,5 +55,11 @@ class BoostedTrees(Analysis):
         yield no_cause(self.outcome)
         yield COUNTED_TWICE
 
+    def reveals(self) -> Iterator[str]:
+        if self.fields.get("strict"):
+            yield "however these are added and subtracted, they describe no small group of an organisation's records"
+        else:
+            yield "no total describes a small group of records, but the difference of two can reveal single ones"
+
     def calculator(self, model: Model) -> Calculator:
         return calculator_of(self._trees, model)

@@ -61,14 +61,14 @@ def test_it_is_told_as_a_share_of_the_own_models_errors():
 
 
 def test_where_no_difference_can_be_told_it_says_how_many_people_would_tell_one():
-    # d is 1 in 11 records and -1 in 9: 0.1 on average, and (1.96 · 1.02 / 0.1)² = 400 people would tell it
+    # d is 1 in 11 records and -1 in 9: 0.1 on average, and (2.80 · 1.02 / 0.1)² = 816 people would show it
     own, common = np.full(20, 2.0), np.array([1.0] * 11 + [3.0] * 9)
     sums = Differences.of(own, common, own)
 
-    assert sums.needed == pytest.approx(400, rel=0.02)
+    assert sums.needed == pytest.approx(816, rel=0.02)
     assert sums.sentence("your own model's", "patients").endswith(
-        "5 % smaller than your own model's (between 19 % larger and 29 % smaller). No difference can be told; "
-        "some 400 patients would be needed."
+        "5 % smaller than your own model's (between 19 % larger and 29 % smaller). The data do not show a difference; "
+        "about 820 patients would show one of this size in 4 of 5 cases."
     )
 
 

@@ -10,8 +10,9 @@ from ownstudies import Organisation
 from studies import committed, counted, schema, tables_of
 
 from fabric_fl.analyses.grouping import groups_of
+from fabric_fl.analyses.studies import analysis_of
 from fabric_fl.analyses.trees import Trees
-from fabric_fl.explain.taskwords import told_of_trees
+from fabric_fl.data import Terms
 from fabric_fl.learning.model import ModelRequest
 from fabric_fl.learning.studies import describe_study
 
@@ -125,7 +126,8 @@ def test_an_organisation_and_the_tasks_page_read_what_can_be_told(tmp_path):
         task = hospital.task(f"strict-{strict}", "trees", strict=strict, trees=2)
         part = hospital.trainer(people(1))._own_part(task)
         told[strict] = any("Who subtracts two sums of these trees" in sentence for sentence in part.told)
-        assert ("can tell of single ones" in told_of_trees(task.architecture)) == (not strict)
+        (reveals,) = analysis_of(task.kind, task.architecture, Terms.from_text(task.data)).reveals()
+        assert ("can reveal single ones" in reveals) == (not strict)
     assert told == {False: True, True: False}
 
 

@@ -5,8 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
+import scenes
 import specifications
 
+from fabric_fl.data import Terms
+from fabric_fl.data.plan import Plan
 from fabric_fl.explain.reading import who_reads
 from fabric_fl.explain.taskwords import sentences
 from fabric_fl.ledger.maskedtasks import MaskedTasks
@@ -34,11 +37,11 @@ THREE = "Org1MSP, Org2MSP, Org3MSP"
         (task(), (f"nobody reads your updates, only the sum of those of {THREE}", TWO)),
         (
             task("logistic"),
-            (f"everybody on the channel reads the sums of {THREE} together, and nobody yours alone", TWO),
+            (f"members read only the combined totals of {THREE}", TWO),
         ),
         (
             task("counts"),
-            (f"everybody on the channel reads the counts of {THREE} together, and nobody yours alone", TWO),
+            (f"members read only the combined counts of {THREE}", TWO),
         ),
     ],
 )
@@ -53,12 +56,21 @@ def test_two_who_act_together_are_told_of_where_several_tasks_leave_three() -> N
     assert who_reads(task(members=6), "Org1MSP", known) == who_reads(task(members=6), "Org1MSP")
 
 
-def test_a_sponsor_reads_the_same_of_everybody() -> None:
-    assert who_reads(task("logistic")) == (
-        "everybody in this network reads the sums of Org1MSP, Org2MSP, Org3MSP added together, "
-        "and nobody reads those of one alone",
-        "any two of these together can read what the third one sends",
-    )
+EXACT = (
+    "with few organisations, these are precise enough to work out each organisation's number of people, of outcomes, "
+    "and of people in each category"
+)
+
+
+@pytest.mark.parametrize("kind", ["linear", "logistic", "poisson", "cox"])
+def test_each_regression_says_what_its_exact_totals_reveal_and_so_do_its_initial_counts(kind: str) -> None:
+    data = Terms(scenes.SCHEMA, plan=Plan("?", {"kind": kind})).to_text()
+    expected = (f"members read only the combined totals of {THREE}", EXACT, TWO)
+
+    for asked in (replace(task(kind), data=data), replace(task("counts"), data=data)):
+        assert who_reads(asked) == who_reads(asked, "Org1MSP") == expected
+    assert f"W{EXACT[1:]}." in sentences(replace(task(kind), data=data).to_json())
+    assert EXACT not in who_reads(replace(task("summary"), data=data))
 
 
 def test_a_tasks_page_tells_of_two_who_act_together_where_a_group_has_three() -> None:

@@ -53,8 +53,8 @@ def test_models_that_say_the_same_cannot_be_told_apart():
     x, y = [-1] * 28 + [1] * 10, [0] * 28 + [1] * 10
     comparison = compared(x, y, common=line(1), own=line(1))
     assert comparison.sentence == (
-        "Your 38 held-out records: the common model's errors are as large as your own model's. No difference "
-        "can be told."
+        "Your 38 held-out records: the common model's errors are as large as your own model's. The data do not "
+        "show a difference."
     )
 
 

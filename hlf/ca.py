@@ -54,7 +54,7 @@ class CAUnavailable(FabricError):  # noqa: N818 -- the CA's state, in its own wo
     """The CA does not answer, or something else answers in its place."""
 
     code = "FL-CA-UNAVAILABLE"
-    remedy = "See that the CA runs, and that the profile's url and tlsCACerts are its own."
+    remedy = "Check that the CA runs, and that the profile's url and tlsCACerts are its own."
 
 
 class CAMissing(FabricError):  # noqa: N818 -- what is the matter

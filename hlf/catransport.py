@@ -99,7 +99,7 @@ def _unavailable(url: str, error: Exception) -> CAUnavailable:
         if ended is not None:
             return CAUnavailable(
                 f"{url}: its TLS certificate ended on {ended:%Y-%m-%d}",
-                remedy="Whoever runs the CA renews it.",
+                remedy="Ask the CA's operator to renew it.",
             )
     elif isinstance(error, requests.exceptions.ConnectTimeout | requests.exceptions.ReadTimeout):
         why = "no answer in time"

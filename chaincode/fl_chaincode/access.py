@@ -14,7 +14,7 @@ from fl_chaincode.state import Points
 def check_certificate(caller: Caller) -> None:
     """Refuse whoever cannot write at all: a peer's or an orderer's certificate, an MSP id that no key can hold."""
     if not MSP_ID.fullmatch(caller.msp_id):
-        raise FLError("FL-CALLER-INVALID", f"the MSP id {shown(caller.msp_id)} cannot stand in a key")
+        raise FLError("FL-CALLER-INVALID", f"the MSP id {shown(caller.msp_id)} cannot be part of a key")
     if caller.role not in ("client", "admin"):
         raise FLError("FL-CALLER-INVALID", "only client and admin certificates write")
 

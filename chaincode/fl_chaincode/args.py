@@ -109,12 +109,12 @@ def _number(what: str, text: str) -> int:
 
 count = Form(
     _count,
-    {"type": "string", "pattern": f"^({_NUMBER.pattern})$", "description": "a number from 0 that stands in a key"},
+    {"type": "string", "pattern": f"^({_NUMBER.pattern})$", "description": "a number from 0 that is part of a key"},
     0,
 )
 number = Form(
     _number,
-    {"type": "string", "pattern": "^[1-9][0-9]{0,7}$", "description": "a number from 1 that stands in a key"},
+    {"type": "string", "pattern": "^[1-9][0-9]{0,7}$", "description": "a number from 1 that is part of a key"},
     1,
 )
 

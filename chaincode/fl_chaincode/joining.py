@@ -1,6 +1,6 @@
 """The start of a task that waits for its trainers: `start: joined` in its specification.
 
-Its first round is written as waiting, and opens when the last trainer has joined. If some do not come, the sponsor
+Its first round is written as waiting, and opens when the last trainer has joined. If some do not come, the creator
 starts the task without them. Who has not joined is not selected; who joins later can be selected from the next round
 on. Until the start nobody can submit, so nobody has anybody to wait for.
 """
@@ -74,14 +74,16 @@ def start(state: Writer, caller: Caller, task_id: str) -> Round:
     """Start a task without the trainers that have not joined yet, as its sponsor."""
     task = lookup.task(state, task_id)
     if caller.msp_id != task.sponsor:
-        raise FLError("FL-TASK-SPONSOR", f"the sponsor of task {task_id} is {task.sponsor}")
+        raise FLError("FL-TASK-SPONSOR", f"the creator of task {task_id} is {task.sponsor}")
     waiting = lookup.round_record(state, task_id, FIRST)
     if waiting.status != WAITING:
         return waiting
     joined = lookup.joined(state, task)
     absent = [trainer for trainer in task.trainers if trainer not in joined]
     if task.series is not None:
-        raise FLError("FL-TASK-SERIES", f"task {task_id} starts by itself, once three organisations have new patients")
+        raise FLError(
+            "FL-TASK-SERIES", f"task {task_id} starts automatically, once three organisations have new patients"
+        )
     if task.masking is not None and absent:
         raise FLError("FL-TASK-WAITING", f"task {task_id} is masked, and cannot start without {', '.join(absent)}")
     opened = _opened(state, task, waiting, joined)

@@ -161,7 +161,7 @@ def _check_crossing(task: Task) -> None:
         f"there are {len(task.trainers)} trainers; exactly {SEATS} compute together": len(task.trainers) != SEATS,
         "k and min_updates must be 4: nobody can be left out": task.min_updates != SEATS,
         "rounds must be 1": task.rounds != 1,
-        "validators must be trainers: whoever ends the task has to see what is wrong": any(
+        "validators must be trainers: only they can see whether the task must end": any(
             validator not in task.trainers for validator in task.validators
         ),
         f"masking must be {{groups: 1, v: {MASKING}}}": task.masking != MaskingSpec(1, MASKING),

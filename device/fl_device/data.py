@@ -126,5 +126,5 @@ def _require_fitting(x: npt.NDArray[Any], y: npt.NDArray[Any], task: dict[str, A
     if labels.shape[1] != 1:
         raise DeviceError("FL-DATA-SHAPE", f"an example has {labels.shape[1]} labels, the loss takes one class")
     if labels.min() < 0 or labels.max() >= classes or np.any(labels != np.rint(labels)):
-        message = f"the labels run from {labels.min()} to {labels.max()}, the model tells {classes} classes apart"
+        message = f"the labels run from {labels.min()} to {labels.max()}, the model has {classes} classes"
         raise DeviceError("FL-DATA-LABELS", message)

@@ -6,7 +6,7 @@ _ADD = "`fabric-fl device add NAME --url URL --out FILE`"
 REMEDIES = {
     "FL-DATA-FILE": "Name a table in a text file (CSV), or an .npz file with the arrays x and y.",
     "FL-DATA-TYPE": "Write the file with numpy.savez(file, x=features, y=labels).",
-    "FL-DATA-SHAPE": "Prepare the data as the task's model takes it; its sponsor knows how.",
+    "FL-DATA-SHAPE": "Prepare the data as the task's model takes it; its creator knows how.",
     "FL-DATA-NOT-FINITE": "Remove or fill in the missing and infinite values.",
     "FL-DATA-LABELS": "Number the classes from 0.",
     "FL-DATA-EMPTY": "Wait until the machine has recorded something.",
@@ -14,7 +14,7 @@ REMEDIES = {
     "FL-DATA-INVALID": "Correct the file, or have it written as the task's schema says.",
     "FL-DATA-AMBIGUOUS": "Say which: --decimal point or --decimal comma.",
     "FL-MODEL-KIND": "Install the version of fabric-fl-device that fits your organisation's fabric-fl.",
-    "FL-TRAIN-DIVERGED": "Scale the features, or ask the task's sponsor for a lower learning rate.",
+    "FL-TRAIN-DIVERGED": "Scale the features, or ask the task's creator for a lower learning rate.",
     "FL-DEVICE-FILE": f"Copy the file here that {_ADD} has written.",
     "FL-DEVICE-REFUSED": f"Ask for a new file: {_ADD} writes one. The device may have been removed.",
 }

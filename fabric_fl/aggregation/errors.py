@@ -28,7 +28,7 @@ class BlobError(FabricFLError):
     """Bytes that are not the canonical encoding of what they should be."""
 
     code = "FL-BLOB-INVALID"
-    remedy = "Fetch the blob again; if it stays so, its author has to publish it anew."
+    remedy = "Fetch the blob again; if it stays so, its author has to publish it again."
 
 
 class NotFiniteError(FabricFLError):

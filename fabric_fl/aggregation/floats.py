@@ -33,7 +33,7 @@ def require_subnormals() -> None:
         raise AggregationError(
             "this process flushes subnormal numbers to zero, so its models would differ from the others'",
             code="FL-AGGREGATE-FLUSH-TO-ZERO",
-            remedy="Aggregate in AggregationWorker, a process of its own, or before TensorFlow is imported.",
+            remedy="Aggregate in AggregationWorker, a separate process, or before TensorFlow is imported.",
         )
 
 

@@ -82,7 +82,7 @@ class OutputStream:
             raise AggregationError(
                 "the next model would hold NaN or infinity",
                 code="FL-AGGREGATE-NOT-FINITE",
-                remedy="Ask the task's sponsor for lower learning rates: `fabric-fl task replace FILE`.",
+                remedy="Ask the task's creator for lower learning rates: `fabric-fl task replace FILE`.",
             )
         data = np.ascontiguousarray(block).view(np.uint8).data
         start = self._data + self._dtype.itemsize * offset

@@ -77,7 +77,7 @@ def fixed_point(delta: Tensors, limit: float, scale: float, threads: int = 1, fi
 
     pipeline.run([Step(work, ordered=False)], threads, threads)
     if any(clipped):
-        text = "%d of %d values of the update were clipped to ±%g: scale the features, or ask the task's sponsor for "
+        text = "%d of %d values of the update were clipped to ±%g: scale the features, or ask the task's creator for "
         text += "a lower learning_rate or a higher quantisation.bound"
         _log.warning(text, sum(clipped), delta.size, limit)
     return delta.layout.split(q)

@@ -21,7 +21,7 @@ class AddedKindError(FabricFLError):
     """Another package adds this kind of model, and it is not installed here or cannot be used."""
 
     code = "FL-KIND-PACKAGE"
-    remedy = "Install the package that adds this kind, where this command runs; the task's sponsor knows it."
+    remedy = "Install the package that adds this kind, where this command runs; the task's creator knows it."
 
 
 class AddedKind(NamedTuple):
@@ -84,5 +84,5 @@ def require_package(kind: str, architecture: str) -> AddedKind | None:
     raise AddedKindError(
         f"the kind {kind} comes from the package {package!r}, which is not installed here",
         remedy="Install this package where the command runs, if you trust it, and give the command again. The task's "
-        "sponsor knows where it is to be had.",
+        "creator knows where it is to be had.",
     )

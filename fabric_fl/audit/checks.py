@@ -78,7 +78,9 @@ def check_standings(held: Iterable[Standing | Merit], computed: Standings) -> It
     for organisation in sorted({*recorded, *computed.changed}):
         was, expected = (_points(standings.get(organisation)) for standings in (recorded, computed.changed))
         if was != expected:
-            yield Finding("standings", organisation, f"its standing is {was}; by the opened scores it is {expected}")
+            yield Finding(
+                "standings", organisation, f"its contribution is {was}; by the opened scores it is {expected}"
+            )
 
 
 def _points(standing: Standing | Merit | None) -> str:
@@ -133,7 +135,7 @@ def check_selection(
     for participant in everybody[: everybody.index(expected[-1])] if len(expected) == task.k else everybody:
         if participant not in round_.selected and could[participant] is None and not about.is_executed:
             message = (
-                "was passed over, and this ledger's records do not tell whether it was active and had declared data "
+                "was skipped, and this ledger's records do not show whether it was active and had declared data "
                 "then; `fabric-fl audit verify FILE`, with an export, executes the selection itself"
             )
             yield Finding("undecided", participant, message)
@@ -222,7 +224,7 @@ def _scorers(records: RoundRecords, held: Settlement, about: Circumstances) -> I
             yield Finding("scores", organisation, message)
         elif not about.is_executed:
             message = (
-                "is not a scorer, and this ledger's records do not tell whether it attested before the settlement; "
+                "is not a scorer, and this ledger's records do not show whether it attested before the settlement; "
                 "`fabric-fl audit verify FILE`, with an export, executes the settlement itself"
             )
             yield Finding("undecided", organisation, message)

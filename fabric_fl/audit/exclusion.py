@@ -119,7 +119,8 @@ def _require_trainers(task: Task, left_out: set[str]) -> None:
                 code="FL-AUDIT-GROUP",
                 remedy=f"Leave out whole groups: {' '.join(f'--without {member}' for member in whole)}."
                 if len(whole) < len(task.trainers)
-                else "No model is left without everybody. Train a new one without them: `fabric-fl task create FILE`.",
+                else "Without all of them, no model is left. Train a new one without them: `fabric-fl task create "
+                "FILE`.",
             )
 
 

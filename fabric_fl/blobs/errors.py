@@ -25,7 +25,9 @@ class BlobStoreError(FabricFLError):
     """A store that cannot do what it was asked."""
 
     code = "FL-STORE-FAILED"
-    remedy = "See that the store's directory or URL is right and that this process may write to it; nothing is lost."
+    remedy = (
+        "Check that the store's directory or URL is correct and that this process may write to it; nothing is lost."
+    )
 
 
 class BlobMissingError(BlobStoreError):
@@ -46,14 +48,14 @@ class BlobUnreachableError(BlobStoreError):
     """The store does not answer, so nobody knows whether it has the blob."""
 
     code = "FL-BLOB-UNREACHABLE"
-    remedy = "See that the store is mounted or online and that its credentials are valid, then try again."
+    remedy = "Check that the store is mounted or online and that its credentials are valid, then try again."
 
 
 class BlobRefusedError(BlobUnreachableError):
     """The store answers, and does not let this organisation read, or delete."""
 
     code = "FL-BLOB-REFUSED"
-    remedy = "Ask the organisation whose store it is for the right to read, and see that the credentials are valid."
+    remedy = "Ask the organisation whose store it is for the right to read, and check that the credentials are valid."
 
 
 class StoreDriverError(BlobUnreachableError):
@@ -71,8 +73,8 @@ class StoreUnknownError(BlobStoreError):
 
     code = "FL-STORE-UNKNOWN"
     remedy = (
-        "Where `fabric-fl network up` started the network, run it again: it adds who has joined. Otherwise write the "
-        "store into `stores` of participant.json. A running job then goes on by itself."
+        "If `fabric-fl network up` started the network, run it again: it adds new members. Otherwise write the store "
+        "into `stores` of participant.json. A running job then continues automatically."
     )
 
 
@@ -86,7 +88,7 @@ class BlobUnavailableError(BlobStoreError):
     """
 
     code = "FL-BLOB-UNAVAILABLE"
-    remedy = "See that the stores of these organisations are configured, online and readable from here."
+    remedy = "Check that the stores of these organisations are configured, online and readable from here."
 
     def __init__(
         self,
@@ -114,7 +116,9 @@ class StoreFullError(BlobStoreError):
     """There is no room left in the store. Nothing was published and nothing was lost."""
 
     code = "FL-STORE-FULL"
-    remedy = "Free space where the store lies, or raise its quota; then run again, it goes on where it stopped."
+    remedy = (
+        "Free some space in the store, or raise its quota. Then run the command again: it continues where it stopped."
+    )
 
 
 class StoreWaitError(BlobStoreError):
@@ -122,6 +126,6 @@ class StoreWaitError(BlobStoreError):
 
     code = "FL-STORE-WAIT"
     remedy = (
-        "See that the store is online and lets this organisation write. A running job goes on by itself; otherwise run "
-        "the command again."
+        "Check that the store is online and lets this organisation write. A running job continues automatically; "
+        "otherwise run the command again."
     )

@@ -48,14 +48,14 @@ _NO_BUCKET = {"NoSuchBucket", "ContainerNotFound"}
 
 _FEWER = {
     "code": "FL-STORE-THROTTLED",
-    "remedy": "A running job tries again by itself. If it lasts, raise the store's limits, or use a store of your own.",
+    "remedy": "A running job retries automatically. If it lasts, raise the store's limits, or use a store of your own.",
 }
 _RENEW = {
     "code": "FL-STORE-CREDENTIALS",
     "remedy": (
-        "Renew the credentials where the driver reads them, such as a profile of ~/.aws/credentials or `store_options` "
-        "in participant.json, and see that this machine's clock is right. A running job reads such a profile again by "
-        "itself; after a change of participant.json or of the environment start it again."
+        "Renew the credentials where the driver reads them, such as a profile of ~/.aws/credentials or "
+        "`store_options` in participant.json, and check this machine's clock. A running job rereads such a profile "
+        "automatically; after a change of participant.json or of the environment start it again."
     ),
 }
 
@@ -212,7 +212,7 @@ class Bucket(Remote):
             )
         if answer.code in _NO_BUCKET or answer.status == 404 or isinstance(error, FileNotFoundError):
             return BlobStoreError(
-                f"there is no bucket {self}", remedy="Create it, or mend its name in participant.json."
+                f"there is no bucket {self}", remedy="Create it, or correct its name in participant.json."
             )
         if answer.status >= 500 or answer.status == 408:
             return StoreWaitError(f"{self} answers with {answer}")

@@ -77,7 +77,7 @@ def require_enough(table: Table, least: int, which: str = "complete ") -> None:
         raise TableError(
             f"there are {len(table)} {which}records, and an organisation takes part with {least} or more",
             code="FL-DATA-TOO-FEW",
-            remedy="Ask the task's sponsor to create it without this organisation.",
+            remedy="Ask the task's creator to create it without this organisation.",
         )
 
 

@@ -35,7 +35,12 @@ _KINDS = (
     (re.compile(rb"ARROW1|FEA1"), "a Feather file", _PANDAS, "read_feather"),
     (re.compile(rb"SQLite format 3\0"), "an SQLite database", "Pass a cursor after its query to the trainer.", ""),
     (re.compile(rb"RD[XA][23]\n|[XA]\n\0"), "a file of R", "In R: write.csv(table, 'table.csv', row.names=FALSE).", ""),
-    (re.compile(rb"\x1f\x8b|BZh|\xfd7zXZ"), "a packed file", "Unpack it first. Where R wrote it: write.csv there.", ""),
+    (
+        re.compile(rb"\x1f\x8b|BZh|\xfd7zXZ"),
+        "a packed file",
+        "Unpack it first. If R wrote it, use write.csv there.",
+        "",
+    ),
     (re.compile(rb"%PDF"), "a PDF document", "Ask for the table that it was made from, as CSV or .xlsx.", ""),
     (re.compile(rb"\{\\rtf"), "a text document", "Copy its table into a spreadsheet, and save that as CSV.", ""),
     (_JSON_LINES, "a JSON Lines file", _PANDAS.replace("!r}", "!r}, lines=True"), "read_json"),

@@ -119,7 +119,7 @@ class Unnamed:
         return (
             f"{self._header} has the same value in several records, and the schema names no group: records of one "
             "patient or machine can be both trained on and held out. "
-            f"Ask the sponsor to write {group_line(self._header)} into the schema"
+            f"Ask the creator to write {group_line(self._header)} into the schema"
         )
 
 

@@ -44,7 +44,7 @@ class PartDraft:
     def questions(self) -> list[str]:
         """Return what only people know."""
         asked = ["who brings it"] if self.owner == UNANSWERED else []
-        asked += ["which header tells who somebody is"] if UNANSWERED in self.people.values() else []
+        asked += ["which header identifies a person"] if UNANSWERED in self.people.values() else []
         return asked + [f"what is plausible for {name}" for name in self.schema.questions]
 
     def to_yaml(self) -> str:
@@ -82,7 +82,7 @@ def draft_part(data: Any, target: str | None, owner: str | None, options: Readin
     schema = replace(
         schema,
         columns=[column for column in schema.columns if heading(column["name"]) not in telling],
-        left_out={**schema.left_out, **dict.fromkeys(telling.values(), "it tells who somebody is")},
+        left_out={**schema.left_out, **dict.fromkeys(telling.values(), "it identifies a person")},
     )
     records = round(count_records(data, options) * _ROOM)
     columns = [_with_cuts(column, schema) for column in schema.columns]

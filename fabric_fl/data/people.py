@@ -96,7 +96,7 @@ def _place(header: Row, name: str) -> int:
         raise TableError(
             f"{len(places) or 'no'} columns are called {name!r}, which tells who somebody is",
             code="FL-DATA-HEADER",
-            remedy=f"The table has {known[:400]}. What `people` names is in the sponsor's schema.",
+            remedy=f"The table has {known[:400]}. What `people` names is in the creator's schema.",
         )
     return places[0]
 

@@ -95,7 +95,7 @@ class Terms:
             raise SchemaError(
                 "the task's scaling does not follow from its counts",
                 code="FL-DATA-CONSTANTS",
-                remedy="Take no part in this task: ask its sponsor to create it anew from what was counted.",
+                remedy="Do not take part. Ask the creator to create the task again from the initial counts.",
             )
         return terms
 

@@ -172,5 +172,5 @@ def _too_large(path: Path) -> TableError:
     return TableError(
         f"{path.name} has more than {MAX_CELLS} cells, or claims to",
         code="FL-DATA-SIZE",
-        remedy="Delete what stands far outside the table, or save the sheet as CSV.",
+        remedy="Delete the cells far outside the table, or save the sheet as CSV.",
     )

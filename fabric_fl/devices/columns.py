@@ -41,7 +41,7 @@ def _column(terms: Terms, column: Column, reading: ReadingOptions) -> dict[str, 
             raise DataError(
                 f"{column.name} is the time between two dates, which devices do not read",
                 code="FL-DATA-TYPE",
-                remedy="Have the devices write that time itself, and ask the sponsor for a schema that takes it.",
+                remedy="Have the devices write that time itself, and ask the creator for a schema that takes it.",
             )
         (low, high), (center, scale) = column.bounds, terms.scaling[column.name]
         units: dict[str | None, list[str]] = {

@@ -59,9 +59,9 @@ class DeviceTable(OwnTable):
             TableError: Always.
         """
         raise TableError(
-            "devices train networks, and do not take part in studies",
+            "devices train networks, and do not take part in analyses",
             code="FL-MODEL-KIND",
-            remedy="Take part with a table: `--data FILE`; or ask the sponsor for a model of the kind numpy-mlp.",
+            remedy="Take part with a table: `--data FILE`; or ask the creator for a model of the kind numpy-mlp.",
         )
 
 

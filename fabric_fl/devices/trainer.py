@@ -151,7 +151,7 @@ class DeviceTrainer:
     def _own(self) -> NumpyTrainer:
         if self._holdout is None:
             raise DataError(
-                "devices keep their data, and this organisation has no holdout of its own",
+                "devices keep their data, and this organisation has no file of held-out records",
                 code="FL-DATA-HOLDOUT",
                 remedy="Name one: `--holdout FILE`, or DeviceTrainer(…, holdout=…).",
             )

@@ -101,7 +101,7 @@ def picture(scans: Scans, common: Array, own: Mapping[str, Array]) -> str:
     for row, (name, read) in enumerate(own.items()):
         wrong = np.flatnonzero((read != scans.y) & (common == scans.y))
         top = row * height + 24
-        told = f"{name}: {len(wrong)} of {len(scans.y)} scans are read rightly by the common model alone"
+        told = f"{name}: {len(wrong)} of {len(scans.y)} scans are read correctly only by the common model"
         parts.append(f'<text x="8" y="{top}" font-weight="bold">{escape(told)}</text>')
         for column, number in enumerate(wrong[:_COLUMNS]):
             left = 8 + column * step

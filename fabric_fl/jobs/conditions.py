@@ -23,7 +23,7 @@ class NotNamedError(FabricFLError):
     """A task that this organisation has no part in."""
 
     code = "FL-TASK-NOT-NAMED"
-    remedy = "Ask the task's sponsor, or take its models alone: `fabric-fl models fetch TASK --out FILE`."
+    remedy = "Ask the task's creator, or only fetch its models: `fabric-fl models fetch TASK --out FILE`."
 
 
 def require_ready(member: Member, part: Participation, *, without_noise: bool) -> None:
@@ -48,7 +48,7 @@ def _require_part(member: Member, task: Task) -> None:
             f"{member.msp_id} takes part in masked tasks only, and in {task.id} {', '.join(task.validators)} would "
             "read each of its updates",
             code="FL-TASK-UNMASKED",
-            remedy="Ask the sponsor for a masked task (`masking: {groups: 1}`). To take part in plain ones too, "
+            remedy="Ask the creator for a masked task (`masking: {groups: 1}`). To take part in plain ones too, "
             "start without `--masked-only`, and remove `masked_only` from participant.json.",
         )
     if member.msp_id in task.trainers and task.purpose is not None:
@@ -70,8 +70,8 @@ def _require_noise(member: Member, task: Task) -> None:
         raise FabricFLError(
             f"{member.msp_id} has privacy budgets for {', '.join(budgets)}, and {task.id} trains without noise",
             code="FL-PRIVACY-NOISE",
-            remedy="Ask the sponsor for `privacy` in the task's file. `--without-noise` trains all the same, and "
-            "no budget counts what that tells.",
+            remedy="Ask the creator for `privacy` in the task's file. `--without-noise` trains anyway, and no "
+            "privacy budget covers what that reveals.",
         )
 
 

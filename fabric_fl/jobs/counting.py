@@ -31,5 +31,5 @@ def require_counted(ledger: FLLedger, task: Task) -> None:
     raise DataError(
         f"the constants of {task.id} are not those that were counted",
         code="FL-DATA-CONSTANTS",
-        remedy="Take no part in this task: ask its sponsor to create it anew from what was counted.",
+        remedy="Do not take part. Ask the creator to create the task again from the initial counts.",
     )

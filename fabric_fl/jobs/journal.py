@@ -59,7 +59,9 @@ class JournalError(FabricFLError):
     """The private folder cannot be read or written."""
 
     code = "FL-JOURNAL"
-    remedy = "Free space, or see that this process may write there; then run again, it goes on where it stopped."
+    remedy = (
+        "Free some space, or let this process write there. Then run the command again: it continues where it stopped."
+    )
 
 
 @dataclass(frozen=True)

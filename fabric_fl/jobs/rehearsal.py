@@ -53,7 +53,7 @@ def rehearse(ledger: FLLedger, journal: Journal, task_id: str, me: str, wait: Ca
         raise MaskingError(
             f"{me} has no masking key for {task_id} in this private folder",
             code="FL-MASK-FOLDER",
-            remedy="Rehearse a masked task that runs, where its trainer runs: the key lies in that private folder.",
+            remedy="Rehearse a running masked task on the machine that trains: the key is in its private folder.",
         )
     records = {record.participant: record for record in ledger.records(Masking, {"task": task_id})}
     number = _number(ledger, task_id, group, me)

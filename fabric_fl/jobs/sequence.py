@@ -111,7 +111,7 @@ def _run_as_only_job(member: Member, task: str, choices: Choices) -> CommittedMo
             model = member.outage.outlast(take_part, choices.stop)
             _draw_curves(member, model.task, choices)
         except KeyboardInterrupt as stopped:
-            stopped.add_note(f"Nothing is lost: start the same program again, and it goes on where {task} was left.")
+            stopped.add_note(f"Nothing is lost: start the same program again, and it continues {task}.")
             raise stopped.with_traceback(None) from None  # the interrupted call would not help anybody
         return model
 

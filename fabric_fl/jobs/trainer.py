@@ -159,14 +159,14 @@ class TrainerRole:
             part.trainer, part.training, task.id, part.msp_id, initial, rounds=task.rounds, organisations=task.k
         )
         if worth is None:
-            logger.info("%s: nothing is rehearsed, because no held-out records tell what a model is worth", task.id)
+            logger.info("%s: nothing is rehearsed, because there are no held-out records to test a model on", task.id)
         elif not worth.is_better:
             raise ModelError(
                 f"with so much noise {task.id} learns nothing. Rehearsed on your own records, its model is no better "
                 f"than the simplest guess: {worth}. No budget was charged",
                 code="FL-PRIVACY-REHEARSAL",
                 remedy="Write fewer columns, a larger epsilon or more organisations into the task's file, and say "
-                "`fabric-fl task replace FILE`. To train all the same, take part with `--accept`, or `accept=True`.",
+                "`fabric-fl task replace FILE`. To train anyway, take part with `--accept`, or `accept=True`.",
             )
 
     def _awaits_sponsor(self, status: TaskStatus) -> bool:
@@ -187,10 +187,11 @@ class TrainerRole:
             return False
         if part.msp_id == task.sponsor:
             raise ModelError(
-                f"should {task.id} go on? Its first two models are no better than the simplest guess: "
-                f"{self._worths[-1]}. Whoever sees the same on its own records waits, and pays nothing",
+                f"should {task.id} continue? Its first two models are no better than the simplest guess: "
+                f"{self._worths[-1]}. Organisations that see the same on their records wait, and spend no privacy "
+                "budget",
                 code="FL-PRIVACY-GUESS",
-                remedy=f"To end it: `fabric-fl task cancel {task.id}`. To go on, take part with `--accept`, or "
+                remedy=f"To end it: `fabric-fl task cancel {task.id}`. To continue, take part with `--accept`, or "
                 "`accept=True`.",
             )
         return True

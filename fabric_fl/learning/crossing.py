@@ -121,19 +121,19 @@ class CrossingTrainer:
             raise DataError(
                 f"the table has {len(whole):,} records, and {owner} brings at most {part.records:,}",
                 code="FL-CROSS-MANY",
-                remedy="Name the right file, or have the sponsor raise `records` in this organisation's part.",
+                remedy="Name the right file, or have the creator raise `records` in this organisation's part.",
             )
         brought = joint.brought(owner, whole, people)
         without = len(whole) - used(brought.keys)
         if without:
-            text = "%d of %d records are left out: nothing tells who they are, or another record has the same key"
+            text = "%d of %d records are excluded: they have no key, or share it with another record"
             logger.warning(text, without, len(whole))
         self._require_same(task, brought)
         return brought
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
         """Refuse: four seats compute the result together."""
-        raise ModelError(f"nobody trains alone for {task.id}", code="FL-MODEL-KIND")
+        raise ModelError(f"no organisation can train its own model for {task.id}", code="FL-MODEL-KIND")
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
         """Return nothing: nobody has the columns to measure the result on."""

@@ -134,7 +134,7 @@ class Examples:
         labels = np.asarray(self.y)
         low, high = labels.min(), labels.max()
         if low < 0 or high >= classes or np.any(labels != np.rint(labels)):
-            message = f"the labels run from {low} to {high}, the model tells {classes} classes apart"
+            message = f"the labels run from {low} to {high}, the model has {classes} classes"
             raise DataError(message, code="FL-DATA-LABELS")
 
     def batches(self, size: int, seed: int, epochs: int) -> list[npt.NDArray[np.int64]]:

@@ -24,10 +24,10 @@ _REMEDIES = {
     "FL-DATA-LABELS": "Number the classes from 0, as the model's output counts them.",
     "FL-DATA-WEIGHTS": "Give each example that is trained on a weight of 0 or more, and the holdout none.",
     "FL-DATA-HOLDOUT": "Give the trainer a holdout: examples that it does not train on.",
-    "FL-MODEL-UNSAFE": "Take no part in this task, and tell its sponsor what the message says about the model.",
-    "FL-MODEL-SHAPE": "Tell the task's sponsor: weights and architecture of its model do not belong together.",
+    "FL-MODEL-UNSAFE": "Do not take part in this task, and tell its creator what the message says about the model.",
+    "FL-MODEL-SHAPE": "Tell the task's creator: weights and architecture of its model do not belong together.",
     "FL-MODEL-KIND": "Use the trainer for this kind of model; `fabric-fl task show TASK --all` names the kind.",
-    "FL-MODEL-OPTION": "Ask the task's sponsor for another choice; `fabric-fl task replace FILE` corrects a task.",
+    "FL-MODEL-OPTION": "Ask the task's creator for another choice; `fabric-fl task replace FILE` corrects a task.",
 }
 
 
@@ -56,7 +56,7 @@ class TrainerError(LearningError):
     """A method of the trainer returned what cannot be used."""
 
     code = "FL-TRAINER-RESULT"
-    remedy = "Correct that method and start the program again: it goes on where it was. Nothing was sent."
+    remedy = "Correct that method and start the program again: it continues where it stopped. Nothing was sent."
 
 
 class OptionError(LearningError, ValueError):
@@ -71,8 +71,8 @@ class TrainingError(LearningError):
 
     code = "FL-TRAIN-DIVERGED"
     remedy = (
-        "Scale the features, or ask the task's sponsor for a lower learning rate: `fabric-fl task replace FILE`. "
-        "The round goes on without this organisation."
+        "Scale the features, or ask the task's creator for a lower learning rate: `fabric-fl task replace FILE`. The "
+        "round continues without this organisation."
     )
 
 

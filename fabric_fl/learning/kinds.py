@@ -306,8 +306,8 @@ CROSSED: Mapping[str, Kind] = {"crossed-linear": _CROSSED, "crossed-logistic": _
 _MISSING = {
     "trainers": (
         "no trainer is known for it",
-        "Take part from a program, with the trainer that the task's sponsor names: Participant.connect(…, trainer=…). "
-        "There, me.compare and me.evaluate tell what a model is worth.",
+        "Take part from a program, with the trainer that the task's creator names: Participant.connect(…, "
+        "trainer=…). There, me.compare and me.evaluate tell what a model is worth.",
     ),
     "outputs": (
         "it does not predict anything for single records",

@@ -80,7 +80,7 @@ class LogTrainer:
         except TrainingError as error:
             raise TrainingError(
                 error.message,
-                remedy="Ask the task's sponsor for a lower discount or learning rate: `fabric-fl task replace FILE`.",
+                remedy="Ask the task's creator for a lower discount or learning rate: `fabric-fl task replace FILE`.",
             ) from error
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
@@ -115,8 +115,8 @@ class LogTrainer:
         outputs = model.tensors.shapes[-1][0]
         if outputs != len(policy.actions) or log.state.shape[1] != model.tensors.shapes[0][0]:
             raise DataError(
-                f"the model takes {model.tensors.shapes[0][0]} numbers and tells {outputs} actions apart; "
-                f"a state of the log has {log.state.shape[1]} numbers, and the task {len(policy.actions)} actions",
+                f"the model takes {model.tensors.shapes[0][0]} numbers and has {outputs} actions; a state of the log "
+                f"has {log.state.shape[1]} numbers, and the task {len(policy.actions)} actions",
                 code="FL-DATA-SHAPE",
             )
         with np.errstate(all="ignore"):  # what overflows is found below
@@ -230,5 +230,6 @@ def _require_scale(log: Log, policy: Policy) -> None:
         raise DataError(
             f"the log's rewards are {factor:.0f} times the task's `scale`, which is {policy.scale}",
             code="FL-DATA-SCALE",
-            remedy=f"Give rewards in everybody's unit, or ask the task's sponsor for a `scale` near {mean:.0f}.",
+            remedy="Give rewards in the unit that all organisations use, or ask the task's creator for a `scale` "
+            f"near {mean:.0f}.",
         )

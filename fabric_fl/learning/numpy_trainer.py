@@ -219,7 +219,7 @@ def _widths(architecture: str, loss: str) -> list[int]:
         raise ModelError(
             f"the loss is one of {', '.join(LOSSES)}, not {loss!r}",
             code="FL-MODEL-OPTION",
-            remedy="Who makes the task chooses one of these, or a Keras model, which has more.",
+            remedy="The task's creator chooses one of these, or a Keras model, which has more.",
         )
     if loss == "binary_crossentropy" and widths[-1] != 1:
         raise ModelError("binary_crossentropy needs one output", code="FL-MODEL-SHAPE", remedy=_WIDTHS)

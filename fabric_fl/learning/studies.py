@@ -95,7 +95,7 @@ def study_of(task: TrainingTask) -> Study:
         raise ModelError(
             f"the study adds up the records of {study.organisations} organisations, and {task.organisations} take part",
             code="FL-MODEL-SHAPE",
-            remedy="Ask the task's sponsor to create it from a task file, not as a copy of another task.",
+            remedy="Ask the task's creator to create it from a task file, not as a copy of another task.",
         )
     return study
 

@@ -72,7 +72,7 @@ class OwnRules:
         raise DataError(
             f"{task} has `least: {schema.least}` in its schema, and your participant.json asks for {self.least}",
             code="FL-DATA-LEAST",
-            remedy='Ask the sponsor for a larger `least`, or change "least" in participant.json. Nothing was sent.',
+            remedy='Ask the creator for a larger `least`, or change "least" in participant.json. Nothing was sent.',
         )
 
     def require_alone(self, alone: int, task: str) -> None:
@@ -87,7 +87,7 @@ class OwnRules:
                 f"{who} alone in their combination of properties in {task}, and your participant.json allows "
                 f"{self.alone or 'nobody'}",
                 code="FL-DATA-ALONE",
-                remedy='Ask the sponsor for fewer columns, or change "alone" in participant.json. Nothing was sent.',
+                remedy='Ask the creator for fewer columns, or change "alone" in participant.json. Nothing was sent.',
             )
 
 

@@ -170,14 +170,17 @@ _FUNCTION = re.compile(r"\b[a-z]+:[A-Z][A-Za-z]+\b")
 
 
 _HAPPENED = {
-    ("FL-PARTICIPANT-INACTIVE", "is withdrawn"): "A withdrawal is final: others go on without this organisation.",
+    (
+        "FL-PARTICIPANT-INACTIVE",
+        "is withdrawn",
+    ): "A withdrawal is final: the others continue without this organisation.",
     ("FL-TASK-WAITING", "cannot start without"): (
-        "Wait for them, or go on without them: `fabric-fl task next TASK NEW --without ORG`."
+        "Wait for them, or continue without them: `fabric-fl task next TASK NEW --without ORG`."
     ),
     ("FL-CONFLICT", "from another list"): "Set FL_CONSORTIUM to the same list at every organisation's contract.",
     **dict.fromkeys(
         (("FL-CONFLICT", "with another key"), ("FL-CONFLICT", "another update"), ("FL-CONFLICT", "something else in")),
-        "An organisation takes part in a task with one private folder: go on with the one it began with.",
+        "An organisation takes part in a task with one private folder: continue with the one it began with.",
     ),
 }
 """What to do where a refusal's code alone would advise something else: by code, and by what the message says."""

@@ -134,8 +134,11 @@ def passing(
         again = replace(task, trainers=other.trainers, masking=replace(other.masking, v=MASKING))
         if not shown_beside(again, others, same, weights):
             others_again = f"the trainers of {other.id} ({listed(other.trainers)}) again"
-            return f"This shows nobody: {others_again}, or three more or three fewer of them at once, in one group."
-    return "Let others train, or name a `purpose` of its own where the data are others."
+            return (
+                f"This would reveal no update: {others_again}, or three more or three fewer of them at once, in one "
+                "group."
+            )
+    return "Choose other trainers, or name a separate `purpose` if the data are different."
 
 
 def _shown(task: Task, others: Sequence[Task], weights: Weights) -> Iterator[Shown]:

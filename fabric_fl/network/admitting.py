@@ -175,7 +175,8 @@ class Members:
         if not kept.exists():
             raise InvitationError(
                 "it answers another invitation than those made here, or that one was changed on its way",
-                remedy="Whoever has made the invitation takes this file; or make another one: `fabric-fl invite NAME`.",
+                remedy="Give this file to the member who made the invitation, or make a new one: `fabric-fl invite "
+                "NAME`.",
             )
         invitation = Invitation.from_bytes(kept.read_bytes())
         invitation.check_good(datetime.datetime.now().astimezone().date())
@@ -286,7 +287,7 @@ class Members:
         if question.motion is None:
             raise InvitationError(
                 f"nobody has agreed to admit {question.name} yet, so there is nothing to refuse",
-                remedy="Leave the file alone: without a member who agrees nothing happens.",
+                remedy="Ignore the file: nothing happens unless a member agrees.",
             )
         return self._ledger.oppose_motion(question.motion.request_id)
 

@@ -26,7 +26,7 @@ def address_rule(text: str) -> str:
             "Docker Compose give the container one with `hostname:` or a network's `aliases:`"
         )
     if text.count(":") > 1:
-        return "an IPv6 address does not stand here: write a host name that leads to it"
+        return "an IPv6 address is not allowed here: write a host name that leads to it"
     return ""
 
 

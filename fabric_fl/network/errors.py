@@ -21,7 +21,7 @@ from fabric_fl.errors import FabricFLError
 
 class NetworkError(FabricFLError):
     code = "FL-NETWORK"
-    remedy = "`fabric-fl network status` shows what runs, `fabric-fl network logs` what it said."
+    remedy = "Run `fabric-fl network status` to see what is running, and `fabric-fl network logs` to read its messages."
 
 
 class ConsortiumError(NetworkError):
@@ -50,17 +50,17 @@ class NetworkChangedError(NetworkError):
 
 class NoNetworkError(NetworkError):
     code = "FL-NETWORK-NONE"
-    remedy = "Start one with `fabric-fl network up`, or name its directory with --home."
+    remedy = "Start one with `fabric-fl network up`, or pass its folder with --home."
 
 
 class ExchangeError(NetworkError):
     code = "FL-NETWORK-EXCHANGE"
-    remedy = "Ask whoever sent it to run `fabric-fl network share FILE` again."
+    remedy = "Ask the sender to run `fabric-fl network share FILE` again."
 
 
 class InvitationError(NetworkError):
     code = "FL-NETWORK-INVITATION"
-    remedy = "Ask whoever sent the file to send it again, and compare the six words on the telephone."
+    remedy = "Ask the sender for the file again, and compare the six words by phone."
 
 
 class OthersAwaitedError(NetworkError):

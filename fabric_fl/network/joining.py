@@ -119,7 +119,7 @@ class Newcomer:
         if self._file.exists() and read_consortium(self._file.read_text()) != read_consortium(text):
             raise InvitationError(
                 f"{shown(self._file)} describes another network",
-                remedy="Join in a folder of its own: `mkdir joined; cd joined`, and name the invitation from there.",
+                remedy="Join in a separate folder: `mkdir joined; cd joined`, and name the invitation from there.",
             )
         self._file.parent.mkdir(parents=True, exist_ok=True)
         write_whole(self._file, text)
@@ -181,7 +181,7 @@ class Newcomer:
             known = load(self._home).consortium.msp_ids
         except NoNetworkError as error:
             raise InvitationError(
-                f"the network lay in {self._home.root}, and is not there any more",
+                f"the network was in {self._home.root}, and is not there any more",
                 remedy=f"A devnet runs on one machine. Ask {self._invitation.host} where it is now.",
             ) from error
         return request.entry.msp_id in known and (self.profile(request) / "connection.json").exists()

@@ -143,7 +143,7 @@ def load(home: Home) -> Plan:
     if not home.record.exists():
         raise NoNetworkError(
             f"there is no network in {home.root}",
-            remedy=f"Start one with {home.command('network', 'up')}, or name its directory with --home.",
+            remedy=f"Start one with {home.command('network', 'up')}, or pass its folder with --home.",
         )
     return _read(home)[1]
 

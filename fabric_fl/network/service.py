@@ -32,7 +32,7 @@ def write_unit(home: str | Path = ".network") -> Path:
     plan = load(place)
     if plan.runtime == "docker":
         raise NetworkError(
-            "Docker runs this network, and starts it again after a reboot by itself",
+            "Docker runs this network, and restarts it after a reboot automatically",
             remedy="`systemctl is-enabled docker` says whether Docker starts with the machine.",
         )
     if plan.memory:

@@ -87,7 +87,7 @@ def _store(url: str, lookup: Lookup) -> Iterator[Called]:
     store = _called("blobs", url, parts.hostname or "", lookup) if is_web else Called("blobs", url, inside=False)
     if parts.scheme == "http" and not store.inside:
         raise InvitationError(
-            f"its blobs would be read from {url}, where everybody on the way can change them",
+            f"its blobs would be read from {url}, where anyone on the way can change them",
             remedy="Ask for an address that begins with https://.",
         )
     yield store

@@ -25,7 +25,7 @@ from fabric_fl.pages.site import Pages, logged_in
 _LOGGED = 30
 MAY = {
     READER: "reads questions and answers",
-    "data manager": "brings tables, starts and ends a participation",
+    "data manager": "adds tables, starts and ends a participation",
     "approver": "approves what leaves the house, and sets budgets",
     "asker": "asks questions of the group",
     ADMINISTRATOR: "lets people in, invites members, votes",

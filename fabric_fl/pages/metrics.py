@@ -61,7 +61,7 @@ def _rounds(reading: Reading) -> Iterator[Metric]:
     for task, count in reading.rows(query, *span(Head)):
         models.add_metric([task], count)
     yield models
-    about = "Rounds of a task, by how they stand."
+    about = "Rounds of a task, by status."
     rounds = GaugeMetricFamily("fabric_fl_rounds", about, labels=["task", "status"])
     former = GaugeMetricFamily(
         "fabric_fl_rounds_total", "The former name of fabric_fl_rounds.", labels=["task", "status"]

@@ -49,8 +49,8 @@ def require_hidden(ledger: FLLedger, spec: Mapping[str, Any], ending: str | None
         raise ShownError(
             f"`max_examples: {task.max_examples}` would give organisations another weight than in earlier tasks on the "
             f"same data, where {weigh} counted: several sums with other weights show each single update",
-            remedy=f"Write `max_examples: {max(more.values())}` or more, or leave it out. Where the data are others, "
-            f"name a `purpose` of its own. {_ACCEPTED}",
+            remedy=f"Write `max_examples: {max(more.values())}` or more, or leave it out. If the data are different, "
+            f"name a separate `purpose`. {_ACCEPTED}",
         )
     shown = others.shown(task)
     if shown:

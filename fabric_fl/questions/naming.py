@@ -52,6 +52,6 @@ def require_unnamed(ledger: FLLedger, spec: Mapping[str, Any]) -> None:
         if len(named) > 1:
             raise NamedError(
                 f"{column.name} tells {', '.join(named)} apart: everybody would read what single organisations have",
-                remedy=f"Leave {column.name} out of the model's columns: each organisation has a level of its own. "
-                "To create it anyway, repeat the command with `--accept`.",
+                remedy=f"Leave {column.name} out of the model's columns: the model already has an intercept for each "
+                "organisation. To create it anyway, repeat the command with `--accept`.",
             )

@@ -39,7 +39,7 @@ def next_task(  # noqa: D417 - the rest says itself
         return _repeated(task, name, without, including)
     if not kind_of(task.model.kind).continues:
         raise FabricFLError(
-            f"a model of the kind {task.model.kind} follows from who took part, and cannot go on with others",
+            f"a model of the kind {task.model.kind} follows from who took part, and cannot continue with others",
             code="FL-MODEL-KIND",
             remedy="Create a new task: `fabric-fl task create FILE`.",
         )
@@ -84,7 +84,7 @@ def _repeated(task: Task, name: str, without: Collection[str], including: Collec
     validators = [validator for validator in task.validators if validator not in without]
     if len(trainers) < LEAST or not validators:
         raise FabricFLError(
-            f"a study needs {LEAST} organisations, and one that checks it",
+            f"an analysis needs {LEAST} organisations, and one that checks it",
             code="FL-TASK-FEW",
             remedy="Name others: --with ORG.",
         )

@@ -117,7 +117,7 @@ async def _serve(chaincode: Chaincode, config: ServerConfig) -> bool:
     server = Server(chaincode, config)
     address = await server.start()
     if config.tls is None:
-        logger.warning("TLS is off: whoever reaches this port speaks as a peer")
+        logger.warning("TLS is off: anyone who reaches this port can act as a peer")
     logger.info("chaincode %s listens on %s", config.chaincode_id, address)
     await stopping.wait()
     logger.info("shutting down")

@@ -115,7 +115,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--rebuild-dbs",
         action="store_true",
-        help="start nothing: make state, history and index anew from the blocks, and tell the state's hash",
+        help="start nothing: rebuild state, history and index from the blocks, and print the state's hash",
     )
     parser.add_argument("--control-port", type=int, help="loopback port of the control interface for faults")
     parser.add_argument("--ready-file", type=Path, help="where to write the line that says it is ready")

@@ -49,7 +49,7 @@ _FEW_ENDORSERS = (
 )
 _ANSWER = "chaincode response"  # how the gateway begins what a chaincode said
 _TLS_REMEDY = (
-    "See that the profile's tlsCACerts are the roots of that server, and that its certificate names the host: "
+    "Check that the profile's tlsCACerts are the roots of that server, and that its certificate names the host: "
     "`grpcOptions.ssl-target-name-override` gives another name."
 )
 _CLOCK = ("FL-CLOCK", "Synchronise the clocks of this machine and of the peers with NTP, then start again.")
@@ -62,7 +62,7 @@ _MISCONFIGURED = {
     ),
     "certificate has expired": (
         "FL-GATEWAY-TLS",
-        "Whoever runs the server renews its certificate.",
+        "Ask the server's operator to renew its certificate.",
         "the server's TLS certificate has ended",
     ),
     "certificate is not yet valid": (*_CLOCK, "the server's TLS certificate is not valid yet: a clock is off"),
@@ -173,7 +173,7 @@ class CommitStatusError(GatewayError):
     """
 
     code = "FL-GATEWAY-COMMIT-STATUS"
-    remedy = "Ask for the commit status again with the same transaction id; do not submit anew."
+    remedy = "Ask for the commit status again with the same transaction id; do not submit it again."
     commit: Commit | None = None
 
 
@@ -185,7 +185,7 @@ class CommitError(GatewayError):
     """
 
     code = "FL-GATEWAY-COMMIT"
-    remedy = "It changed nothing: read the ledger again and decide anew."
+    remedy = "It changed nothing: read the ledger again and decide again."
 
     def __init__(self, status: Status) -> None:
         super().__init__(

@@ -25,7 +25,7 @@ _UNKNOWN = "its TLS certificate comes from an authority that is not known here"
 _VERIFICATION = {  # OpenSSL's X509_V_ERR_*
     9: "its TLS certificate is not valid yet: its clock or this machine's is off",
     10: "its TLS certificate has ended",
-    18: "its TLS certificate is signed by itself, and not known here",
+    18: "its TLS certificate is self-signed, and not known here",
     **dict.fromkeys((19, 20, 21), _UNKNOWN),
     62: "its TLS certificate is for another host name",
     64: "its TLS certificate is for another address",
@@ -125,8 +125,8 @@ def trusting(error: BaseException, variable: str = "SSL_CERT_FILE") -> str | Non
     if reason(error) not in (_UNKNOWN, _VERIFICATION[18]):
         return None
     return (
-        "Where it is your organisation's own authority, or that of its proxy: ask for its certificate in PEM, and "
-        f"start again with {variable}=FILE in the environment, such as {variable}=company.pem."
+        "If it is your organisation's own authority, or that of its proxy: ask for its certificate in PEM, and start "
+        f"again with {variable}=FILE in the environment, such as {variable}=company.pem."
     )
 
 

@@ -120,7 +120,7 @@ def test_an_authority_that_is_down_refuses_nobody_for_good(tasks: Tasks) -> None
             client.enroll(*profile.authority.registrar)
     finally:
         tasks.network.start("devnet")
-    assert failure.value.remedy.startswith("See that the CA runs")
+    assert failure.value.remedy.startswith("Check that the CA runs")
     assert client.enroll(*profile.authority.registrar).msp_id == "Org2MSP"
 
 

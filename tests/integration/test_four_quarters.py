@@ -152,7 +152,7 @@ def test_a_study_is_repeated_each_quarter_and_never_tells_of_few(hospitals: Hosp
         f"shock-2 waits: {waits} When your table has new ones, stop this program and start it again"
     )
     assert (
-        "FL-TASK-SERIES: task shock-2 starts by itself, once three organisations have new patients"
+        "FL-TASK-SERIES: task shock-2 starts automatically, once three organisations have new patients"
         in hospitals.command("task", "start", "shock-2").output
     )
     assert "nothing has been added up yet" in hospitals.command("results", "shock-2").output

@@ -155,7 +155,7 @@ class Joint:
         raise CrossingError(
             f"your columns would single people out. {which}",
             code="FL-CROSS-GROUPS",
-            remedy="Have the sponsor join levels, cut numbers into fewer, or leave such a column or product out.",
+            remedy="Have the creator join levels, cut numbers into fewer, or leave such a column or product out.",
         )
 
     def _levelled(self, table: Table) -> Table:

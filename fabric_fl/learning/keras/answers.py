@@ -1,7 +1,7 @@
 """What a Keras model says of fixed inputs, with fixed weights: it stands beside the architecture in a task.
 
 Keras 2.14 and Keras 3 compute some layers differently, without a word. Whoever has a library that says something else
-than the sponsor's is told before the first round. Keras passes over the field, and so do trainers that do not know it.
+than the creator's is told before the first round. Keras passes over the field, and so do trainers that do not know it.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def answers_in(architecture: str) -> Array:
 
 
 def require_same_answers(architecture: str, model: Any) -> None:
-    """Refuse a library that computes a task's model differently than the sponsor's; a task without answers passes.
+    """Refuse a library that computes a task's model differently than the creator's; a task without answers passes.
 
     Args:
         architecture: The task's.
@@ -72,7 +72,7 @@ def require_same_answers(architecture: str, model: Any) -> None:
             f"{_library(model)} computes the task's model differently than {library}, with which it was made: "
             f"the answers are {100 * distance:.2g} % off",
             code="FL-MODEL-SHAPE",
-            remedy=f"Take part with {trainer} and {library}, or ask the sponsor for a model that both compute alike: "
+            remedy=f"Take part with {trainer} and {library}, or ask the creator for a model that both compute alike: "
             "without masks, for instance.",
         )
 

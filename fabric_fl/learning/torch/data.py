@@ -16,7 +16,7 @@ from fabric_fl.learning.holdout import Share
 from fabric_fl.learning.torch.runtime import pytorch
 from fabric_fl.learning.torch.sampling import sampled
 
-_MEND = "Mend it, or leave it out of the data set."
+_MEND = "Correct it, or leave it out of the data set."
 _PAD = "For texts of different lengths, give a DataLoader with a `collate_fn` that pads them."
 _FORMS = "Give a pair (features, labels) of arrays, a torch Dataset with a length, or a DataLoader of one."
 

@@ -65,7 +65,7 @@ def _classes(outputs: Any, labels: Any) -> Any:
     low, high = (int(counted.min()), int(counted.max())) if len(counted) else (0, 0)
     if low < 0 or high >= outputs.shape[1]:
         raise DataError(
-            f"the labels run from {low} to {high}, the model tells {outputs.shape[1]} classes apart",
+            f"the labels run from {low} to {high}, the model has {outputs.shape[1]} classes",
             code="FL-DATA-LABELS",
             remedy=f"Number the classes from 0. The loss leaves out the label {IGNORED}: give it to what has no class.",
         )

@@ -77,7 +77,7 @@ class TaskModule:
                 raise ModelError(
                     f"no adapters fit into the module: {error}",
                     code="FL-MODEL-OPTION",
-                    remedy="Whoever makes the task names layers that the module has: `lora.target_modules`.",
+                    remedy="The task's creator must name layers that the module has: `lora.target_modules`.",
                 ) from error
         self._trained = set(_chosen(net, recipe))
         for name, parameter in net.named_parameters():
@@ -231,7 +231,7 @@ class TaskModule:
             raise ModelError(
                 f"the module is not the task's: it trains {first}, where the task has {other}",
                 code="FL-MODEL-SHAPE",
-                remedy="Build it as the task's sponsor does: `fabric-fl task show TASK --all` has its architecture.",
+                remedy="Build it as the task's creator does: `fabric-fl task show TASK --all` has its architecture.",
             )
         digest = self.digest()
         if digest != recipe.frozen:  # An earlier version may have created the task.

@@ -27,7 +27,7 @@ def require_without_statistics(task: TrainingTask, module: TaskModule) -> None:
         raise ModelError(
             "the module sends running statistics of its batches, which no noise hides",
             code="FL-MODEL-OPTION",
-            remedy="Whoever makes the task chooses GroupNorm or LayerNorm, or freezes these layers with `trained`.",
+            remedy="The task's creator must choose GroupNorm or LayerNorm, or freeze these layers with `trained`.",
         )
 
 

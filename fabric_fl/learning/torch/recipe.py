@@ -2,7 +2,7 @@
 
 A task names a factory, which is code of somebody's package. Nothing of it is imported unless the organisation has
 allowed exactly that name: permissions never come from a task. Or the organisation brings a module of its own. Either
-way the module is compared with what the sponsor had: names, shapes, frozen weights, and what it says of fixed inputs.
+way the module is compared with what the creator had: names, shapes, frozen weights, and what it says of fixed inputs.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class Recipe:
         args: Its arguments.
         trained: Patterns of the names of trained parameters; empty for all.
         lora: Options of the adapters; None where there are none.
-        versions: Of the packages with which the sponsor made the module.
+        versions: Of the packages with which the creator made the module.
         frozen: SHA-256 over what is not trained.
         probe: What the module says.
         classes: Their names, in the order of their numbers; empty where the task has none.
@@ -134,7 +134,7 @@ class Recipe:
             raise ModelError(
                 f"the task's model is made by {self.factory}, code that is not allowed here, so it was not imported",
                 code="FL-MODEL-UNSAFE",
-                remedy="Ask the task's sponsor what it is and which package has it. Allow it only if you trust that "
+                remedy="Ask the task's creator what it is and which package has it. Allow it only if you trust that "
                 "code with your data (docs/models.md says how), or bring a module of your own.",
             )
 
@@ -161,7 +161,7 @@ class Recipe:
             raise ModelError(
                 f"{self.factory} makes no module: {type(error).__name__}: {error}",
                 code="FL-MODEL-SHAPE",
-                remedy=f"See that arguments and package fit. The sponsor had {_told(self.versions)}.",
+                remedy=f"Check the arguments and the package's version. The creator had {_told(self.versions)}.",
             ) from error
 
 
@@ -178,12 +178,12 @@ def versions_of(factory: str) -> dict[str, str]:
 
 
 def require_alike(recipe: Recipe, frozen: str, outputs: Array) -> None:
-    """Refuse a module that is not the sponsor's, though its names and shapes are.
+    """Refuse a module that is not the creator's, though its names and shapes are.
 
     Raises:
         ModelError: Its frozen weights or what it says differ (FL-MODEL-SHAPE).
     """
-    remedy = f"Use the sponsor's module and pretrained weights. They were made with {_told(recipe.versions)}."
+    remedy = f"Use the creator's module and pretrained weights. They were made with {_told(recipe.versions)}."
     if frozen != recipe.frozen:
         raise ModelError("the module's frozen weights are not those of the task", code="FL-MODEL-SHAPE", remedy=remedy)
     distance = recipe.probe.distance(outputs)

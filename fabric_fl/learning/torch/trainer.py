@@ -228,7 +228,7 @@ class TorchTrainer(Holding):
         return held_out
 
     def _prepared(self, task: TrainingTask, model: ModelBlob) -> TaskModule:
-        """Return the task's module, compared with the sponsor's once."""
+        """Return the task's module, compared with the creator's once."""
         if self._module is not None and self._key == (task.architecture, model.layout):
             return self._module
         require_kind(task, KIND)
@@ -366,7 +366,7 @@ class TorchTrainer(Holding):
             raise DataError(
                 "the data set's elements are not pairs (features, labels)",
                 code="FL-DATA-SHAPE",
-                remedy="Let its `__getitem__` return such a pair, or ask the sponsor for a task with the loss `own`.",
+                remedy="Let its `__getitem__` return such a pair, or ask the creator for a task with the loss `own`.",
             )
         features, labels = batch
         try:
@@ -550,7 +550,7 @@ def require_optimizer(name: str) -> None:
         raise ModelError(
             f"PyTorch has no optimizer {name!r}; known are {', '.join(OPTIMIZERS)}",
             code="FL-MODEL-OPTION",
-            remedy="The sponsor chooses one of these, or trainers bring their own loops: TorchTrainer(…, fit=…).",
+            remedy="The creator chooses one of these, or trainers bring their own loops: TorchTrainer(…, fit=…).",
         )
 
 

@@ -33,7 +33,7 @@ def never_cleared(
         if percent >= _FILLING:
             findings.append(
                 Finding(
-                    f"the disk of {shown(store)} is {percent} % full, and blobs are kept there for ever",
+                    f"the disk of {shown(store)} is {percent}% full, and blobs are kept there for ever",
                     f'Write `"keep": "horizon",` into {shown(file)}: then only what each task asks for is kept.',
                 )
             )
@@ -55,7 +55,7 @@ def filling(places: Iterable[Path], usage: Callable[[Path], tuple[int, int, int]
         percent = 100 * (total - free) // total if total else 0
         if percent >= _FULL:
             finding = Finding(
-                f"the disk that {shown(place)} lies on is {percent} % full: {free / 1e6:,.0f} MB are left",
+                f"the disk of {shown(place)} is {percent}% full: {free / 1e6:,.0f} MB are left",
                 "Make room: a full disk stops the ledger, and every participant that writes there.",
             )
             findings.setdefault(place.stat().st_dev, finding)

@@ -197,7 +197,7 @@ class Deployment:
             raise ToolError(
                 f"the chaincode's definition waits for the approval of {', '.join(lacking)}",
                 "",
-                remedy=f"They run {theirs} on their machines; then `up` goes on here.",
+                remedy=f"They run {theirs} on their machines; then `up` continues here.",
             )
         return [peer for peer in firsts if approvals.get(peer.msp_id)]
 

@@ -54,7 +54,7 @@ def pack(plan: Plan, topology: Topology, layout: Layout) -> bytes:
     if not plan.here:
         raise ExchangeError(
             "this network runs every organisation here",
-            remedy="`fabric-fl network up --org ORGANISATION` runs one on a machine of its own.",
+            remedy="`fabric-fl network up --org ORGANISATION` runs one on a separate machine.",
         )
     own = [authority for authority in topology.authorities if authority.organisation in plan.here]
     missing = [authority.organisation for authority in own if not _is_known(authority, topology, layout)]
@@ -87,7 +87,7 @@ def unpack(content: bytes, plan: Plan, topology: Topology, layout: Layout, tools
     names = [str(part["organisation"]) for part in document["parts"]]
     for name in names:
         if name not in {authority.organisation for authority in topology.authorities}:
-            raise ExchangeError(f"it holds {name}, which does not stand in consortium.yaml")
+            raise ExchangeError(f"it holds {name}, which is not in consortium.yaml")
     for part in document["parts"]:
         if part["organisation"] not in plan.here:
             keep(part, topology, layout)

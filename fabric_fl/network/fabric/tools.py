@@ -27,7 +27,7 @@ class ToolError(EngineError):
     """
 
     code = "FL-NETWORK-FABRIC"
-    remedy = "`fabric-fl network logs` shows what the other side said; `fabric-fl network up` goes on from here."
+    remedy = "`fabric-fl network logs` shows what the other side said; `fabric-fl network up` continues from here."
 
     def __init__(self, message: str, output: str, remedy: str | None = None) -> None:
         super().__init__(message, remedy=remedy)

@@ -162,7 +162,7 @@ def test_of_a_masked_task_whole_groups_are_left_out_and_never_everybody(tmp_path
         return refusal.value.remedy
 
     assert remedy(first[0]) == f"Leave out whole groups: {' '.join(f'--without {group}' for group in sorted(first))}."
-    assert remedy(first[0], second[0]).startswith("No model is left without everybody.")
+    assert remedy(first[0], second[0]).startswith("Without all of them, no model is left.")
 
 
 def test_a_task_of_which_nothing_is_committed_cannot_be_rebuilt(consortium: Consortium, tmp_path: Path) -> None:

@@ -83,8 +83,7 @@ def test_a_machine_whose_data_does_not_fit_says_so_at_both_ends(call, tmp_path: 
 
     assert ended == 1
     assert capsys.readouterr().err == (
-        "fl-device: FL-DATA-LABELS: the labels run from 0 to 4, the model tells 2 classes apart\n"
-        "  Number the classes from 0.\n"
+        "fl-device: FL-DATA-LABELS: the labels run from 0 to 4, the model has 2 classes\n  Number the classes from 0.\n"
     )
     assert call("list").splitlines()[1].split()[-1] == "FL-DATA-LABELS"
 

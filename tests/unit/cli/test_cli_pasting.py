@@ -20,7 +20,7 @@ def test_a_remedy_names_the_profile_that_was_named(call, clients, tmp_path):
 def test_a_remedy_names_the_task_that_was_named(call, clients):
     clients["Org1MSP"].create_task(specification(id="heart"))
     refused = call("task", "start", "heart", organisation=2).stderr.splitlines()
-    assert refused[1] == "Only the task's sponsor can do this; `fabric-fl task show heart` names it."
+    assert refused[1] == "Only the task's creator can do this; `fabric-fl task show heart` names it."
 
 
 def test_a_remedy_names_the_table_that_was_named(tmp_path):
@@ -48,4 +48,4 @@ def test_a_remedy_names_the_network_that_was_named(tmp_path, monkeypatch, home):
     monkeypatch.chdir(tmp_path)
     said = CliRunner().invoke(main, ["network", "status", "--home", home]).stderr.splitlines()
     shown = f"'{home}'" if " " in home else home
-    assert said[1] == f"Start one with `fabric-fl network up --home {shown}`, or name its directory with --home."
+    assert said[1] == f"Start one with `fabric-fl network up --home {shown}`, or pass its folder with --home."

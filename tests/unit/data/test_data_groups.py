@@ -104,7 +104,7 @@ def test_a_column_that_repeats_patients_is_named_where_the_schema_has_no_group(t
     doubts = read_table(visits, plain).doubts
     assert [doubt.partition(" has ")[0] for doubt in doubts] == [header] * is_told
     assert all(
-        doubt.endswith(f"Ask the sponsor to write group: {{name: {header}}} into the schema") for doubt in doubts
+        doubt.endswith(f"Ask the creator to write group: {{name: {header}}} into the schema") for doubt in doubts
     )
     assert read_table(visits, grouped, ReadingOptions(columns={header: "patient"})).doubts == ()
     once = written(tmp_path / "once.csv", f"{header},age,sick", *(f"A{n},{n},{'yn'[n % 2]}" for n in range(40)))

@@ -185,7 +185,7 @@ def test_what_devices_do_not_train_is_refused_before_anybody_joins(plant: Plant)
         with pytest.raises(ModelError) as refused:
             trainer.check(replace(TASK, **change), NETWORK.initial)
         assert refused.value.code == code
-    with pytest.raises(DataError, match="no holdout of its own"):
+    with pytest.raises(DataError, match="no file of held-out records"):
         trainer.evaluate(TASK, NETWORK.initial)
 
 

@@ -229,7 +229,7 @@ def test_a_column_that_singles_people_out_among_those_in_common_ends_the_task(
 
 def have_looked(four: Four, members: Iterable[str]) -> bool:
     """Return whether these have all said why they cannot go on."""
-    return all("cannot go on" in "".join(four.told[msp_id]) for msp_id in members)
+    return all("cannot continue" in "".join(four.told[msp_id]) for msp_id in members)
 
 
 def end_when(ledger: FLLedger, ready: Callable[[], bool]) -> None:

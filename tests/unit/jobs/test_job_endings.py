@@ -29,7 +29,5 @@ def test_ctrl_c_ends_with_what_to_do_and_not_with_what_was_interrupted(consortiu
     monkeypatch.setattr(TaskStatus, "ending", property(interrupted))
     with consortium.participant("Org1MSP") as me, pytest.raises(KeyboardInterrupt) as stopped:
         me.run(TASK)
-    assert stopped.value.__notes__ == [
-        "Nothing is lost: start the same program again, and it goes on where task-1 was left."
-    ]
+    assert stopped.value.__notes__ == ["Nothing is lost: start the same program again, and it continues task-1."]
     assert stopped.value.__suppress_context__

@@ -64,7 +64,7 @@ def test_a_rebuilt_model_lacks_a_whole_group_and_never_a_single_member(consortiu
     ledger = consortium.ledgers["Org1MSP"]
     with pytest.raises(FabricFLError, match="FL-AUDIT-GROUP") as refusal:
         list(without(ledger, reader, TASK, "Org2MSP", tmp_path, tmp_path / "model"))
-    assert refusal.value.remedy.startswith("No model is left without everybody.")  # all are in one group
+    assert refusal.value.remedy.startswith("Without all of them, no model is left.")  # all are in one group
     rounds = list(without(ledger, reader, TASK, ORGANISATIONS, tmp_path, tmp_path / "model"))
     assert [round_.included for round_ in rounds] == [(), (), ()]
 

@@ -55,7 +55,7 @@ def test_who_runs_it_reads_how_many_records_can_be_matched_with_nobody(task, tmp
 
     brought(tmp_path, task)
 
-    assert "3 of 1075 records are left out" in caplog.text
+    assert "3 of 1075 records are excluded" in caplog.text
 
 
 def test_a_task_goes_on_with_the_records_with_which_it_began(task, tmp_path):

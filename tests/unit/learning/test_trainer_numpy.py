@@ -157,7 +157,7 @@ def test_data_that_cannot_be_used_is_refused_with_its_remedy(data, code, says):
     [
         (blobs(features=3), {}, "FL-DATA-SHAPE", r"the shape \[3\], the model takes \[4\]"),
         (blobs(), {"max_examples": 59}, "FL-DATA-TOO-MANY", "60 examples, the task allows 59"),
-        ((np.zeros((2, 4)), np.array([0, 2])), {}, "FL-DATA-LABELS", "from 0 to 2, the model tells 2 classes"),
+        ((np.zeros((2, 4)), np.array([0, 2])), {}, "FL-DATA-LABELS", "from 0 to 2, the model has 2 classes"),
         ((np.zeros((2, 4)), np.array([0, 0.5])), {}, "FL-DATA-LABELS", "from 0.0 to 0.5"),
         ((np.zeros((2, 4)), np.zeros((2, 2))), {}, "FL-DATA-SHAPE", "2 labels"),
         (blobs(), {"kind": "keras"}, "FL-MODEL-KIND", "'keras', this trainer's 'numpy-mlp'"),

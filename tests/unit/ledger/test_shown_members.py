@@ -107,7 +107,9 @@ def test_the_one_who_is_shown_answers_for_itself_and_the_others_for_who_takes_no
 def test_people_are_told_which_trainers_would_show_nobody() -> None:
     before, after = task("a", FOUR), task("b", FOUR[:3])
     told = passing(after, [before], shown_beside(after, [before]))
-    assert told.startswith("This shows nobody: the trainers of a (Org1MSP, Org2MSP, Org3MSP and Org4MSP) again")
+    assert told.startswith(
+        "This would reveal no update: the trainers of a (Org1MSP, Org2MSP, Org3MSP and Org4MSP) again"
+    )
 
 
 @pytest.mark.parametrize("seed", range(12))

@@ -229,7 +229,7 @@ def test_a_disk_is_found_from_nine_tenths_on_and_named_once(tmp_path):
 
     assert disk.filling(places, lambda _: (1000, 850, 101)) == []
     assert problems(disk.filling(places, lambda _: (10**9, 0, 10**8))) == [
-        f"the disk that {tmp_path} lies on is 90 % full: 100 MB are left"
+        f"the disk of {tmp_path} is 90% full: 100 MB are left"
     ]
 
 
@@ -238,7 +238,7 @@ def test_a_store_that_keeps_everything_is_found_from_four_fifths_on_with_the_lin
 
     assert disk.never_cleared(stores, lambda _: (1000, 700, 201)) == []
     (finding,) = disk.never_cleared(stores, lambda _: (1000, 700, 200))
-    assert finding.problem == f"the disk of {tmp_path} is 80 % full, and blobs are kept there for ever"
+    assert finding.problem == f"the disk of {tmp_path} is 80% full, and blobs are kept there for ever"
     assert f'`"keep": "horizon",` into {tmp_path / "participant.json"}' in finding.remedy
 
 

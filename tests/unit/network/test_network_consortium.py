@@ -112,7 +112,7 @@ def test_what_is_left_out_has_a_default(load):
         (("localhost:7050", "a..example:7050"), 4, "orderers[0]: expected host:port"),
         (("localhost:7050", f"{'a' * 64}.example:7050"), 4, "orderers[0]: expected host:port"),
         (("localhost:7050", "orderer_1:7050"), 4, "found 'orderer_1:7050'; a host name has no underscore"),
-        (("localhost:7050", "'[::1]:7050'"), 4, "an IPv6 address does not stand here: write a host name"),
+        (("localhost:7050", "'[::1]:7050'"), 4, "an IPv6 address is not allowed here: write a host name"),
         (("localhost:7054", "127.0.0.1:7051"), 9, "127.0.0.1:7051 is also that of organisations[0].peers[0]"),
         (("    ca: localhost:7054\n", ""), 6, "organisations[0]: ca missing"),
         (("    ca:", "    port: 1\n    ca:"), 9, "organisations[0].port: unknown field"),

@@ -253,7 +253,7 @@ def test_what_is_no_such_file_is_refused(machines, content):
         (lambda d: d["parts"][0].update(orderers=[]), "`network share` has not written this file"),
         (lambda d: d.update(genesis="%"), "`network share` has not written this file"),
         (lambda d: d.update(consortium="0"), "made with another consortium.yaml"),
-        (lambda d: d["parts"][0].update(organisation="org9"), "holds org9, which does not stand in consortium.yaml"),
+        (lambda d: d["parts"][0].update(organisation="org9"), "holds org9, which is not in consortium.yaml"),
         (lambda d: d["parts"][0].update(msp_id="Org9MSP"), "another MSP id or other orderers"),
         (lambda d: d["parts"][0].update(orderers={}), "another MSP id or other orderers"),
         (lambda d: d["parts"][0].update(root="x"), "org2's root is not a certificate"),

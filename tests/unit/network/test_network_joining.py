@@ -112,7 +112,7 @@ def test_six_words_are_the_first_66_bits_of_a_slow_digest() -> None:
         ("simplecache::https://blobs.st-lukas.example", "would be read from simplecache"),
         ("https://blobs.st-lukas.example::file", "would be read from https"),
         ("ftp://blobs.st-lukas.example", "would be read from ftp"),
-        ("http://blobs.st-lukas.example", "everybody on the way"),
+        ("http://blobs.st-lukas.example", "anyone on the way"),
     ],
 )
 def test_a_stranger_names_no_store_that_members_must_not_read(blobs: str, why: str) -> None:

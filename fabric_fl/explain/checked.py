@@ -10,9 +10,9 @@ from fabric_fl.ledger.names import in_words
 from fl_chaincode.records import Model, Task, Validation
 
 SIGNED = (
-    "Everybody on the channel reads of a signed check how many records there were and how many had the answer, in two "
-    "digits; how many of 100 pairs the model ranked rightly, in steps of 2; and how many of 100 it said and had it, in "
-    "steps of 5. Nobody can take it away, not even a bad result."
+    "All members can read a signed check: the numbers of records and of outcomes, in two digits; how many of 100 "
+    "pairs the model ranked correctly, in steps of 2; and the predicted and observed shares, in steps of 5%. It "
+    "cannot be removed, even if the result is bad."
 )
 """What whoever signs is told before."""
 UNCHECKED = "No other organisation has checked this model yet."
@@ -32,7 +32,7 @@ def checked_by_others(task: Task, model: str, validations: Iterable[Validation])
     count, pairs = len({each.participant for each in others}), sorted({each.pairs for each in others})
     who = f"{in_words(count)} organisation{'' if count == 1 else 's'}"
     between = str(pairs[0]) if len(pairs) == 1 else f"{pairs[0]} to {pairs[-1]}"
-    return f"Checked in {who} that did not train it: {between} of 100 pairs ranked rightly."
+    return f"Checked in {who} that did not train it: {between} of 100 pairs ranked correctly."
 
 
 def sign_check(ledger: FLLedger, msp_id: str, model: Model, made: Checked) -> Validation:

@@ -43,4 +43,4 @@ def _together(schema: Schema, crossing: Crossing) -> str:
     if not numbers:
         return told
     which = f"its column {numbers[0]}" if len(numbers) == 1 else f"a column such as {numbers[0]}"
-    return f"{told}. One who invents numbers for {which} can read single people's answers"
+    return f"{told}. One who invents numbers for {which} can read single people's outcomes"

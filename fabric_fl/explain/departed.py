@@ -19,7 +19,7 @@ from fabric_fl.question import COUNTS
 from fl_chaincode.codec import Record
 from fl_chaincode.records import Budget, Declaration, Exchange, Opening, Participant, Reveal, Task, Validation
 
-EVERYBODY = "everybody on the channel"
+EVERYBODY = "all members"
 CALLS: Mapping[type[Record], tuple[str, ...]] = {
     Reveal: ("updates:Reveal", "updates:Publish"),
     Exchange: ("exchanges:Post",),
@@ -91,7 +91,7 @@ def departed(ledger: FLLedger, msp_id: str, times: Times) -> tuple[Departed, ...
                 *(measured.get(task.id, ()), "measurement"),
                 "of a model on records that were held out, with their number",
             ),
-            _counted(checked.get(task.id, ()), "check", "of the model on our own records, in round numbers"),
+            _counted(checked.get(task.id, ()), "check", "of the model on your records, in rounded numbers"),
         ]
         readers = [*who_reads(task, msp_id, known)] if any(records for _, records in computed) else []
         if any(records for _, records in told):
@@ -168,7 +168,7 @@ def _counted(records: Sequence[Record], one: str, what: str) -> tuple[str, Seque
 def _said(ledger: FLLedger, msp_id: str) -> Iterator[tuple[str, Sequence[Record]]]:
     """Yield what an organisation has said of itself."""
     own = [participant for participant in ledger.participants() if participant.msp_id == msp_id]
-    yield "who we are, and whom to call", own
+    yield "your organisation's name and contact", own
     declarations = ledger.declarations(msp_id)
     yield _counted(declarations, "declaration", "of data: for what, how many records, and a keyed digest")
     yield _counted(ledger.budgets(msp_id), "privacy budget", "and how much of it is spent")

@@ -20,7 +20,7 @@ from fl_chaincode.records import ADMIT, CANCEL, ON_THE_CHANNEL, Declaration
 _PROCESS = {
     "tasks:Join": "join the task",
     "masks:Join": "join the task, with a key for the masks",
-    "exchanges:Post": "go on computing with the others",
+    "exchanges:Post": "continue computing with the others",
     "updates:Submit": "train, and commit to the update",
     "updates:Publish": "train, and send the update",
     "updates:Reveal": "publish the update",
@@ -30,7 +30,7 @@ _PROCESS = {
     "rounds:Commit": "have the results counted",
     "rounds:Abort": "end the round without a model",
     "rounds:Settle": "pay the round",
-    "rounds:Vote": "vote to go on without waiting longer",
+    "rounds:Vote": "vote to continue without waiting longer",
 }
 """What the organisation's participant does by itself, as long as it runs."""
 _JOINING = ("tasks:Join", "masks:Join")
@@ -39,7 +39,7 @@ PROGRAM = "python PROGRAM.py"
 TABLE, ARRAYS, LOG, NOTHING = "table", "arrays", "log", "nothing"
 """What else an organisation can bring to a task."""
 _VOTE = "Others have begun this vote. To agree:"
-_STARTS = "The task starts by itself when they have joined. To start it now, without them:"
+_STARTS = "The task starts automatically when they have joined. To start it now, without them:"
 
 
 @dataclass(frozen=True)

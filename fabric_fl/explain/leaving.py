@@ -15,11 +15,11 @@ from fl_chaincode.records import RUNNING, Declaration, Head
 __all__ = ["REFUSED", "TAKEN_BACK", "after_revocation", "after_withdrawal", "who_left"]
 
 REFUSED = (
-    "The others read that this organisation does not take part, and need not wait for it. Nothing of its data is added"
-    " up. It can still take part later."
+    "The other organisations see that yours has declined, and need not wait for it. Your data are not used. You can "
+    "still join later."
 )
 """What comes of refusing a question before one has taken part."""
-TAKEN_BACK = "Nothing more leaves this house for this question. What was added up stays added up."
+TAKEN_BACK = "Nothing more is sent for this question. Totals that include your data do not change."
 """What comes of taking that back afterwards."""
 
 
@@ -38,7 +38,7 @@ def after_withdrawal(ledger: FLLedger, msp_id: str, store: str) -> Iterator[tupl
     yield f"Its updates stay in {store}, and validators have copies.{until}", ""
     valid = [declaration for declaration in ledger.declarations(msp_id) if not declaration.revoked]
     if valid:
-        yield "Models keep what they have learnt. To have those marked that have learnt from its data:", ""
+        yield "Models keep what they have learnt. To mark the models that were trained on its data:", ""
     for declaration in valid:
         yield "", command_line("participant", "revoke", declaration.purpose, str(declaration.number))
 
@@ -53,6 +53,6 @@ def after_revocation(ledger: FLLedger, declaration: Declaration) -> Iterator[tup
             learnt = f"{capitalised(data.models)} learnt from this data"
             if task.masking is None:
                 without = command_line("audit", "replay", task.id, "--without", declaration.participant)
-                yield f"{learnt}. Whoever sees or uses them is told so. To rebuild them without it:", without
+                yield f"{learnt}. Everyone who uses them sees a notice. To rebuild them without it:", without
             else:
-                yield f"{learnt}, and nobody can take it out of their sums. Whoever sees or uses them is told so.", ""
+                yield f"{learnt}, which cannot be subtracted from their sums. Everyone who uses them sees a notice.", ""

@@ -24,7 +24,7 @@ def privacy(task: Task) -> str:
     return (
         "updates are masked: nobody reads one, only sums over "
         + groups
-        + "; so each of them knows what the others of its group add up to, and nobody scores single contributions"
+        + "; so each member knows the sum of the others in its group, and single updates are not scored"
         + pairs
     )
 
@@ -57,9 +57,7 @@ def opened_exactly(task: Task) -> str:
     if task.masking is None or task.stop is None or not kind_of(task.model.kind).holds_out:
         return ""
     name = task.stop.metric
-    return (
-        f"validators open {name} exactly, because the stop rule compares it; it can tell of single people in a holdout"
-    )
+    return f"validators open {name} exactly, because the stop rule compares it; it can reveal single held-out records"
 
 
 def graded_together(task: Task) -> tuple[tuple[str, ...], ...]:
@@ -100,10 +98,10 @@ def difference(before: Task, after: Task) -> str:
         )
     apart = sorted(set(before.trainers) ^ set(after.trainers))
     if before.masking is None or not apart:
-        return f"{after.id} goes on from the model of {before.id} with the same trainers"
+        return f"{after.id} continues from the model of {before.id} with the same trainers"
     if len(apart) == 1:
         who = called(apart[0])
-        alone = f"{before.id} and {after.id} differ by " + who + " alone: where the others use the same data, "
-        return alone + "the sums of both together show the part of " + who
+        alone = f"{before.id} and {after.id} differ by " + who + " only: if the others use the same data, "
+        return alone + "the sums of both together reveal the update of " + who
     differ = f"{before.id} and {after.id} differ by " + organisations(apart)
-    return differ + ": together their sums show those parts as a sum"
+    return differ + ": together their sums reveal the total of these updates"

@@ -43,7 +43,7 @@ def orderers_first(who: str) -> tuple[str, tuple[str, ...]]:
         "Agree with the others on who runs an orderer in its place: the channel needs one, three or five.",
         "One at a time, a majority of those who run orderers takes the new one in and the old one out. Fabric's "
         "documentation shows how: Reconfiguring a Raft ordering service.",
-        "Then `fabric-fl consortium leave`. An organisation that suspends itself takes part no more meanwhile, and its "
-        "orderer goes on.",
+        "Then `fabric-fl consortium leave`. An organisation that suspends itself takes part no more meanwhile, and "
+        "its orderer keeps running.",
     )
     return why, steps

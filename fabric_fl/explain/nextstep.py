@@ -153,10 +153,10 @@ def _membership(ledger: FLLedger, me: str, participants: Mapping[str, Participan
             why = (
                 "Not registered yet: "
                 + organisations(missing)
-                + ". Until then it can neither train nor decide anything."
+                + ". Organisations must register before they can take part or vote."
             )
-            what = "register the organisation under the name that people know"
-            yield Step(what, missing, why, register, buttons=(Button("Say who you are", "register", {}, "/members"),))
+            what = "register your organisation's name"
+            yield Step(what, missing, why, register, buttons=(Button("Register", "register", {}, "/members"),))
     if me in participants and participants[me].status != ACTIVE:
         by = participants[me].suspended_by
         if by == "organisation":
@@ -313,7 +313,7 @@ def _counted(ledger: FLLedger, heads: Mapping[str, Head]) -> Iterator[Step]:
             continue
         task = ledger.task(counting)
         if task.model.kind == COUNTS:
-            why = f"Everybody's data is counted, and {name} itself is not there yet."
+            why = f"The initial counts are complete, but {name} itself has not been created yet."
             yield Step(f"create {name}", (task.sponsor,), why, command_line("task", "create", "FILE.yaml"), name)
 
 

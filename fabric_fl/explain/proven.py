@@ -1,3 +1,3 @@
 """What agreement does not prove, said wherever people read that a result holds."""
 
-NOT_PROVEN = "That each organisation sent what its data gives is not proven."
+NOT_PROVEN = "This does not prove that each organisation sent correct numbers."

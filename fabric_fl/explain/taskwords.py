@@ -54,7 +54,7 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
         work = [f"Each adds up its own records ({task['model']['kind']}). The result follows from the combined totals."]
     if task.get("crossing"):
         kind = task["model"]["kind"].partition("-")[2]
-        work = [f"The four compute a {kind} regression together, over columns that different ones of them have."]
+        work = [f"The four compute a {kind} regression together, over columns that different organisations hold."]
     said = [
         who,
         (
@@ -72,30 +72,30 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
         said.append(f"Only data declared for “{task['purpose']}” may be used.")
     if readers and task.get("crossing"):
         said.append(
-            "Nobody alone sees another organisation's columns. Any two of the four together can read everything."
+            "No single organisation can read another's columns. Any two of the four together can read everything."
         )
     elif readers and task.get("masking"):
         groups = _count(task["masking"]["groups"], "group")
         if analysis:
             said += ["Members read only the combined totals.", *(f"{capitalised(it)}." for it in analysis.reveals())]
         else:
-            said.append(f"Updates are masked in {groups}: nobody alone sees a single one.")
+            said.append(f"Updates are masked in {groups}: no single organisation can read another's update.")
         if trainers // task["masking"]["groups"] == LEAST:
             said.append("In a group of three, any two together can read what the third one sends.")
     elif readers:
-        said.append("Those who check read each update, never the data.")
+        said.append("Validators can read each update, but not the records.")
     if task.get("privacy"):
         said.append("Noise in training hides single records; privacy budgets pay for it.")
     if task.get("data"):
         said.append(
-            "Everybody learns from a log of what was done."
+            "Each organisation trains on a log of its decisions."
             if learns_from_logs(task)
-            else "Each brings the columns that were agreed, or none."
+            else "Each organisation provides the agreed columns, or none."
             if task.get("crossing")
-            else "Everybody's tables have the columns that were agreed."
+            else "All tables have the agreed columns."
         )
     if task.get("worth"):
-        said.append("At its end nobody adds up whether it was worth it for all together.")
+        said.append("The benefit for all organisations together is not computed.")
     if task["budget"]:
         said.append(f"It pays {thousands(task['budget'])} tokens in all.")
     return said

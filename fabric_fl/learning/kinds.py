@@ -238,7 +238,7 @@ _OTHERS: Mapping[str, Kind] = {
         trainers=("fabric_fl.learning.torch.trainer:TorchTrainer",),
         describe="fabric_fl.learning.torch.model:describe_requested",
         fields={
-            "factory": "who makes the module: `package.module:name`, allowed by everybody who imports it",
+            "factory": "the function that builds the module, `package.module:name`; each organisation must allow it",
             "args": "the factory's arguments: numbers and words",
             "input": "the shape of one example; not needed with `data`",
             "loss": "one of Keras's, such as `sparse_categorical_crossentropy_from_logits`, or `own`",

@@ -26,7 +26,7 @@ _LOGGED = 30
 MAY = {
     READER: "reads questions and answers",
     "data manager": "adds tables, starts and ends a participation",
-    "approver": "approves what leaves the house, and sets budgets",
+    "approver": "approves what is sent, and sets privacy budgets",
     "asker": "asks questions of the group",
     ADMINISTRATOR: "lets people in, invites members, votes",
 }

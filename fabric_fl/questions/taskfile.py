@@ -59,7 +59,10 @@ class TaskFileError(FabricFLError):
     """The task file says something that cannot be."""
 
     code = "FL-TASK-FILE"
-    remedy = "Correct that line; examples/task.yaml in the repository is a complete example."
+    remedy = (
+        "Correct the file or its name. docs/tasks.md describes every field, and `fabric-fl task draft` writes a task "
+        "file."
+    )
 
 
 @dataclass(frozen=True)
@@ -103,7 +106,7 @@ class TaskDraft:
         kind = self.spec["model"]["kind"]
         if "masking" in kind_of(kind).task:
             raise TaskFileError(
-                f"a task of the kind {kind} is always masked: its updates tell more than those of other models",
+                f"a task of the kind {kind} is always masked: its updates reveal more than those of other models",
                 remedy="Leave out --plain.",
             )
         return replace(self, spec={name: value for name, value in self.spec.items() if name != "masking"})
@@ -158,7 +161,7 @@ def read_task(
     if "policy" in fields and "data" in fields:
         raise fields["data"].error("leave it out: a rule for decisions is learnt from logs, which have no columns")
     if described is None and not {"model", "data", "policy"} & set(fields):
-        raise root.error("model missing, or data, the schema of everybody's tables")
+        raise root.error("`model` is missing, or `data`, the schema of all tables")
     given = {
         name: field.plain()
         for name, field in fields.items()
@@ -215,13 +218,13 @@ def read_task(
     if "privacy" in fields:
         if kind_of(model["kind"]).results:
             raise fields["privacy"].error(
-                f"leave it out: a task of the kind {model['kind']} opens sums, to which no noise is added. "
-                "docs/privacy.md says what they tell"
+                f"leave it out: a task of the kind {model['kind']} publishes totals, to which no noise is added. "
+                "docs/privacy.md says what they reveal"
             )
         spec["privacy"] = read_privacy(fields["privacy"], spec)
         if terms is not None and terms.counts is None and terms.schema.unscaled:
-            exact = "everybody's data is counted first, exactly and outside the budget"
-            usual = "nobody counts where the schema says what is `usual` for each number"
+            exact = "the initial counts are exact, and the privacy budget does not cover them"
+            usual = "there are none if the schema says what is `usual` for each number"
             unscaled = ", ".join(terms.schema.unscaled)
             notes = (*notes, fields["privacy"].remark(f"{exact}; {usual}: {unscaled}"))
     with _told_at(fields.get("training", root)):
@@ -380,7 +383,7 @@ def _planned(place: Field, terms: Terms | None, model: Field) -> Terms:
         raise place.error("a plan says what is asked of the columns of `data`, which is missing")
     plan = plan_of(place.without("model"))
     if plan.about and plan.about not in (column.name for column in terms.schema.features):
-        raise place.error(f"`about` names {plan.about!r}, which is no column from which the target is told")
+        raise place.error(f"`about` names {plan.about!r}, which is not a column that predicts the target")
     if plan.curves:
         try:
             new_study(CURVES, {"organisations": 1, **plan.curves}, terms)

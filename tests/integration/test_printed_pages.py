@@ -37,7 +37,7 @@ def test_answer_and_approval_have_a_button_that_prints_them_on_two_pages(pages, 
         page.get_by_role("button", name="Continue").click()
         for path, kept, left_out in (
             ("/tasks/risk", "What was agreed", "What next?"),
-            ("/tasks/risk/approval", asked.digest, "Refuse"),
+            ("/tasks/risk/approval", asked.digest, "Decline"),
         ):
             page.goto(pages.url + path)
             page.get_by_role("button", name="Print").click()

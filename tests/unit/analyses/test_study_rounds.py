@@ -187,7 +187,9 @@ def test_a_copy_with_more_organisations_than_the_study_counts_with_is_refused(st
 def test_privacy_in_a_study_is_refused_before_anybody_counts(study):
     release = study("{kind: logistic, columns: [age]}")
     release.task_file.write_text(release.task_file.read_text() + "privacy: {epsilon: 3}\n")
-    with pytest.raises(TaskFileError, match="line 7: privacy: leave it out: a task of the kind logistic opens sums"):
+    with pytest.raises(
+        TaskFileError, match="line 7: privacy: leave it out: a task of the kind logistic publishes totals"
+    ):
         read_task_file(release.task_file)
 
 

@@ -285,9 +285,9 @@ def test_an_organisation_reads_what_has_left_its_house(call, clients, data):
 
     assert call("data", "sent").stdout.splitlines() == [
         "for all tasks",
-        "  1970-01-01 00:00 UTC  who we are, and whom to call",  # where the clock of a ledger in memory stands
+        "  1970-01-01 00:00 UTC  your organisation's name and contact",  # where the clock of a ledger in memory stands
         "  1970-01-01 00:00 UTC  1 declaration of data: for what, how many records, and a keyed digest",
-        "  - everybody on the channel reads it",
+        "  - all members reads it",
     ]
 
 

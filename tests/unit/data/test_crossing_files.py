@@ -61,7 +61,7 @@ def test_parts_become_one_schema_that_says_whose_each_column_is(tmp_path):
         ({"insurer": INSURER + "target: claims\n"}, "2 of them name a `target`"),
         ({"bank": BANK.replace("target: default\n", "")}, "none of them name a `target`"),
         ({"bank": BANK.replace(", cuts: [1500, 3000]", "")}, "income of Bank is a number without `cuts`"),
-        ({"bank": BANK.replace("cuts: [1500, 3000]", "usual: [1500, 3000]")}, "can read single people's answers"),
+        ({"bank": BANK.replace("cuts: [1500, 3000]", "usual: [1500, 3000]")}, "can read single people's outcomes"),
         ({"bank": BANK.replace("[1500, 3000]", "[3000, 1500]")}, "bank.yaml, line 5.*ascending numbers above 0"),
         ({"insurer": INSURER.replace("claims", "income")}, "Bank has a column 'income', too"),
         ({"insurer": INSURER.replace("from: Insurer", "from: Bank")}, "there are two parts from Bank"),

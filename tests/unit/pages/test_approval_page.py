@@ -42,7 +42,9 @@ def test_an_officer_approves_exactly_the_page_that_she_has_read(pages, desk):
     asked, anna = ask(desk), Visitor(pages).come_in("Anna Weber", "approver")
     page = anna.get(PAGE)
     assert all(sentence in page.text for sentence in (STATEMENT.title, *STATEMENT.stays, *STATEMENT.leaves))
-    assert f"Talk to {asked.by} first. It waits for you." in page.text  # who has a question need not refuse
+    assert (
+        f"Questions? Ask {asked.by} first. The request stays open." in page.text
+    )  # who has a question need not refuse
     sent, challenge = fields(page)
 
     assert anna.send(PAGE, **sent, passkey=anna.device.sign(challenge)).status == 303
@@ -111,7 +113,7 @@ def test_who_refuses_says_why_and_may_approve_later(pages, desk):
     assert anna.send(f"{PAGE}/refuse", digest=sent["digest"], why="The ethics vote is missing.").status == 303
 
     text = anna.get(PAGE).text
-    assert text.index("Anna has refused: The ethics vote is missing.") < text.index("This stays here")
+    assert text.index("Anna has declined: The ethics vote is missing.") < text.index("Stays in your organisation")
     assert "You can still approve it." in text
     assert anna.send(PAGE, **sent, passkey=anna.device.sign(challenge)).status == 303
     assert Approvals(desk).stands("heart").who == "Anna"

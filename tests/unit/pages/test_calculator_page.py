@@ -32,7 +32,7 @@ def read(pages, path):
     return re.sub(r"\s+", " ", unescape(re.sub(r"<[^>]+>", " ", pages.get(path).text)))
 
 
-CHECKED = "Checked in one organisation that did not train it: 76 to 84 of 100 pairs ranked rightly."
+CHECKED = "Checked in one organisation that did not train it: 76 to 84 of 100 pairs ranked correctly."
 
 
 def test_page_and_file_say_who_has_checked_the_model_and_that_it_is_no_medical_device(pages):

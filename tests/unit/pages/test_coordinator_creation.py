@@ -124,7 +124,7 @@ def test_updates_are_masked_unless_people_say_otherwise(pages):
         pages, masks="asked", groups="1", min_updates="3", scoring="standing"
     )
     unticked = verdict(pages, masks="asked", scoring="standing")
-    assert "Those who check read each update, never the data." in unticked
+    assert "Validators can read each update, but not the records." in unticked
     assert "FL-TASK-MASKING" in verdict(pages, masks="asked", groups="1", trainers=[ORG1, ORG2], k="2", min_updates="2")
 
 

@@ -55,9 +55,9 @@ def text_of(page):
 
 def test_the_page_says_what_is_sent_in_words_and_numbers(page):
     text = text_of(page)
-    assert "From ward 7.csv: 30 complete records, and 6 more that are kept to check the model" in text
+    assert "From ward 7.csv: 30 complete records, and 6 held-out records" in text
     assert "They were sent before, and are sent again as they were" in text
-    assert "some 1 000 numbers" in text
+    assert "about 1 000 numbers" in text
     assert "Other columns are not sent (name, remark)" in text
     assert "age about 62 to 64 years 30" in text
     assert "ward no value 12 rare ones together 18" in text
@@ -74,7 +74,7 @@ def test_counts_are_not_promised_where_nobody_counts(page):
 def test_noise_is_told_where_a_task_asks_for_it(page):
     noisy = specified(purpose="credit", privacy={"batches": 1, "clip": "1", "noise": "8"})
     text = text_of(replace(page, task=noisy))
-    assert "Of a single record no more than the organisation's privacy budget for credit allows" in text
+    assert "About a single record, no more than the organisation's privacy budget for credit allows" in text
     assert "much skill" not in text
 
 
@@ -87,8 +87,5 @@ def test_the_page_says_who_reads_it(page):
 
 def test_the_column_that_tells_patients_apart_is_said_to_stay(page):
     text = text_of(replace(page, schema=replace(page.schema, group=Group("case <no>"))))
-    assert (
-        "Whose record it is: case <no> is read here, to keep all records of one together, and is sent to nobody."
-        in text
-    )
+    assert "Whose record it is: case <no> only keeps each person's records together, and is not sent." in text
     assert "Whose record it is" not in text_of(page)

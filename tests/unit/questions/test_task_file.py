@@ -407,7 +407,9 @@ def test_nobody_counts_where_the_schema_says_how_all_numbers_are_scaled(hospital
 def test_exact_counts_beside_a_privacy_budget_are_told_with_the_way_around_them(hospitals, tmp_path):
     (tmp_path / "heart.yaml").write_text(FEW_LINES + "purpose: hearts\nprivacy: {noise: 3}\n")
     (note,) = read_task_file(tmp_path / "heart.yaml").notes
-    assert "heart.yaml, line 6: privacy: everybody's data is counted first, exactly and outside the budget" in note
+    assert (
+        "heart.yaml, line 6: privacy: the initial counts are exact, and the privacy budget does not cover them" in note
+    )
     assert note.endswith("what is `usual` for each number: age")
     (tmp_path / "schema.yaml").write_text(PATIENTS.replace("high: 120", "high: 120, usual: [30, 70]"))
     assert read_task_file(tmp_path / "heart.yaml").notes == ()

@@ -66,13 +66,13 @@ def figures(report: Report, target: str) -> Iterator[tuple[str, str]]:
         rows = list(_effects([row for row in drawn.rows if row.at is not None]))
         values: dict[str, Any] = {"it": drawn, "rows": rows, "effect": effect}
         values["bottom"] = rows[-1].y + _LINE * len(rows[-1].label) if rows else _TOP
-        yield f"{effect}s of {name}, with 95 % intervals", templates.get_template("figure_forest.svg").render(values)
+        yield f"{effect}s of {name}, with 95% intervals", templates.get_template("figure_forest.svg").render(values)
     if drawn.lines:
         values = {"it": drawn, "unit": report.header[-1].partition(", ")[2], "target": name}
-        caption = f"The share without {name}, with 95 % intervals, and how many were watched until then"
+        caption = f"The share without {name}, with 95% intervals, and how many were still observed"
         yield caption, templates.get_template("figure_curves.svg").render(values)
     if report.calibration:
-        caption = f"Calibration: of people with similar risk, how many had {name}, with 95 % intervals"
+        caption = f"Calibration: of people with similar risk, how many had {name}, with 95% intervals"
         yield caption, templates.get_template("figure_calibration.svg").render(tenths=report.calibration, target=name)
 
 

@@ -97,7 +97,7 @@ def test_the_pages_study_agrees_with_scipy_and_an_audit_needs_its_package(instal
     expected = ttest_ind(people["age"][people["fin"] == 1], people["age"][people["fin"] == 0], equal_var=False)
     report = release.report()
     (found,) = report.records
-    assert found["difference"] / found["standard_error"] == pytest.approx(expected.statistic, rel=1e-12)
+    assert found["coefficient"] / found["standard_error"] == pytest.approx(expected.statistic, rel=1e-12)
     assert found["p"] == pytest.approx(expected.pvalue, rel=1e-10)
     assert report.title == "age of 432 records, fin: yes against no"
 

@@ -1,0 +1,128 @@
+"""What analysts and data managers are asked before anything is sent, and what their answers rule out."""
+
+import numpy as np
+import pandas as pd
+import pytest
+from studies import schema, tables_of
+
+from fabric_fl.analyses.studies import analysis_of, new_study
+from fabric_fl.data import TableError, Terms
+from fabric_fl.data.errors import OpenQuestionError
+from fabric_fl.data.plan import Plan
+from fabric_fl.questions.taskfile import TaskFileError, read_task_file
+
+SCHEMA = """columns:
+- {name: transplant, kind: yes-no}
+- {name: sex, kind: category, levels: [female, male]}
+- {name: days, kind: number, low: 0, high: 5000, unit: days}
+- {name: relapse, kind: yes-no}
+target: relapse
+"""
+COX = "{kind: cox, time: days, columns: [transplant, sex]}"
+
+
+def notes(folder, model, plan=""):
+    (folder / "schema.yaml").write_text(SCHEMA)
+    lines = ["id: a", "trainers: [Org1MSP, Org2MSP, Org3MSP]", "data: schema.yaml", f"model: {model}"]
+    (folder / "a.yaml").write_text("\n".join([*lines, *([f"plan: {{question: Why, {plan}}}"] if plan else [])]))
+    return [
+        note.partition(": ")[2].partition("?")[0].rpartition(": ")[2]
+        for note in read_task_file(folder / "a.yaml").notes
+    ]
+
+
+def test_a_task_file_without_answers_runs_with_a_warning_for_each_question(tmp_path):
+    competing = "Can anything else end the observation, such as death from another cause"
+
+    assert notes(tmp_path, COX) == ["Were transplant and sex known for everyone on the first day", competing]
+    assert notes(tmp_path, COX, "about: transplant, trial: true, design: {competing-events: false}") == [
+        "Was sex known for everyone on the first day",
+        "Was sex known before randomisation",
+    ]
+    assert notes(tmp_path, "{kind: logistic}") == ["Was everyone observed for the same length of time"]
+    assert notes(tmp_path, COX, "design: {first-day: true, competing-events: true}") == []
+
+
+@pytest.mark.parametrize(
+    ("model", "plan", "reason"),
+    [
+        (COX, "about: transplant, design: {first-day: false}", "people who got transplant later had to survive until"),
+        ("{kind: logistic}", "design: {same-length: false}", "Ask how soon it occurs"),
+        ("{kind: logistic, columns: [days]}", "design: {same-length: true}", "“days” is the time of observation"),
+        (COX, "design: {firstday: true}", "firstday"),
+    ],
+)
+def test_an_answer_that_rules_the_analysis_out_rejects_the_task_file_at_its_line(tmp_path, model, plan, reason):
+    with pytest.raises(TaskFileError, match=f"line 5.*{reason}"):
+        notes(tmp_path, model, plan)
+
+
+def test_a_logistic_regression_does_not_adjust_for_the_time_of_observation():
+    terms = Terms(schema(SCHEMA))
+
+    assert new_study("logistic", {"organisations": 3}, terms).fields["columns"] == ["transplant", "sex"]
+
+
+def patients(relapse, more=""):
+    numbers = np.arange(400)
+    sex = np.where(numbers % 4 < 2, "female", "male")
+    frame = pd.DataFrame({"transplant": numbers % 2, "sex": sex, "days": numbers, "patient": numbers // 2})
+    return tables_of([frame.assign(relapse=relapse(frame) * 1)], schema(SCHEMA + more))[0]
+
+
+def cox(table, *, design, counts=None):
+    plan = Plan("?", design={"first-day": True} if design else {})
+    return analysis_of("cox", {"time": "days"}, Terms(table.schema, counts and {"relapse": counts}, plan=plan))
+
+
+@pytest.mark.parametrize(
+    ("table", "key", "text", "accepted", "rejected"),
+    [
+        (
+            lambda: patients(lambda frame: frame.days % 3 == 0, "group: {name: patient}\n"),
+            "several-rows",
+            "200 patients have several rows. Are these successive periods, or parallel observations, such as two eyes?",
+            "parallel",
+            "periods",
+        ),
+        (
+            lambda: patients(lambda frame: frame.days < 0),
+            "relapse:recorded",
+            "Relapse occurred in none of your 400 people. Was it recorded?",
+            "yes",
+            "no",
+        ),
+        (
+            lambda: patients(lambda frame: (frame.days % 3 == 0) & (frame.sex == "female")),
+            "sex:possible",
+            "Relapse occurred in none of your 200 people with sex male. Is it possible in them?",
+            "yes",
+            "no",
+        ),
+    ],
+)
+def test_a_data_manager_must_answer_a_new_question_and_is_only_warned_by_an_earlier_one(
+    table, key, text, accepted, rejected
+):
+    table = table()
+    analysis = cox(table, design=True)
+
+    with pytest.raises(OpenQuestionError) as asked:
+        analysis.check_table(table, {})
+    with pytest.raises(TableError) as refused:
+        analysis.check_table(table, {key: rejected})
+
+    assert (asked.value.question.key, asked.value.question.text) == (key, text)
+    assert refused.value.code == "FL-DATA-DESIGN"
+    assert analysis.check_table(table, {key: accepted}) == []
+    (warning,) = cox(table, design=False).check_table(table, {})
+    assert warning.startswith(f"{text} Answer with --answer {key}=")
+
+
+def test_no_outcome_is_asked_about_only_if_chance_does_not_explain_it():
+    table = patients(lambda frame: frame.days < 0)
+
+    (question,) = cox(table, design=True, counts=(0, 1280, 120)).table_questions(table)
+
+    assert question.text == "Relapse occurred in none of your 400 people, but in 12 in 100 elsewhere. Was it recorded?"
+    assert not list(cox(table, design=True, counts=(0, 1388, 12)).table_questions(table))  # 0.988^400 is 0.008

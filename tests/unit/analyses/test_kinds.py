@@ -1,0 +1,143 @@
+"""Each kind answers for everything that is said about it, and a new kind needs only its class and one line."""
+
+import inspect
+import re
+import sys
+import types
+from functools import cache
+from pathlib import Path
+
+import pytest
+from committedstudy import SCHEMA, study
+from studies import lifelines
+from studytask import Study
+
+from fabric_fl.analyses.analysis import Analysis, Context, Picture, Undescribed
+from fabric_fl.analyses.studies import LINKED, STUDIES, analysis_class, analysis_of, study_class
+from fabric_fl.blobs import BlobReader, BlobStore
+from fabric_fl.explain.planned import planned
+from fabric_fl.learning import kinds
+from fabric_fl.models import CommittedModels
+from fabric_fl.pages.closing import closing_report
+from fabric_fl.pages.paper import paper_of
+
+pytestmark = pytest.mark.filterwarnings("ignore")  # of lifelines
+
+ROOT = Path(__file__).parents[3]
+COLUMNS = {"columns": ("age", "stage", "age:stage")}
+EXAMPLES = {
+    "linear": ("days", COLUMNS),
+    "logistic": ("diabetes", COLUMNS),
+    "poisson": ("days", {"columns": ("stage", "diabetes", "diabetes:stage")}),
+    "cox": ("diabetes", {**COLUMNS, "time": "days"}),
+    "survival": ("diabetes", {"time": "days"}),
+    "summary": ("diabetes", {}),
+    "trees": ("diabetes", {"trees": 2}),
+}
+OTHER_VALUES = {
+    "columns": ["stage"],
+    "reference": {"stage": "II"},
+    "penalty": 20,
+    "within": "stage",
+    "level": "common",
+    "time": "age",
+    "by": "stage",
+    "step": 30,
+    "trees": 3,
+    "depth": 1,
+    "rate": 0.1,
+    "bins": 8,
+    "strict": True,
+}
+
+
+@cache
+def example(kind):
+    target, options = EXAMPLES[kind]
+    text = SCHEMA.replace("target: diabetes", f"target: {target}")
+    return text, options, *described(kind, text, options)
+
+
+def described(kind, text, options):
+    made, model = study(kind, text=text, **options)
+    return analysis_of(kind, made.architecture, made.terms), made.report(model)
+
+
+@pytest.mark.parametrize("kind", [*STUDIES, *LINKED])
+def test_no_kind_lacks_its_sentence_methods_limits_plan_or_picture(kind):
+    assert Analysis.__abstractmethods__ == {"answer", "methods", "limits", "planned", "picture"}
+    assert issubclass(analysis_class(kind), Analysis)
+    assert not inspect.isabstract(analysis_class(kind)), analysis_class(kind).__abstractmethods__
+
+
+@pytest.mark.parametrize("kind", EXAMPLES)
+def test_each_of_them_says_something(kind):
+    *_, analysis, report = example(kind)
+
+    sentences = [analysis.answer(report, Context()).sentence, *analysis.methods(report), *analysis.limits(report)]
+
+    assert len(sentences) >= 3
+    assert all(re.fullmatch(r".+[.?]", sentence) and "None" not in sentence for sentence in sentences), sentences
+    assert re.fullmatch(r"[a-z].+[^.]", analysis.planned())
+    assert isinstance(analysis.picture(report), Picture)
+
+
+@pytest.mark.parametrize(
+    ("kind", "option"), [(kind, option) for kind in EXAMPLES for option in study_class(kind).options]
+)
+def test_each_option_changes_the_methods(kind, option):
+    text, options, analysis, report = example(kind)
+    if option == "robust":  # the only one that is read from the totals
+        other, report_of_other = described(kind, text, {**options, option: not report.findings.is_robust})
+    elif kind == "survival":
+        other, report_of_other = described(kind, text, {**options, option: OTHER_VALUES[option]})
+    else:
+        other = analysis_of(kind, {**analysis.fields, option: OTHER_VALUES[option]}, analysis.terms)
+        report_of_other = report if option != "columns" else described(kind, text, {**options, option: ["stage"]})[1]
+
+    assert list(other.methods(report_of_other)) != list(analysis.methods(report))
+
+
+@pytest.fixture
+def welch(monkeypatch):
+    """The class of docs/own-studies.md, registered by one line."""
+    module = types.ModuleType("fl_welch")
+    source = re.search(r"```python\n# fl_welch.py\n(.*?)```", (ROOT / "docs/own-studies.md").read_text(), re.DOTALL)[1]
+    exec(source, module.__dict__)
+    monkeypatch.setitem(sys.modules, "fl_welch", module)
+    monkeypatch.setitem(STUDIES, "welch", "fl_welch:Welch")
+    monkeypatch.setitem(kinds.KINDS._known, "welch", None)  # which it does for each line of STUDIES when it is imported
+    return module.Welch
+
+
+def test_a_new_kind_appears_in_plan_report_and_paper_without_another_file(welch, tmp_path, worker):
+    text = "columns:\n- {name: fin, kind: yes-no}\n- {name: age, kind: number, unit: years, low: 15, high: 50}\n"
+    release = Study(tmp_path, worker, "{kind: welch, by: fin}", f"{text}target: age\n", lifelines.datasets.load_rossi())
+    task = release.create()
+    release.run()
+    ledger = release.consortium.ledgers["Org2MSP"]
+    reader = BlobReader(BlobStore(tmp_path / "reader"), release.consortium.stores)
+
+    paper = paper_of(ledger, "release", lambda task: CommittedModels(ledger, reader, task))
+    report = closing_report(ledger, "release", lambda task, number: CommittedModels(ledger, reader, task).read(number))
+
+    assert "the means of age are compared by fin" in planned(task)
+    for page in (paper.contents()["paper.html"], report.to_html("")):
+        assert "The data do not show a difference in the mean of age by fin." in page
+        assert "t-test, which allows unequal variances" in page
+    assert paper.limits == ["The comparison is not adjusted for the organisation, nor for any other column."]
+    assert [figure.caption for figure in paper.figures] == ["Differences of age, with 95% intervals"]
+
+
+def test_a_study_that_is_no_analysis_says_what_its_report_says(welch, monkeypatch):
+    from fabric_fl.analyses import studies
+    from fabric_fl.analyses.added import AddedKind
+
+    *_, analysis, report = example("summary")
+    monkeypatch.setattr(studies, "added_kind", lambda kind: AddedKind("fl-mine", study_class("summary")))
+
+    mine = analysis_of("mine", '{"package":"fl-mine"}', analysis.terms)
+
+    assert isinstance(mine, Undescribed)
+    assert mine.answer(report, Context()).sentence == f"{report.title.rstrip('.')}."
+    assert analysis_of("keras", "{}", analysis.terms) is None

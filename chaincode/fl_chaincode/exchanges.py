@@ -80,7 +80,7 @@ def _check_messages(round_: Round, organisation: str, exchange: int, claim: Mess
     for name in claim.digests:
         authors = name.partition(".")[2]
         if seat not in authors or list(authors) != sorted(frozenset(authors)):
-            raise invalid(f"the name {name}", f"one that ends with its authors, ascending, among them seat {seat}")
+            raise invalid(f"the name {name}", f"one that ends with its authors, ascending, among them party {seat}")
 
 
 def _check_before(state: Points, round_: Round, exchange: int) -> None:

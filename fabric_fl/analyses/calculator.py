@@ -114,7 +114,9 @@ def _of_rounds(study: Rounds, model: Model) -> Calculator:
         joined.setdefault(column.name, {})[level] = other
     weighed = [(slope, term.factors) for term, slope in zip(predictors.terms, fit.slopes.tolist(), strict=True)]
     start = 0.0 if study.common else fit.level
-    notes = () if study.common else ("Each organisation has a level of its own; this is for their mean.",)
+    notes = (
+        () if study.common else ("The model has an intercept for each organisation; this prediction uses their mean.",)
+    )
     return _of_regression(study, predictors, weighed, start, joined, study.time, notes)
 
 

@@ -132,7 +132,7 @@ class Differences:
         """
         told = f"the common model's errors are {self._compared(whose)}"
         if self.verdict == "few":
-            return f"{told}. Too few are held out to tell a difference."
+            return f"{told}. Too few are held out to detect a difference."
         if self.verdict != "none":
             return f"{told}."
         if self.needed is None:

@@ -8,10 +8,10 @@ from fabric_fl.analyses.rounds import Rounds
 _REGRESSION = COLUMNS | {
     "reference": "by column, the level with which the others are compared",
     "penalty": "draws coefficients to 0 where there are many columns or few records (ridge); 0 unless given",
-    "within": "a column for each of whose levels effects are told; it needs a product such as `treated:sex`",
+    "within": "a column whose subgroups get separate effects; it needs an interaction such as `treated:sex`",
     "robust": "whether standard errors hold where the model's variance is wrong; unless given, those of poisson do",
 }
-_LEVEL = {"level": "`common` for one level for all organisations; each has its own unless given"}
+_LEVEL = {"level": "`common` for one intercept for all organisations; by default, each has its own"}
 
 
 class Linear(Rounds):

@@ -38,7 +38,7 @@ def scorecard(study: Trees, grown: Grown) -> Report:
         lines=lines,
         records=rows,
         facts={"trees": grown.levels},
-        notes=("Add to the base what stands beside each of a record's values.", *(() if number else (note,))),
+        notes=("Add the points for each of a record's values to the base.", *(() if number else (note,))),
     )
 
 

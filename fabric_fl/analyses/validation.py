@@ -54,7 +54,7 @@ class Checked:
     @property
     def sentence(self) -> str:
         """Return it for people."""
-        text = f"Of 100 pairs of your patients the model ranks {self.pairs:.0f} rightly."
+        text = f"Of 100 pairs of your patients the model ranks {self.pairs:.0f} correctly."
         if self.said is None:
             return text
         return f"{text} It said {self.said:.0f} of 100, and {self.seen:.0f} had it."

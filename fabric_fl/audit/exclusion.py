@@ -115,7 +115,7 @@ def _require_trainers(task: Task, left_out: set[str]) -> None:
         absent = [member for member in group if member in left_out]
         if len(absent) < len(group):
             raise FabricFLError(
-                f"{task.id} is masked: nobody can tell the part of {', '.join(absent)} from the sum of its group",
+                f"{task.id} is masked: nobody can separate the update of {', '.join(absent)} from the sum of its group",
                 code="FL-AUDIT-GROUP",
                 remedy=f"Leave out whole groups: {' '.join(f'--without {member}' for member in whole)}."
                 if len(whole) < len(task.trainers)

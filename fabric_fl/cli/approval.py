@@ -134,7 +134,7 @@ def take_back(task: str, by: str, why: str, profile: Path, out: Output) -> None:
     from fabric_fl.explain.leaving import TAKEN_BACK
 
     decision = Approvals(Desk(_folder(profile))).take_back(task, by, ON_PAPER, why)
-    out.text(f"{_told(decision)} {TAKEN_BACK} A participation that runs ends by itself.", _decided(decision))
+    out.text(f"{_told(decision)} {TAKEN_BACK} A running job stops automatically.", _decided(decision))
 
 
 @approval.command()

@@ -249,7 +249,7 @@ def _check(schema: Schema, crossing: Crossing) -> None:
         if not crossing.trusted:
             cuts = ", ".join(proposed_cuts(column.usual))
             raise CrossingFileError(
-                f"{name} of {owner} is a number, by which whoever invents one can read single people's answers",
+                f"{name} of {owner} is a number, and a holder that invents numbers can read single people's outcomes",
                 remedy=f"Cut it into levels: `cuts: [{cuts}]`. Or write `numbers: trusted` into the task file, if all "
                 "four trust each other so far.",
             )

@@ -38,7 +38,7 @@ def standing(votes: int, majority: int) -> str:
 
 def orderers_first(who: str) -> tuple[str, tuple[str, ...]]:
     """Return why an organisation that runs orderers cannot simply leave the network, and its first steps."""
-    why = f"{who} runs orderers of this channel, which put everybody's transactions into blocks: others take over first"
+    why = f"{who} runs orderers of this channel, which put all transactions into blocks: others take over first"
     steps = (
         "Agree with the others on who runs an orderer in its place: the channel needs one, three or five.",
         "One at a time, a majority of those who run orderers takes the new one in and the old one out. Fabric's "

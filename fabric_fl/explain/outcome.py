@@ -168,5 +168,5 @@ def _of_hundred(value: float, guess: float | None, terms: Terms | None, examples
     always = f"always answering “{usual}”"
     beside = f"{own}; {always} is right for {100 * guess:.{digits}f}."
     if examples and abs(value - guess) <= 2 * math.sqrt(max(value * (1 - value), 0.01) / examples):
-        return f"{beside} {examples} records are too few to tell a difference."
+        return f"{beside} {examples} records are too few to detect a difference."
     return beside

@@ -59,7 +59,7 @@ class NoData:
 
 def _no_data(task: TrainingTask, code: str = "FL-DATA-TYPE") -> DataError:
     return DataError(
-        f"{task.id or 'this task'} learns from everybody's data, and none was given",
+        f"{task.id or 'this task'} needs data from each organisation, and none was given",
         code=code,
         remedy="Name the table: `--data FILE.csv`, or `me.train(task, data)` in a program.",
     )

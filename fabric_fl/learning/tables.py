@@ -68,7 +68,7 @@ class OwnRules:
         if schema.least >= (self.least or LEAST):
             return ""
         if self.least is None:
-            return f"{task} has `least: {schema.least}` in its schema: its sums can tell of fewer people than usual."
+            return f"{task} has `least: {schema.least}` in its schema: its totals can describe fewer people than usual."
         raise DataError(
             f"{task} has `least: {schema.least}` in its schema, and your participant.json asks for {self.least}",
             code="FL-DATA-LEAST",

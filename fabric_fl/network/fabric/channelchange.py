@@ -112,4 +112,4 @@ class ChannelChange:
         for authority in self._topology.authorities:
             if authority.organisation == organisation:
                 return authority.msp_id
-        raise NetworkError(f"{organisation} does not stand in consortium.yaml")
+        raise NetworkError(f"{organisation} is not in consortium.yaml")

@@ -74,7 +74,7 @@ def test_where_no_difference_can_be_told_it_says_how_many_people_would_tell_one(
 
 def test_a_few_people_or_models_without_errors_are_told_without_a_false_number():
     few = Differences.of(np.array([1.0]), np.array([0.0]), np.array([1.0]))
-    assert few.sentence("your own model's", "records").endswith("Too few are held out to tell a difference.")
+    assert few.sentence("your own model's", "records").endswith("Too few are held out to detect a difference.")
     assert (few.verdict, few.p, few.needed) == ("few", 1.0, None)
     nothing, something = np.zeros(20), np.full(20, 0.5)
     assert "there are none" in Differences.of(nothing, nothing, nothing).sentence("your own model's", "records")

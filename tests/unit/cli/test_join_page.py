@@ -74,7 +74,7 @@ def ask(tmp_path, monkeypatch):
 
 
 def test_a_newcomer_tries_asks_and_becomes_a_member(ask, invitation: Invitation, tmp_path: Path) -> None:
-    assert "Have you been invited?" in ask("GET")[1]
+    assert "Open your invitation" in ask("GET")[1]
     status, said = ask("POST", "/invitation", urllib.parse.urlencode({"content": "holiday photo"}))
     assert (status, "not whole, or was changed" in said) == (422, True)
     assert ask("POST", "/invitation", urllib.parse.urlencode({"content": invitation.to_bytes().decode()}))[0] == 303

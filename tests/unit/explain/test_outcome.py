@@ -28,7 +28,7 @@ def test_a_yes_or_no_is_told_in_records_beside_the_simplest_answer():
 
 def test_few_records_tell_no_small_difference():
     # two standard errors of 0.76 on 42 records are 0.13, and on 10,000 0.009
-    assert told({1: measured(0.76, 0.5)}).endswith("42 records are too few to tell a difference.")
+    assert told({1: measured(0.76, 0.5)}).endswith("42 records are too few to detect a difference.")
     assert told({1: measured(0.76, 0.5, 10_000)}) == (
         "The common model is right for 76.0 of 100 records; always answering “no” is right for 71.0."
     )

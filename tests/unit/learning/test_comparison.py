@@ -62,7 +62,7 @@ def test_fewer_than_ten_of_one_answer_are_too_few_whatever_the_models_say():
     x, y = [-1] * 95 + [1] * 5, [0] * 95 + [1] * 5
     comparison = compared(x, y, common=line(1), own=line(-1))
     assert (comparison.verdict, comparison.usual.right) == ("few", 95)
-    assert comparison.sentence.endswith("Too few are held out to tell a difference.")
+    assert comparison.sentence.endswith("Too few are held out to detect a difference.")
 
 
 def test_of_numbers_the_errors_are_squared_as_those_of_chances_are():

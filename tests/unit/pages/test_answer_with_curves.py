@@ -63,4 +63,4 @@ def test_the_closing_report_has_the_curves_too(pages, path):
 
 def test_a_reviewer_is_told_where_the_sums_of_the_curves_are(pages):
     assert "which the report of sooner-curves holds" in read(pages, "/tasks/sooner/report.html")
-    assert "sums of their own" not in read(pages, "/tasks/sooner-curves/report.html")
+    assert "separate sums" not in read(pages, "/tasks/sooner-curves/report.html")

@@ -45,7 +45,7 @@ def test_no_page_judges_a_study_by_its_loss(pages, path):
 
 def test_the_page_of_its_data_says_fewer_than_20_and_never_none(pages):
     text = read(pages, "/tasks/heart/data")
-    assert "Counts are told in threes, and none of fewer than 20." in text
+    assert "Counts are rounded to multiples of three, and those below 20 are not shown." in text
     assert "yes fewer than 20" in text
     assert "Fewer than 20 lack a value" in text
     assert "200" in text

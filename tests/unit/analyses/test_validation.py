@@ -38,7 +38,7 @@ def test_a_check_is_told_in_a_sentence_and_signed_roughly():
     yes = np.arange(104) < 28
     made = checked(np.where(yes, 0.5, 0.25), yes)
     assert (
-        made.sentence == "Of 100 pairs of your patients the model ranks 100 rightly. It said 32 of 100, and 27 had it."
+        made.sentence == "Of 100 pairs of your patients the model ranks 100 correctly. It said 32 of 100, and 27 had it."
     )
     assert made.signed == {"records": 100, "cases": 28, "pairs": 100, "said": 30, "seen": 25}
 
@@ -46,7 +46,7 @@ def test_a_check_is_told_in_a_sentence_and_signed_roughly():
 def test_a_model_that_only_ranks_says_no_shares():
     yes = np.arange(40) % 2 == 0
     made = checked(np.arange(40.0), yes, 40 - np.arange(40.0))
-    assert made.sentence == "Of 100 pairs of your patients the model ranks 100 rightly."
+    assert made.sentence == "Of 100 pairs of your patients the model ranks 100 correctly."
     assert made.signed == {"records": 40, "cases": 20, "pairs": 100, "said": None, "seen": None}
 
 

@@ -213,7 +213,8 @@ class Logistic(Regression):
     @classmethod
     def new_study(cls, kind: str, fields: Mapping[str, Any], terms: Terms) -> Study:
         times = _times_observed(terms)
-        if times and "columns" not in fields and "v" not in fields:
+        is_earlier_plan = terms.plan is not None and not terms.plan.design  # Its task on the ledger must still match.
+        if times and "columns" not in fields and "v" not in fields and not is_earlier_plan:
             fields = {**fields, "columns": [each.name for each in terms.schema.features if each.name not in times]}
         return super().new_study(kind, fields, terms)
 

@@ -47,3 +47,15 @@ def test_a_column_that_follows_from_the_others_shows_nothing():
     therapy, age, _ = people(100)
 
     assert smallest("linear", age, therapy, therapy[:, None]) == math.inf
+
+
+@pytest.mark.parametrize("records", [1, 4])
+def test_of_counts_that_vary_much_it_is_as_many_robust_standard_errors(records):
+    random, patients = np.random.default_rng(1), np.repeat(np.arange(2000), records)
+    therapy, visits = patients % 2 * 1.0, random.poisson(5 * random.gamma(0.625, 1.6, 2000)[patients]) * 1.0
+    model = statsmodels.GLM(visits, statsmodels.add_constant(therapy), statsmodels.families.Poisson())
+    fit = model.fit(cov_type="cluster", cov_kwds={"groups": patients})
+
+    size = smallest("poisson", visits, therapy, np.zeros((len(visits), 0)), patients)
+
+    assert size == pytest.approx(SEEN * fit.bse[1], rel=0.02)

@@ -130,6 +130,7 @@ class Participant:
         self.msp_id = msp_id
         self.ledger = ledger
         self.profile: Path | None = None
+        self._needs_approval = False
         on_wait, reader = on_wait or logger.warning, BlobReader(store, others, msp_id)
         self.spending = Spending(msp_id, ledger, spent, on_wait)
         self.creator = Creator(msp_id, ledger, store, reader, on_wait)
@@ -152,6 +153,7 @@ class Participant:
             rules=rules,
             spending=self.spending,
             require_no_refusal=self._require_no_refusal,
+            approval_of=self._approval_of,
             create_if_counted=self.creator.create_if_counted,
         )
         self._resources.push(self._made)
@@ -190,7 +192,7 @@ class Participant:
         with contextlib.ExitStack() as resources:
             opened = open_organisation(profile, resources)
             me = cls(**opened, trainer=trainer, on_step=on_step, masked_only=masked_only, on_wait=on_wait)
-            me.profile = profile.folder
+            me.profile, me._needs_approval = profile.folder, profile.participant.approval
             me._resources.push(resources.pop_all())
         return me
 
@@ -358,7 +360,8 @@ class Participant:
             ShownError: the sums of this task and of others would show somebody's update, and `accept` does not say that
                 this is meant; asked once, before joining.
             JobRunningError: another process takes part in the task from the same private folder.
-            ApprovalMissing: an approver of this organisation has declined the task, or withdrawn an approval.
+            ApprovalMissing: an approver of this organisation has declined the task or withdrawn an approval; or
+                participant.json says `"approval": "always"`, and there is none.
             NotNamedError: the task names this organisation neither as trainer nor as validator.
             FabricFLError: the data does not fit, training diverged, the store is full: nothing is lost; mend it and
                 run again.
@@ -553,3 +556,10 @@ class Participant:
     def _require_no_refusal(self, question: str) -> None:
         if self.profile is not None:
             Approvals(Desk(self.profile)).require_no_refusal(question)
+
+    def _approval_of(self, task: Task, given: str | None) -> str | None:
+        if self.profile is None or self.msp_id not in task.trainers or not self._needs_approval:
+            return given
+        from fabric_fl.desk.programs import approval_of  # Few programs need what reads tables for an approval.
+
+        return approval_of(Desk(self.profile), task, self.table, given, self._member.on_wait)

@@ -89,7 +89,8 @@ class ParticipantFile:
         alone: How many of its patients may be alone in their combination of a study's properties; None for any number.
         copies: Whether its private folder keeps the tables of studies that run, and of the last one.
         spent: The file in which it keeps what it has spent of its privacy budgets; None for the user's state folder.
-        approval: Whether it takes part only after somebody has approved what leaves the house; may be left out.
+        approval: Whether it takes part only after somebody has approved what is sent; may be left out.
+        approval_for_programs: Whether that also holds for its own Python programs: `"approval": "always"`.
     """
 
     msp_id: str
@@ -107,6 +108,7 @@ class ParticipantFile:
     copies: bool = True
     spent: Path | None = None
     approval: bool = False
+    approval_for_programs: bool = False
 
     @property
     def others(self) -> dict[str, str]:
@@ -141,6 +143,7 @@ class ParticipantFile:
             name: fields[name].string(".+", "a text") for name in ("msp_id", "channel", "chaincode", "private", "store")
         }
         stores = {name: field.string(".+", "a text") for name, field in fields["stores"].named(".+", "an MSP id")}
+        approval = fields["approval"].string("needed|always", "needed or always") if "approval" in fields else ""
         return cls(
             msp_id=text["msp_id"],
             channel=text["channel"],
@@ -158,7 +161,8 @@ class ParticipantFile:
             least=fields["least"].integer(1, 2**53) if "least" in fields else None,
             alone=fields["alone"].integer(0, 2**53) if "alone" in fields else None,
             copies="copies" not in fields or fields["copies"].boolean(),
-            approval="approval" in fields and fields["approval"].string("needed", "needed, or left out") == "needed",
+            approval=bool(approval),
+            approval_for_programs=approval == "always",
         )
 
 

@@ -33,6 +33,7 @@ from fabric_fl.analyses.crude import Alone, Crude
 from fabric_fl.analyses.design import KEPT, Design, Verdicts
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.examined import Examined
+from fabric_fl.analyses.flow import MISSING, TOO_SMALL, Exclusion, Flow
 from fabric_fl.analyses.likelihood import COX, LINEAR, LOGISTIC, POISSON, check_answer
 from fabric_fl.analyses.options import Options
 from fabric_fl.analyses.stages import Known, Stages
@@ -152,6 +153,21 @@ class Agreed(Repeating):
     def of_table(self) -> tuple[str, ...]:
         """Return the columns of the table that the study reads."""
         return tuple(dict.fromkeys((*self._needed, *(column.name for column in self.design.terms.columns))))
+
+    @cached_property
+    def required(self) -> tuple[str, ...]:
+        """Return the columns in which a missing value excludes a record."""
+        flagged = {column.name for column in self.design.terms.columns if column.flagged}
+        return tuple(name for name in self.of_table if name not in flagged)
+
+    def flow(self, model: Model, records: int) -> Flow:
+        """Return who is in a committed model. Earlier versions have counted missing values and small organisations."""
+        if self.has_flow:
+            return super().flow(model, records)
+        *lacking, few, _ = (round(number) for number in self.read(model)[0].missing)
+        missing = (Exclusion(MISSING, count, name) for name, count in zip(self.of_table, lacking, strict=True))
+        counted = [each for each in (Exclusion(TOO_SMALL, few), *missing) if each.people]
+        return Flow.not_recorded(records, self.organisations, counted)
 
     @property
     def _needed(self) -> tuple[str, ...]:

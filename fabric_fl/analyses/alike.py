@@ -27,6 +27,7 @@ class Repeating(Study):
     """A study of several rounds."""
 
     width = 12
+    can_count_flow = True
 
     @property
     @abstractmethod
@@ -54,23 +55,23 @@ class Repeating(Study):
     @property
     def count(self) -> int:
         """Return how many totals an organisation sends."""
-        return self.length + self.room
+        return self.length + self.room + self.flow_count
 
     @property
     def size(self) -> int:
         """Return how many numbers the model has."""
-        return _DIGITS * self.length + self.width * self.room
+        return _DIGITS * self.length + self.width * (self.room + self.flow_count)
 
     @property
     def secrets(self) -> int:
         """Return how many secret bytes hide what an organisation's digits are."""
-        return (self.width - 1) * self.room
+        return (self.width - 1) * (self.room + self.flow_count)
 
     def joint(self, alike: Float64, opened: sums.Integers) -> sums.Integers:
         """Return the totals of a round: the bits of what all write alike, and an organisation's own sums."""
         bits = [int(number) for number in alike.view(np.uint64).tolist()]
         rest = [0] * (self.room - len(opened))
-        return np.array([*bits, *(int(number) for number in opened.tolist()), *rest], object)
+        return np.array([*bits, *(int(number) for number in opened.tolist()), *rest, *self.flow_totals()], object)
 
     def digits(self, totals: sums.Integers, secret: npt.NDArray[np.uint8] | None) -> npt.NDArray[np.float64]:
         """Return the digits of what all write alike without a secret, and those of the sums with it."""
@@ -90,7 +91,7 @@ class Repeating(Study):
         if rest.any() or digits.min(initial=0) < 0 or digits.max(initial=0) > 255:
             raise not_alike()
         alike: Float64 = digits.astype(np.uint8).view(np.float64)
-        return alike, sums.totals(model[border:], self.organisations, self.width)
+        return alike, sums.totals(model[border:], self.organisations, self.width)[: self.room]
 
     def repeated(self, opened: sums.Integers) -> sums.Integers:
         """Return sums that everybody has sent again, once.

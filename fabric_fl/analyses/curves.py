@@ -7,7 +7,6 @@ in a regression. Where only one group is left, there is one curve for all.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from copy import copy
 from dataclasses import replace
 
 import numpy as np
@@ -20,13 +19,13 @@ from fabric_fl.analyses.columns import Factor, Float64, complete
 from fabric_fl.analyses.design import BASE, KEPT, Design, Verdicts
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.first.survival import Survival
+from fabric_fl.analyses.flow import Flow
 from fabric_fl.analyses.options import Options
 from fabric_fl.analyses.report import Report
-from fabric_fl.analyses.study import Model, Study, too_few
+from fabric_fl.analyses.study import Model, too_few
 from fabric_fl.data.block import Integers, missing_in
 from fabric_fl.data.schema import Column, Number
 from fabric_fl.data.table import Table
-from fabric_fl.data.threes import Chance
 
 
 class Grouped(Repeating):
@@ -41,17 +40,15 @@ class Grouped(Repeating):
     time: Number
     by: Column | None
     design: Design | None
-    _own: Chance | None = None
 
-    def at_home(self, table: Table, chance: Chance) -> Study:
-        """Return the study with an organisation's own chance."""
-        own = copy(self)
-        own._own = chance
-        return own
+    @property
+    def required(self) -> tuple[str, ...]:
+        """Return the columns in which a missing value excludes a record."""
+        return (self.target.name, self.time.name, *([self.by.name] if self.by and not self.by.flagged else []))
 
     def usable(self, table: Table) -> Table:
         """Return the records that take part: all that have every value, if there are enough of them."""
-        whole = complete(table, [self.by] if self.by else [], [self.target.name, self.time.name])
+        whole = complete(table, [], self.required)
         return table.take(whole if np.count_nonzero(whole) >= self.terms.schema.least else np.zeros_like(whole))
 
     @property
@@ -59,18 +56,11 @@ class Grouped(Repeating):
         """Return why an organisation's other records take no part."""
         return f"others lack a value, or fewer than {self.terms.schema.least} have all values"
 
-    @property
-    def own(self) -> Chance:
-        """Return the organisation's own chance."""
-        if self._own is None:
-            raise StudyError("a study counts in the name of an organisation: see Study.at_home")
-        return self._own
-
     def counted(self, table: Table) -> list[int]:
         """Return how many records an organisation has, and what it tells of the groups."""
         if self.design is None:
             return [len(table)]
-        people = People(table, self.terms.schema.least, self.own)
+        people = People(table, self.terms.schema.least, self.chance)
         return [len(table), *self.design.count(table, people, any_sums=True)]
 
     def verdicts(self, told: Float64) -> Verdicts | None:
@@ -167,7 +157,9 @@ class Curves(Grouped):
         study = self.told_by(model)
         counts = opened[: study.count].astype(np.int64).reshape(len(study.groups), study.steps, 2)
         told = study.told(counts)
-        return replace(told, notes=(*told.notes, *self.notes(verdicts)))
+        flow = self.flow(model, int(alike[0]))
+        title = told.title.replace(Flow.not_recorded(flow.records, self.organisations).summary, flow.summary)
+        return replace(told, title=title, notes=(*told.notes, *self.notes(verdicts), *flow.notes), flow=flow)
 
     def told_by(self, model: Model) -> Survival:
         """Return the study whose counts a committed model has opened: by groups, or of all."""

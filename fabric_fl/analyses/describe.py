@@ -6,7 +6,6 @@ Where only a few lack a value, they count with the mean of their organisation, s
 
 from __future__ import annotations
 
-from copy import copy
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import combinations
@@ -23,10 +22,9 @@ from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.likelihood import parts
 from fabric_fl.analyses.options import COLUMNS, Options
 from fabric_fl.analyses.report import Report
-from fabric_fl.analyses.study import Model, Study
+from fabric_fl.analyses.study import Model
 from fabric_fl.data.block import Mask
 from fabric_fl.data.table import Table
-from fabric_fl.data.threes import Chance
 
 
 @dataclass(frozen=True)
@@ -53,7 +51,6 @@ class Description(Repeating):
 
     options = COLUMNS | {"by": "a column whose groups are described beside each other, as in a journal's Table 1"}
     rounds = 2
-    _own: Chance | None = None
 
     def _read(self, options: Options) -> None:
         options.whole("v", VERSION, VERSION, VERSION)
@@ -101,12 +98,6 @@ class Description(Repeating):
         count = len(self.design)
         return max(self.length, count * (count + 1) + 2 * count * count)
 
-    def at_home(self, table: Table, chance: Chance) -> Study:
-        """Return the study with an organisation's own chance."""
-        own = copy(self)
-        own._own = chance
-        return own
-
     def usable(self, table: Table) -> Table:
         """Return all records, if there are enough of them."""
         return table if len(table) >= self.terms.schema.least else table.take(np.zeros(len(table), np.bool_))
@@ -117,9 +108,7 @@ class Description(Repeating):
         return self.joint(alike, self._sums(table, self.counted(alike)) if before is not None else self._count(table))
 
     def _count(self, table: Table) -> sums.Integers:
-        if self._own is None:
-            raise StudyError("a study counts in the name of an organisation: see Study.at_home")
-        people, known = People(table, self.terms.schema.least, self._own), self._known(table)
+        people, known = People(table, self.terms.schema.least, self.chance), self._known(table)
         told = [len(table), *self.design.count(table, people, any_sums=True)]
         names = [column.name for column in self.columns]
         told += [

@@ -13,7 +13,7 @@ from fabric_fl.analyses.alike import BITS, Reader
 from fabric_fl.analyses.columns import Float64, level_name, levels
 from fabric_fl.analyses.describe import Counted, Description
 from fabric_fl.analyses.design import BASE, KEPT, PLACES, SAME, Verdicts
-from fabric_fl.analyses.report import Report, counted, measured
+from fabric_fl.analyses.report import Report, measured
 from fabric_fl.analyses.study import Model, too_few
 from fabric_fl.data.schema import Column, Number, YesNo
 
@@ -30,9 +30,10 @@ def described(study: Description, model: Model) -> Report:
     target = study.terms.schema.column(study.terms.schema.target)
     name = f"{target.name}: yes" if isinstance(target, YesNo) else target.name
     told = name if any(record["term"] == name for record in records) else None
+    flow = study.flow(model, counts.records)
     return Report(
-        title=f"{counted(counts.records, 'record')} of {counted(study.organisations, 'organisation')}. "
-        "Nobody was left out.",
+        title=f"{flow.summary}. {flow.sentence}",
+        flow=flow,
         header=("", "known", "mean or share", "deviation", *([f"correlation with {told}"] if told else [])),
         lines=[_line(study, record, told) for record in records],
         records=records,

@@ -1,7 +1,8 @@
 """How many people were available, excluded and analysed: the one source of these numbers and of their sentences.
 
 Each person of an organisation's table is analysed, or excluded for the first reason that applies: the organisation is
-too small, a value is missing, or two analyses would otherwise reveal single people. An organisation publishes
+too small, a value is missing, or two analyses would otherwise reveal single people. Trees also hold people out, to
+test the model. An organisation publishes
 
 * how many it has analysed, exactly;
 * each reason with ten or more people, rounded to a multiple of three;
@@ -23,7 +24,7 @@ from fabric_fl.data.schema import LEAST, YesNo
 from fabric_fl.data.table import Table
 from fabric_fl.data.threes import Chance, in_threes
 
-TOO_SMALL, MISSING, PROTECTED, SEVERAL = "too small", "missing", "protected", "several"
+TOO_SMALL, MISSING, HELD_OUT, PROTECTED, SEVERAL = "too small", "missing", "held out", "protected", "several"
 """The reasons for an exclusion. `SEVERAL` stands for reasons that had fewer than ten people in an organisation."""
 NOT_RECORDED = "The number of excluded patients was not recorded."
 ROUNDING = "Numbers with “about” are rounded in each organisation, so that they describe no single person."
@@ -38,7 +39,7 @@ class Exclusion:
     """People who were excluded for one reason.
 
     Attributes:
-        reason: `TOO_SMALL`, `MISSING`, `PROTECTED` or `SEVERAL`.
+        reason: `TOO_SMALL`, `MISSING`, `HELD_OUT`, `PROTECTED` or `SEVERAL`.
         people: How many.
         column: For `MISSING`, the column without a value.
     """
@@ -53,6 +54,7 @@ class Exclusion:
         return {
             TOO_SMALL: "because their organisation had too few complete records",
             MISSING: f"because {self.column} was missing",
+            HELD_OUT: "to test the model",
             PROTECTED: _PROTECTION,
             SEVERAL: f"because a value was missing, an organisation was too small, or {_PROTECTION}",
         }[self.reason]
@@ -81,7 +83,7 @@ class Flow:
     @staticmethod
     def size(columns: Sequence[str]) -> int:
         """Return how many totals an organisation adds if a missing value in these columns excludes a record."""
-        return len(columns) + 6
+        return len(_reasons(columns)) + 4
 
     @classmethod
     def from_totals(cls, totals: Sequence[float], columns: Sequence[str], organisations: int, *, yes_no: bool) -> Self:
@@ -116,8 +118,8 @@ class Flow:
 
     @property
     def has_many_excluded(self) -> bool:
-        """Return whether more than 5 in 100 people are known to be excluded."""
-        return self.excluded > _MANY * (self.analysed + self.excluded)
+        """Return whether more than 5 in 100 people are known to be excluded, not counting those held out."""
+        return _lost(self.exclusions) > _MANY * (self.analysed + _lost(self.exclusions))
 
     @property
     def summary(self) -> str:
@@ -139,6 +141,11 @@ class Flow:
             return f"About {self.excluded:,} people were excluded {self.exclusions[0].why}."
         return f"About {self.excluded:,} people were excluded: {'; '.join(parts)}."
 
+    @property
+    def notes(self) -> tuple[str, ...]:
+        """Return `sentence` as a note below a table. Tables of earlier versions stay as they were printed."""
+        return (self.sentence,) if self.is_recorded else ()
+
     def limitation(self, outcome: str) -> str:
         """Return the warning that belongs to a result from which many were excluded; "" if few were.
 
@@ -150,7 +157,7 @@ class Flow:
         about = "About" if self.is_recorded else "At least about"
         had = f"; {outcome} occurred in about {self.excluded_with_outcome:,} of them"
         return (
-            f"{about} {self.excluded:,} of {self.analysed + self.excluded:,} people were excluded"
+            f"{about} {_lost(self.exclusions):,} of {self.analysed + self.excluded:,} people were excluded"
             f"{had if self.excluded_with_outcome else ''}. If they differ from the others, this result may be wrong."
         )
 
@@ -160,6 +167,12 @@ class Flow:
             yield self._of_organisations, self.available
         yield from ((f"excluded {each.why}", each.people) for each in self.exclusions)
         yield "analysed", self.analysed
+
+    @property
+    def lines(self) -> tuple[tuple[str, str], ...]:
+        """Return the same lines for people: "about" precedes every number but the last."""
+        *rounded, (last, analysed) = self
+        return (*((label, f"about {number:,}") for label, number in rounded), (last, f"{analysed:,}"))
 
     def to_json(self) -> dict[str, Any]:
         """Return the numbers for programs."""
@@ -198,13 +211,14 @@ class OwnFlow:
     excluded_with_outcome: int = 0
 
     @classmethod
-    def of(cls, table: Table, analysed: Mask, missing: Mapping[str, Mask]) -> Self:
+    def of(cls, table: Table, analysed: Mask, missing: Mapping[str, Mask], held_out: int = 0) -> Self:
         """Count the people of a table. A person with one analysed record counts as analysed.
 
         Args:
             table: All records, also the excluded ones.
             analysed: Which records are in the analysis.
             missing: For each column that the analysis needs, the records without a usable value.
+            held_out: How many further people are held out.
         """
         people = table.by_group()
         count = int(people.max(initial=-1)) + 1
@@ -223,11 +237,17 @@ class OwnFlow:
             for place, records in enumerate(missing.values(), 1):
                 lacks = rest & having(records)
                 counts[place], rest = int(lacks.sum()), rest & ~lacks
+        counts[-2] = held_out
         target = table.schema.column(table.schema.target)
         with_outcome = excluded & having(table.values[target.name] == 1) & isinstance(target, YesNo)
         reasons = zip(_reasons([*missing]), counts, strict=True)
         exclusions = tuple(Exclusion(reason, people, column) for (reason, column), people in reasons)
         return cls(count - int(excluded.sum()), int(analysed.sum()), exclusions, int(with_outcome.sum()))
+
+    @classmethod
+    def from_json(cls, fields: Mapping[str, Any]) -> Self:
+        """Read what `dataclasses.asdict` makes of it."""
+        return cls(**{**fields, "exclusions": tuple(Exclusion(**each) for each in fields["exclusions"])})
 
     @property
     def available(self) -> int:
@@ -244,19 +264,25 @@ class OwnFlow:
 
     def totals(self, chance: Chance) -> list[int]:
         """Return what the organisation adds to the others' counts: `Flow.size` numbers."""
-        small = sum(each.people for each in self.exclusions if each.people < LEAST)
+        pooled = [each for each in self.exclusions if each.people < LEAST and each.reason != HELD_OUT]
+        small = sum(each.people for each in pooled)
         counts = [
-            0 if each.people < LEAST else _rounded(each.people, f"{each.reason} {each.column}", chance)
+            0 if each in pooled else _rounded(each.people, f"{each.reason} {each.column}", chance)
             for each in self.exclusions
         ]
         # The outcome of fewer than ten excluded people would describe them, however it is rounded.
-        with_outcome = self.excluded_with_outcome if self.available - self.analysed >= LEAST else 0
+        with_outcome = self.excluded_with_outcome if _lost(self.exclusions) >= LEAST else 0
         outcome = _rounded(with_outcome, "with outcome", chance)
         return [self.analysed, self.records, outcome, *counts, _rounded(small, SEVERAL, chance)]
 
 
+def _lost(exclusions: Sequence[Exclusion]) -> int:
+    """Return how many people were excluded for reasons that can bias a result."""
+    return sum(each.people for each in exclusions if each.reason != HELD_OUT)
+
+
 def _reasons(columns: Sequence[str]) -> tuple[tuple[str, str], ...]:
-    return ((TOO_SMALL, ""), *((MISSING, column) for column in columns), (PROTECTED, ""))
+    return ((TOO_SMALL, ""), *((MISSING, column) for column in columns), (HELD_OUT, ""), (PROTECTED, ""))
 
 
 def _rounded(count: int, label: str, chance: Chance) -> int:

@@ -8,7 +8,6 @@ reads the ranks of its own records from these cells, and opens their sums.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from copy import copy
 from dataclasses import dataclass
 
 import numpy as np
@@ -22,11 +21,10 @@ from fabric_fl.analyses.columns import Float64, in_units, levels
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.options import COLUMNS, Options
 from fabric_fl.analyses.report import Report
-from fabric_fl.analyses.study import Model, Study
+from fabric_fl.analyses.study import Model
 from fabric_fl.data.block import Mask
 from fabric_fl.data.schema import CELLS, Column, Number
 from fabric_fl.data.table import Table
-from fabric_fl.data.threes import Chance
 
 COUNTING, ADDING, RANKING = range(3)
 """What a round opens."""
@@ -56,7 +54,6 @@ class Groups(Repeating):
 
     options = COLUMNS | {"by": "the column whose groups are described"}
     rounds = 3
-    _own: Chance | None = None
 
     def _read(self, options: Options) -> None:
         options.whole("v", VERSION, VERSION, VERSION)
@@ -131,11 +128,10 @@ class Groups(Repeating):
         after[0] = min(phase + 1, RANKING)
         return after
 
-    def at_home(self, table: Table, chance: Chance) -> Study:
-        """Return the study with an organisation's own chance."""
-        own = copy(self)
-        own._own = chance
-        return own
+    @property
+    def required(self) -> tuple[str, ...]:
+        """Return the column of the groups."""
+        return (self.by.name,)
 
     def usable(self, table: Table) -> Table:
         """Return the records whose group is known, if there are enough of them."""
@@ -152,9 +148,7 @@ class Groups(Repeating):
         return self.joint(alike, sums.steps(own, BITS))
 
     def _people(self, table: Table) -> People:
-        if self._own is None:
-            raise StudyError("a study counts in the name of an organisation: see Study.at_home")
-        return People(table, self._least, self._own)
+        return People(table, self._least, self.chance)
 
     def _groups(self, table: Table) -> list[Mask]:
         return [np.asarray(table.values[self.by.name] == level) for level in range(levels(self.by))]

@@ -35,7 +35,7 @@ from fabric_fl.analyses.kaplanmeier import (
     time_and_groups,
 )
 from fabric_fl.analyses.options import Options
-from fabric_fl.analyses.report import Report, counted, equals_p
+from fabric_fl.analyses.report import Report, equals_p
 from fabric_fl.analyses.study import Model, too_few
 from fabric_fl.analyses.sweep import sweep
 from fabric_fl.data.schema import CELLS, Column
@@ -216,7 +216,7 @@ class LifeTable(Grouped):
         latest = np.full(people.max(initial=-1) + 1, -1)
         np.maximum.at(latest, people, parts)
         counts = np.bincount(latest[latest >= 0], minlength=CELLS)[::-1]  # so that the last ones are not forgotten
-        return running(counts.tolist(), f"{self.target.name} by {self.time.name}", self.own)[::-1]
+        return running(counts.tolist(), f"{self.target.name} by {self.time.name}", self.chance)[::-1]
 
     def steps(self, alike: Float64) -> Counts:
         """Return the part of the time with which each step ends."""
@@ -282,10 +282,11 @@ class LifeTable(Grouped):
         records = int(alike[1])
         if not records:
             raise too_few("no records are left")
-        title = f"{name}: {counted(records, 'record')} of {counted(self.organisations, 'organisation')}"
+        flow = self.flow(model, records)
+        title = f"{name}: {flow.summary}"
         steps = self.steps(alike)
         if not len(steps):
-            return Report(f"{title}, of which too few say yes for a curve", (), (), ())
+            return Report(f"{title}, of which too few say yes for a curve", (), (), (), flow=flow)
         second = self.second(model)
         rows = [row for curve in second.curves for row in curve.records()]
         times = headings([row["time"] for row in rows])
@@ -303,7 +304,8 @@ class LifeTable(Grouped):
             lines=[_line(curve, times) for curve in second.curves],
             records=rows,
             facts=facts,
-            notes=(*notes, *self._limits(second, unit), *self.notes(self.verdicts(alike[2:-CELLS]))),
+            notes=(*notes, *self._limits(second, unit), *self.notes(self.verdicts(alike[2:-CELLS])), *flow.notes),
+            flow=flow,
             picture="curves" if rows else "",
         )
 

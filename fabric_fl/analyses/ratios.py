@@ -14,6 +14,7 @@ from fabric_fl.analyses.columns import Factor, Float64, Predictors, Term, level_
 from fabric_fl.analyses.contrasts import Row
 from fabric_fl.analyses.distributions import chi_squared_p, f_p, normal_p, quantile, t_p
 from fabric_fl.analyses.fitted import Fit, fit_of
+from fabric_fl.analyses.flow import Flow
 from fabric_fl.analyses.formula import cell, effect, exponential, prediction
 from fabric_fl.analyses.holds import area, between_p, calibration, link_p, time_tests
 from fabric_fl.analyses.likelihood import COX, LINEAR, LOGISTIC, POISSON
@@ -36,8 +37,9 @@ def ratios(study: Agreed, model: Model) -> Report:
     fit = fit_of(study, model)
     records = list(_records(study, fit))
     facts = dict(_facts(study, fit))
+    flow = study.flow(model, round(course.records))
     return Report(
-        title=f"{_title(study, fit)}. {_left_out(study, fit)}",
+        title=f"{_title(study, fit, flow)}. {flow.sentence}",
         header=("", effect(study.kind, study.target), "95 % interval", "p", *([BETWEEN] if _is_examined(fit) else [])),
         lines=[
             (*_line(study, record), *([_between(record)] if _is_examined(fit) else []))
@@ -49,7 +51,7 @@ def ratios(study: Agreed, model: Model) -> Report:
         notes=tuple(_notes(study, fit, facts)),
         formula=_formula(study, fit),
         covariance=_covariance(study, fit),
-        flow=tuple(_flow(study, fit)),
+        flow=flow,
         people=tuple(characteristics(study, fit)),
         calibration=calibration(fit.examined.ranges) if len(fit.examined.ranges) else (),
         picture="" if study.penalty else "differences" if study.kind == LINEAR else "ratios",
@@ -201,11 +203,9 @@ def _categories(study: Agreed, fit: Fit) -> Iterator[tuple[str, int, float]]:
             yield name, len(rows), p
 
 
-def _title(study: Agreed, fit: Fit) -> str:
+def _title(study: Agreed, fit: Fit, flow: Flow) -> str:
     name, course = study.target.name, fit.course
-    records, left_out = round(course.records), round(course.missing[-1])
-    told = f"{records:,} of about {records + left_out:,} records" if left_out else counted(records, "record")
-    text = f"{name}: {told} of {counted(study.organisations, 'organisation')}"
+    records, text = flow.records, f"{name}: {flow.summary}"
     if study.kind == LINEAR and isinstance(study.target, Number):
         center, scale = map(float, study.terms.scaling[name])
         squares = max(0.0, course.squares - course.answers**2 / course.records)
@@ -213,34 +213,6 @@ def _title(study: Agreed, fit: Fit) -> str:
         unit = f" {study.target.unit}" if study.target.unit else ""
         return f"{text}, mean {measured(course.answers / course.records * scale + center, spread / 10)}{unit}"
     return f"{text}, {round(course.answers):,} {'in all' if study.kind == POISSON else 'yes'}"
-
-
-def _left_out(study: Agreed, fit: Fit) -> str:
-    """Return who does not take part, and why."""
-    *lacking, few, total = (round(number) for number in fit.course.missing)
-    told = dict(zip(study.of_table, lacking, strict=True))
-    reasons = [f"{name} {number:,}" for name, number in sorted(told.items(), key=lambda pair: -pair[1]) if number]
-    sentences = []
-    if reasons:
-        many = f"About {total - few:,}" if total > few else "A few"
-        sentences.append(f"{many} lacked a value ({', '.join(reasons)}).")
-    if few:
-        least = study.terms.schema.least
-        sentences.append(f"About {few:,} are of organisations with fewer than {least} complete records.")
-    return " ".join(sentences) or "Nobody was left out."
-
-
-def _flow(study: Agreed, fit: Fit) -> Iterator[tuple[str, int]]:
-    """Yield how many records there were, who was left out and why, and how many take part."""
-    *lacking, few, total = (round(number) for number in fit.course.missing)
-    records = round(fit.course.records)
-    yield f"records of {counted(study.organisations, 'organisation')}", records + total
-    yield from ((f"lacked {name}", number) for name, number in zip(study.of_table, lacking, strict=True) if number)
-    if few:
-        yield f"were of organisations with fewer than {study.terms.schema.least} complete records", few
-    yield "took part", records
-    if study.kind in (LOGISTIC, COX):
-        yield f"had {study.target.name}", round(fit.course.answers)
 
 
 def _facts(study: Agreed, fit: Fit) -> Iterator[tuple[str, float]]:

@@ -9,6 +9,7 @@ from typing import Any
 
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.findings import Findings
+from fabric_fl.analyses.flow import Flow
 from fabric_fl.data.spreadsheet import csv_line
 
 
@@ -27,7 +28,7 @@ class Report:
         covariance: Of the coefficients of those records that have one, in their order and per so many units; none where
             it does not hold.
         calibration: Of a logistic regression, people of similar risk: see `findings.Tenth`.
-        flow: How many records there were, were left out for each reason, and take part.
+        flow: How many people were available, excluded and analysed; None if the analysis does not count them.
         people: Of a regression, who takes part: each column with what is usual.
         picture: How a page draws it: ratios, differences, curves or importance; "" for not at all.
         findings: The numbers of a regression or a survival analysis, from which its sentences are made.
@@ -43,7 +44,7 @@ class Report:
     picture: str = ""
     covariance: Sequence[Sequence[float]] = ()
     calibration: Sequence[Any] = ()
-    flow: Sequence[tuple[str, int]] = ()
+    flow: Flow | None = None
     people: Sequence[tuple[str, str]] = ()
     findings: Findings | None = None
 

@@ -8,7 +8,6 @@ repeated by all alike.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from copy import copy
 from dataclasses import replace
 
 import numpy as np
@@ -17,37 +16,22 @@ from fabric_fl.analyses import sums
 from fabric_fl.analyses.agreed import Agreed
 from fabric_fl.analyses.alike import BITS
 from fabric_fl.analyses.apart import People
-from fabric_fl.analyses.columns import Float64, Predictors, complete, how_many, in_units
+from fabric_fl.analyses.columns import Float64, Predictors, how_many, in_units
 from fabric_fl.analyses.contrasts import Row
 from fabric_fl.analyses.course import AGAIN, CHECKS, COUNTS, FIRST, FIT, Course, Opened
 from fabric_fl.analyses.crude import Crude
-from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.examined import Examined, crude_spread, examined, only
 from fabric_fl.analyses.fitted import fit_of
 from fabric_fl.analyses.home import Records, added_up, checked
 from fabric_fl.analyses.likelihood import COX, LINEAR, POISSON
 from fabric_fl.analyses.report import Report
-from fabric_fl.analyses.study import Model, Study, too_few
+from fabric_fl.analyses.study import Model, too_few
 from fabric_fl.data.block import Mask
 from fabric_fl.data.table import Table
-from fabric_fl.data.threes import Chance
 
 
 class Rounds(Agreed):
     """A linear, logistic, Poisson or Cox regression, as an organisation takes part in it."""
-
-    _own: tuple[Table, Chance] | None = None
-
-    def at_home(self, table: Table, chance: Chance) -> Study:
-        """Return the study with what the first round asks of an organisation: all its records, and its own chance."""
-        own = copy(self)
-        own._own = table, chance
-        return own
-
-    def _at_home(self) -> tuple[Table, Chance]:
-        if self._own is None:
-            raise StudyError("a study counts in the name of an organisation: see Study.at_home")
-        return self._own
 
     def usable(self, table: Table) -> Table:
         """Return the records that take part: all that have every value, if there are enough of them."""
@@ -63,10 +47,14 @@ class Rounds(Agreed):
         return whole if np.count_nonzero(whole) >= self.terms.schema.least else np.zeros_like(whole)
 
     def _complete(self, table: Table) -> Mask:
-        kept = complete(table, self.design.terms.columns, self._needed)
+        return np.asarray(~np.any([*self.missing(table).values()], axis=0))
+
+    def missing(self, table: Table) -> dict[str, Mask]:
+        """Return for each required column which records have no usable value."""
+        missing = super().missing(table)
         if self.time is not None and self.kind == POISSON:
-            kept &= table.values[self.time] > 0  # whoever was not observed cannot have been counted
-        return kept
+            missing[self.time] = table.values[self.time] <= 0  # Nothing is counted in a person who was not observed.
+        return missing
 
     def totals(self, table: Table, before: Model | None = None) -> sums.Integers:
         """Return the course, which all write alike, and an organisation's own sums."""
@@ -93,7 +81,7 @@ class Rounds(Agreed):
     def _counts(self, table: Table) -> sums.Integers:
         """Return what the first round opens: who takes part, who does not and why, and whom each column tells apart."""
         records, schema = self._records(table, None), self.terms.schema
-        people = People(table, schema.least, self._at_home()[1])
+        people = People(table, schema.least, self.chance)
         answers = records.answers
         scalars = [np.float64(answers.sum()), (answers * answers).sum() if self.kind == LINEAR else records.time.sum()]
         unknown = [people.about(~table.given(name), f"{name} unknown") for name in self.of_table]
@@ -111,14 +99,13 @@ class Rounds(Agreed):
         return np.array([int(number) for number in (*first, *self._left_out(), *unknown, *groups, *cells)], object)
 
     def _left_out(self) -> list[int]:
-        """Return how many records were left out, by the column that they lack, and in all, in threes."""
-        whole, chance = self._at_home()
-        people = People(whole, self.terms.schema.least, chance)
-        taken, rest = self._usable(whole), ~self._complete(whole)
-        flagged = {column.name for column in self.design.terms.columns if column.flagged}
-        lacking = {name: rest & ~whole.given(name) for name in self.of_table if name not in flagged}
-        if self.time is not None and self.kind == POISSON:
-            lacking[self.time] = rest & (whole.values[self.time] <= 0)
+        """Return what analyses without a flow count: records that were excluded, by column and in all, in threes."""
+        if self.has_flow:
+            return [0] * (len(self.of_table) + 2)
+        whole = self._table
+        assert whole is not None  # It comes with the chance.
+        people = People(whole, self.terms.schema.least, self.chance)
+        taken, rest, lacking = self._usable(whole), ~self._complete(whole), self.missing(whole)
         told = dict.fromkeys(self.of_table, 0)
         for name in sorted(lacking, key=lambda name: -int(np.count_nonzero(lacking[name]))):
             told[name] = people.anybody(lacking[name] & rest, f"{name} lacking")

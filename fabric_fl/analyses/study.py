@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
+from copy import copy
 from typing import Any, ClassVar
 
 import numpy as np
@@ -11,8 +12,10 @@ import numpy.typing as npt
 
 from fabric_fl.analyses import sums
 from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.flow import Flow, OwnFlow
 from fabric_fl.analyses.options import Options
 from fabric_fl.analyses.report import Report
+from fabric_fl.data.block import Mask
 from fabric_fl.data.schema import YesNo, canonical
 from fabric_fl.data.table import Table
 from fabric_fl.data.terms import Terms
@@ -21,6 +24,9 @@ from fabric_fl.data.threes import Chance
 Model = npt.NDArray[Any]
 """The numbers that a round has committed: everybody's digits, `[size]`."""
 Secret = npt.NDArray[np.uint8]
+
+FLOW = "flow"
+"""The option with which new analyses count who was excluded. Analyses by earlier versions lack it."""
 STEP = "step"
 """The metric by which an iterating analysis ends."""
 
@@ -39,6 +45,8 @@ class Study(ABC):
         fields: The options as the task's record is to have them, without those that say nothing.
         width: Digits of each total.
         rounds: How many it takes at most.
+        can_count_flow: Whether the class has room for the counts of `flow.py`, which new analyses then add.
+        has_flow: Whether each model ends with the counts of `flow.py`. The option `flow` says so.
 
     Raises:
         StudyError: The options do not fit the schema.
@@ -48,6 +56,10 @@ class Study(ABC):
     iterates: ClassVar[bool] = False
     width = 4
     rounds = 1
+    can_count_flow: ClassVar[bool] = False
+    _chance: Chance | None = None
+    _table: Table | None = None
+    _own_flow: OwnFlow | None = None
 
     def __init__(self, kind: str, fields: Mapping[str, Any], terms: Terms) -> None:
         options = Options(kind, fields)
@@ -55,6 +67,8 @@ class Study(ABC):
         self.target = terms.schema.column(terms.schema.target)
         self.organisations = options.organisations()
         self.fields: dict[str, Any] = {"organisations": self.organisations}
+        self.has_flow = self.can_count_flow and options.flag(FLOW)
+        self.fields |= {FLOW: True} if self.has_flow else {}
         self._read(options)
         options.end()
         self._prepare()
@@ -94,7 +108,70 @@ class Study(ABC):
             table: All its records, also those that do not take part.
             chance: Its own, which decides how counts are told.
         """
-        return self
+        own = copy(self)
+        own._table, own._chance = table, chance
+        return own
+
+    @property
+    def chance(self) -> Chance:
+        """Return the organisation's own chance."""
+        if self._chance is None:
+            raise StudyError("an analysis counts in the name of an organisation: see Study.at_home")
+        return self._chance
+
+    @property
+    def required(self) -> tuple[str, ...]:
+        """Return the columns in which a missing value excludes a record."""
+        return ()
+
+    def missing(self, table: Table) -> dict[str, Mask]:
+        """Return for each of `required` which records have no usable value."""
+        return {name: ~table.given(name) for name in self.required}
+
+    def own_flow(self, table: Table, records: Table, held_out: Table | None = None) -> OwnFlow:
+        """Count an organisation's people exactly.
+
+        Args:
+            table: All its records, except those that are held out.
+            records: Those that are analysed.
+            held_out: Those with which the model is tested.
+        """
+        analysed = np.isin(table.rows, records.rows) & (len(records) >= self.terms.schema.least)
+        tested = 0 if held_out is None else len(np.unique(held_out.by_group()))
+        return OwnFlow.of(table, analysed, self.missing(table), tested)
+
+    def with_flow(self, flow: OwnFlow) -> Study:
+        """Return the analysis with the organisation's flow, if the table of `at_home` is not all that it has."""
+        own = copy(self)
+        own._own_flow = flow
+        return own
+
+    @property
+    def flow_count(self) -> int:
+        """Return how many of the totals, at their end, are those of the flow."""
+        return Flow.size(self.required) if self.has_flow else 0
+
+    def flow_totals(self) -> list[int]:
+        """Return an organisation's part of them. It is the same in each round, so that the newest model has it."""
+        if not self.has_flow:
+            return []
+        chance = self.chance
+        if self._own_flow is None:
+            assert self._table is not None  # It comes with the chance.
+            self._own_flow = self.own_flow(self._table, self.usable(self._table))
+        return self._own_flow.totals(chance)
+
+    def flow(self, model: Model, records: int) -> Flow:
+        """Return who is in a committed model.
+
+        Args:
+            model: That model.
+            records: How many records it has. This is all that an analysis by an earlier version has recorded.
+        """
+        if not self.has_flow:
+            return Flow.not_recorded(records, self.organisations)
+        totals = sums.totals(model[-self.width * self.flow_count :], self.organisations, self.width).tolist()
+        return Flow.from_totals(totals, self.required, self.organisations, yes_no=isinstance(self.target, YesNo))
 
     @property
     def columns_read(self) -> tuple[str, ...]:

@@ -42,13 +42,15 @@ def table1(study: Groups, model: Model) -> Report:
             lines.append(told)
             records += record
     groups = [f"{study.by.name}: {name} (about {size:,})" for name, size in zip(names, sizes, strict=True)]
+    flow = study.flow(model, sum(sizes))
     return Report(
-        title=f"About {sum(sizes):,} records of {study.organisations} organisations, by {study.by.name}",
+        title=f"{'' if flow.is_recorded else 'About '}{flow.summary}, by {study.by.name}",
+        flow=flow,
         header=("", *groups, *([] if trial else ["p"])),
         lines=lines,
         records=records,
         facts={"records": sum(sizes)},
-        notes=tuple(_notes(study, trial=trial)),
+        notes=(*_notes(study, trial=trial), *flow.notes),
     )
 
 

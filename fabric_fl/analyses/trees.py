@@ -26,7 +26,7 @@ from fabric_fl.analyses.grouping import alike
 from fabric_fl.analyses.joining import joined
 from fabric_fl.analyses.options import COLUMNS, Options
 from fabric_fl.analyses.report import Report, counted
-from fabric_fl.analyses.study import Model, Secret, Study
+from fabric_fl.analyses.study import FLOW, Model, Secret, Study
 from fabric_fl.data.block import missing_in
 from fabric_fl.data.schema import CELLS, Category, Column, Number
 from fabric_fl.data.table import Table
@@ -159,6 +159,7 @@ class Trees(Study):
         "strict": "`false`: better trees, but the difference of two sums can tell of single records",
     }
     width = 8
+    can_count_flow = True
 
     def _read(self, options: Options) -> None:
         self.trees = options.whole("trees", 50, 1, 1000)
@@ -206,19 +207,23 @@ class Trees(Study):
         return 1 + self.trees * ((2 << self.depth) - 1) + len(self.features)
 
     @property
+    def _added(self) -> int:
+        return math.prod(self._shape) + self.flow_count
+
+    @property
     def count(self) -> int:
         """Return how many totals an organisation sends."""
-        return self._grown_count + math.prod(self._shape)
+        return self._grown_count + self._added
 
     @property
     def size(self) -> int:
         """Return how many numbers the model has."""
-        return _GROWN_WIDTH * self._grown_count + self.width * math.prod(self._shape)
+        return _GROWN_WIDTH * self._grown_count + self.width * self._added
 
     @property
     def secrets(self) -> int:
         """Return how many secret bytes hide what an organisation's digits are."""
-        return math.prod(self._shape) * (self.width - 1)
+        return self._added * (self.width - 1)
 
     @cached_property
     def _nothing(self) -> Grown:
@@ -247,7 +252,8 @@ class Trees(Study):
         codes = len(self.features) * self.bins
         if not 0 <= grown.levels < self.rounds or grown.splits.min() < 0 or grown.splits.max() > codes:
             raise not_alike()
-        return grown, sums.totals(model[border:], self.organisations, self.width).reshape(self._shape)
+        added = sums.totals(model[border:], self.organisations, self.width)
+        return grown, added[: math.prod(self._shape)].reshape(self._shape)
 
     def grown(self, model: Model | None) -> Grown:
         """Return all that follows from a committed model; None for the initial one.
@@ -313,6 +319,11 @@ class Trees(Study):
             return 0
         _, no, yes = (self.terms.counts or {self.target.name: (0, 1, 1)})[self.target.name]
         return round(math.log(max(1, yes) / max(1, no)) * (1 << BITS))
+
+    @property
+    def required(self) -> tuple[str, ...]:
+        """Return the outcome's column."""
+        return (self.target.name,)
 
     def usable(self, table: Table) -> Table:
         """Return the records that take part: trees need the answer alone."""
@@ -392,13 +403,12 @@ class Trees(Study):
         own, whole = self._own, grown.levels // self.depth
         own.margins += self.margins(grown, own.binned, own.trees, whole)
         own.trees = whole
-        return np.concatenate(
-            [grown.numbers(), self.histograms(grown, own.binned, own.answers, own.margins).reshape(-1)]
-        )
+        histograms = self.histograms(grown, own.binned, own.answers, own.margins)
+        return np.concatenate([grown.numbers(), histograms.reshape(-1), np.array(self.flow_totals(), np.int64)])
 
     def _weights(self, binned: Integers, answers: Float64) -> Float64:
         """Return how much each feature matters, by a few trees that an organisation grows alone and sends to nobody."""
-        fields = {name: value for name, value in self.fields.items() if name != "strict"}
+        fields = {name: value for name, value in self.fields.items() if name not in ("strict", FLOW)}
         alone = Trees(self.kind, fields | {"organisations": 1, "trees": _TRIED}, without_privacy(self.terms))
         grown, margins = alone._nothing, np.full(len(answers), self.start, np.int64)
         for level in range(1, alone.rounds + 1):
@@ -458,6 +468,8 @@ class Trees(Study):
             for name, gain in sorted(gains.items(), key=lambda pair: -pair[1])
         ]
         trees = grown.levels // self.depth
+        flow = self.flow(model, 0) if self.has_flow else None  # Earlier versions did not even count the records.
+        analysed = () if flow is None else (f"The trees were grown from {flow.summary}.", flow.sentence)
         return Report(
             title=f"{self.target.name}: {counted(trees, 'tree')} of depth {self.depth}, "
             f"grown by {counted(self.organisations, 'organisation')}",
@@ -465,7 +477,8 @@ class Trees(Study):
             lines=[(str(row["column"]), f"{row['share']:.1%}", str(row["splits"])) for row in records],
             records=records,
             facts={"trees": trees},
-            notes=("Importance is the share of all that the splits have gained.",),
+            notes=("Importance is the share of all that the splits have gained.", *analysed),
+            flow=flow,
             picture="importance",
         )
 

@@ -15,11 +15,13 @@ import click
 from fabric_fl.cli.data import answers_of, with_answers, with_yes_and_no, words_by_column
 from fabric_fl.cli.output import Output, with_output
 from fabric_fl.cli.pasting import remember
+from fabric_fl.cli.population import chosen_population
 from fabric_fl.errors import FabricFLError
 
 if TYPE_CHECKING:
     from fabric_fl.data import ReadingOptions
     from fabric_fl.data.drafting import SchemaDraft
+    from fabric_fl.data.population import Population
 
 _MASKED = 3  # trainers, or each would know the other's part of a sum
 
@@ -38,6 +40,11 @@ _MASKED = 3  # trainers, or each would know the other's part of a sum
 )
 @click.option("--about", default="", metavar="COLUMN", help="With --ask soon: the column that is asked about.")
 @click.option("--trial", is_flag=True, help="With --ask soon: that column was given by lot.")
+@click.option(
+    "--population",
+    metavar="NAME",
+    help="Who the patients are, such as 'Heart failure'. If they are also in an earlier question, use its name.",
+)
 @click.option("--trainer", "trainers", multiple=True, metavar="NAME", help="Who trains, as registered; repeat it.")
 @with_yes_and_no
 @click.option("--missing", multiple=True, help="A word that means in this file that a value is missing.")
@@ -62,6 +69,7 @@ def draft(
     ask: str | None,
     about: str,
     trial: bool,
+    population: str | None,
     trainers: tuple[str, ...],
     yes: tuple[str, ...],
     no: tuple[str, ...],
@@ -92,19 +100,20 @@ def draft(
         answers=answers_of(answer),
     )
     if part:
-        if trainers:
-            raise click.UsageError("--trainer is for the sponsor's own task file, not for a part.")
+        if trainers or population:
+            raise click.UsageError("--trainer and --population are for the creator's task file, not for a part.")
         _draft_part(file, target, options, profile, out)
         return
     written = {name: file.parent / name for name in ("schema.yaml", "task.yaml")}
     _require_new(*written.values())
     if ask is not None:
-        _draft_question(file, ask, target or "", about, options, trainers, profile, out, trial=trial)
+        _draft_question(file, ask, target or "", about, options, trainers, profile, out, trial=trial, named=population)
         return
     if about or trial:
         raise click.UsageError("--about and --trial belong to --ask soon.")
     schema = draft_schema(file, target or _asked_target(file, options), options)
-    task = _task(schema.target, trainers or _asked_trainers(profile))
+    chosen = chosen_population(population, file, schema.to_yaml(), options, profile, is_question=False)
+    task = _task(schema.target, trainers or _asked_trainers(profile), chosen)
     for path, text in zip(written.values(), (schema.to_yaml(), task), strict=True):
         with path.open("x", encoding="utf-8") as new:
             new.write(text)
@@ -125,6 +134,7 @@ def _draft_question(
     out: Output,
     *,
     trial: bool,
+    named: str | None,
 ) -> None:
     """Write the files of a question, which are those that the pages write, and say what it could show."""
     from fabric_fl.questions.questions import Said, task_file, understand
@@ -146,7 +156,8 @@ def _draft_question(
             code="FL-DATA-QUESTION",
             remedy="Answer that, and run the command again.",
         )
-    text = task_file(asked, trainers or _asked_trainers(profile), lambda _: False)
+    population = chosen_population(named, file, asked.schema, asked.said.reading, profile, is_question=True)
+    text = task_file(asked, trainers or _asked_trainers(profile), lambda _: False, population=population)
     written = {"schema.yaml": asked.schema, "task.yaml": text}
     for name, content in written.items():
         with file.with_name(name).open("x", encoding="utf-8") as new:
@@ -225,7 +236,7 @@ def _asked_trainers(profile: Path | None) -> tuple[str, ...]:
     return tuple(name.strip() for name in names.split(",") if name.strip())
 
 
-def _task(target: str, trainers: tuple[str, ...]) -> str:
+def _task(target: str, trainers: tuple[str, ...], population: Population | None) -> str:
     """Return the task's file: what people decide, and nothing else."""
     from fabric_fl.data.drafting import flow
     from fabric_fl.data.schemafile import UNANSWERED
@@ -242,6 +253,8 @@ def _task(target: str, trainers: tuple[str, ...]) -> str:
     else:
         lines.append("masking: {groups: 1}  # nobody reads one organisation's update, only the sum of all")
     lines.append("scoring: {rule: merit}  # contribution scores need three or more trainers, and no masking")
+    if population is not None:
+        lines.append(f"plan: {flow({'question': f'What predicts {target}?', 'population': population.to_json()})}")
     return "\n".join(lines) + "\n"
 
 

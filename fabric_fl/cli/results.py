@@ -40,7 +40,9 @@ def results(task: str, number: int | None, form: str, decimal: str, profile: Pat
     from fabric_fl.data.spreadsheet import csv_with_decimal_commas, formula_with_decimal_commas
     from fabric_fl.learning import TrainingTask
     from fabric_fl.learning.kinds import part_of
+    from fabric_fl.learning.notes import Notes
     from fabric_fl.models import CommittedModels
+    from hlf.profile import ConnectionProfile
 
     with open_session(profile) as session:
         record = session.ledger.task(task)
@@ -50,6 +52,7 @@ def results(task: str, number: int | None, form: str, decimal: str, profile: Pat
         report: Report = shown(TrainingTask.from_spec(record), models.read(wanted))
         digest = models.record(wanted).digest
         warn_revoked(session.ledger, task, wanted)
+    own = Notes(ConnectionProfile.load(profile).participant.private).flow_of(task)
     if not report.records and form in ("csv", "formula"):
         raise FabricFLError(
             report.title,
@@ -58,6 +61,8 @@ def results(task: str, number: int | None, form: str, decimal: str, profile: Pat
         )
     if form == "table":
         click.echo("\n".join(printed(report)))
+        if own is not None:  # Not on standard output, which people pass on: these numbers stay in the organisation.
+            click.echo(f"For your organisation only: {own.sentence}", err=True)
     elif form == "csv" and decimal == "comma":
         rows = [[*report.records[0]], *([*record.values()] for record in report.records)]
         click.echo("\ufeff" + csv_with_decimal_commas(rows), nl=False)  # the mark tells Excel that it is UTF-8
@@ -83,6 +88,7 @@ def as_json(report: Report) -> dict[str, Any]:
         "results": list(report.records),
         "facts": dict(report.facts),
         "notes": list(report.notes),
+        **({"flow": report.flow.to_json()} if report.flow else {}),
         **({"formula": report.formula} if report.formula else {}),
         **({"covariance": [list(row) for row in report.covariance]} if report.covariance else {}),
     }

@@ -203,6 +203,8 @@ def _plan(task: Task, sponsor: str) -> Iterator[str]:
     terms = Terms.from_text(task.data) if task.data else None
     if terms is not None and terms.plan is not None:
         yield f"The question is: {terms.plan.question}"
+        if terms.plan.population is not None:
+            yield _sentence(f"The patients are: {terms.plan.population.name}")
         if terms.plan.trial:
             yield _sentence(f"{spoken(terms.plan.about)} was given by lot")
         if terms.plan.curves:
@@ -238,7 +240,6 @@ def _leaves(task: Task, member: str, leaving: Leaving | None) -> Iterator[str]:
     if task.crossing is not None:
         yield from _linked(leaving)
         return
-    totals = f"totals over your records, such as {_example(task)}"
     if leaving is not None and leaving.counts:
         told = (
             "Each is a multiple of three near the exact one"
@@ -249,14 +250,19 @@ def _leaves(task: Task, member: str, leaving: Leaving | None) -> Iterator[str]:
         first = leaving.schema.columns[0].name
         yield f"{when}: counts, such as how many of your records have a value in {first}. {told}."
     if task.model.kind == COUNTS and _is_study(task):
-        yield f"After that, in each round until the result is available: {totals}."
+        yield f"After that, in each round until the result is available: {_totals(task)}."
     elif task.model.kind == COUNTS:
         yield "Nothing else. The model that follows needs a separate approval."
     elif kind_of(task.model.kind).results:
-        yield f"In each round: {totals}."
+        yield f"In each round: {_totals(task)}."
     else:
         numbers = thousands(task.model.size // 4)
         yield f"In each round: an update of the model, some {numbers} numbers that are computed from your records."
+    if _is_study(task):
+        yield (
+            "With these totals: exactly how many people are analysed, and rounded, how many are excluded for each "
+            "reason and how many of those had the outcome."
+        )
     holds_out = (task.model.kind != COUNTS or _is_study(task)) and kind_of(planned_kind(task)).holds_out
     if holds_out and task.masking is not None and leaving is not None and leaving.held_out:
         yield "After the last model: by how much it errs on the records that are kept, beside your own model."
@@ -277,12 +283,12 @@ def _linked(leaving: Leaving | None) -> Iterator[str]:
     yield "Encrypted messages with which the four organisations compute the result."
 
 
-def _example(task: Task) -> str:
-    """Return one total of an analysis, in terms of its own outcome."""
+def _totals(task: Task) -> str:
+    """Return what an analysis adds up, with an example in terms of its own outcome."""
     schema = Terms.from_text(task.data or "").schema
     if isinstance(schema.column(schema.target), Number):
-        return f"the sum of {schema.target}"
-    return f"how many have each value of {schema.target}"
+        return f"totals over your records, such as the sum of {schema.target}"
+    return f"totals over your records, such as how many have each value of {schema.target}"
 
 
 def _known(task: Task, leaving: Leaving | None) -> Iterator[str]:

@@ -6,6 +6,7 @@ import contextlib
 import logging
 import math
 from collections.abc import Mapping
+from dataclasses import replace
 from functools import partial
 
 from fabric_fl.blobs import BlobUnavailableError, StoreWaitError
@@ -45,8 +46,9 @@ class Job:
 
     def __init__(self, member: Member, task: str, choices: Choices) -> None:
         self._member, self._choices = member, choices
-        self._part = part = member.participation(task, choices.accept, choices.approval)
+        part = member.participation(task, choices.accept)
         require_ready(member, part, without_noise=choices.without_noise)
+        self._part = part = replace(part, approval=member.approval_of(part.task, choices.approval))
         self._publisher = ModelPublisher(part)
         self._settler = SettlerRole(part)
         self._validator = ValidatorRole(part, member.worker, self._settler.openings, self._publisher)

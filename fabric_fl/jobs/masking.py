@@ -20,9 +20,11 @@ from fabric_fl.jobs.publication import ModelPublisher
 from fabric_fl.learning import TrainResult
 from fabric_fl.learning.answers import whole
 from fabric_fl.learning.errors import DataError
+from fabric_fl.learning.populations import Patients
 from fabric_fl.learning.trainer import offered
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.maskedtasks import MaskedTasks
+from fabric_fl.ledger.populations import population_in
 from fabric_fl.ledger.shown import Shown, ShownError, answers_for
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.weights import outweighed
@@ -121,7 +123,7 @@ class MaskedRole:
 
     def _require_accepted(self) -> None:
         """Refuse to join where the task would show somebody's update, unless the organisation accepts that."""
-        others = MaskedTasks(self._part.ledger)
+        others = self._masked_tasks()
         shown = others.shown(self._part.task)
         self._judge(shown, lambda: others.passing(self._part.task, shown))
         for case in answers_for(self._part.task, others.nearly(self._part.task), self._part.msp_id):
@@ -132,7 +134,7 @@ class MaskedRole:
 
         Who takes part was judged before this organisation joined.
         """
-        task, others = self._part.task, MaskedTasks(self._part.ledger)
+        task, others = self._part.task, self._masked_tasks()
         known = {(case.member, case.to) for case in others.shown(task, weighed=False)}
         shown = tuple(case for case in others.shown(task) if (case.member, case.to) not in known)
         why = "bring the same table as to" if task.max_examples == 1 else "weigh other than in"
@@ -144,10 +146,21 @@ class MaskedRole:
             ),
         )
 
+    def _masked_tasks(self) -> MaskedTasks:
+        return MaskedTasks(self._part.ledger, same_populations=self._same_populations())
+
+    def _same_populations(self) -> frozenset[str]:
+        """Return the other populations whose patients are among those of this task, as the data manager has said."""
+        population, private = population_in(self._part.task), self._part.private
+        return frozenset() if private is None else Patients.as_answered(population, private).same_populations
+
     def _judge(self, shown: tuple[Shown, ...], remedy: Callable[[], str]) -> None:
         """Refuse what shows somebody for whom this organisation answers; only tell it where that is accepted."""
         part = self._part
         concerned = answers_for(part.task, shown, part.msp_id)
+        if shown and self._same_populations():  # The others may not know that two populations are the same people.
+            visible = {case.member for case in MaskedTasks(part.ledger).shown(part.task)}
+            concerned = tuple(case for case in shown if case in concerned or case.member not in visible)
         if concerned and not part.accept:
             raise ShownError(
                 "; ".join(map(str, concerned)),

@@ -55,6 +55,8 @@ class Member:
 
     Attributes:
         require_no_refusal: Raises an error if an approver has declined the question of this name.
+        approval_of: Returns the digest of the approval with which it joins a task, given the one that the caller has
+            passed. It raises an error if one is required and missing.
         create_if_counted: Creates a task that this program has asked for, once its initial counts are there.
         has_left: Whether the last job ended because the organisation left the network, or was dismissed.
     """
@@ -75,6 +77,7 @@ class Member:
     rules: OwnRules | None
     spending: Spending
     require_no_refusal: Callable[[str], None]
+    approval_of: Callable[[Task, str | None], str | None]
     create_if_counted: Callable[[str], object]
     has_left: bool = False
 
@@ -104,7 +107,7 @@ class Member:
         require_kind(task.model.kind, task.model.architecture)
         return trainer_in(task.model.kind, self.trainer, self.private)
 
-    def participation(self, task: str, accept: bool = False, approval: str | None = None) -> Participation:
+    def participation(self, task: str, accept: bool = False) -> Participation:
         """Return what the roles of a job need for one task."""
         record = self.ledger.task(task)
         trainer = self.trainer_in(record)
@@ -128,7 +131,6 @@ class Member:
             spending=self.spending if record.privacy is not None and self.msp_id in record.trainers else None,
             private=self.private,
             tell=self.on_wait,
-            approval=approval,
         )
 
     def model(self, task: str, number: int | None = None) -> CommittedModel:

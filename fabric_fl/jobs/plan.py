@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from fabric_fl.analyses.studies import STUDIES, read_study
+from fabric_fl.analyses.study import FLOW
 from fabric_fl.data import Terms
 from fabric_fl.data.plan import Plan
 from fabric_fl.errors import FabricFLError
@@ -97,4 +98,4 @@ def _is_planned(model: Mapping[str, Any], task: Task, terms: Terms) -> bool:
 
 def _without_version(fields: Mapping[str, Any]) -> dict[str, Any]:
     """Return a study's options without what says which version of its program computes it."""
-    return {name: value for name, value in fields.items() if name != "v"}
+    return {name: value for name, value in fields.items() if name not in ("v", FLOW)}

@@ -16,6 +16,7 @@ from typing import Self
 
 import numpy as np
 
+from fabric_fl.analyses.flow import OwnFlow
 from fabric_fl.data import Table
 from fabric_fl.learning.difference import Choice, Difference, exclusion, in_words, lots
 from fabric_fl.learning.errors import DataError
@@ -77,7 +78,15 @@ class Studies(Notes):
         return None
 
     def begin(
-        self, study: str, task: str, read: Read, least: int, table: Table | None = None, *, compare: bool = True
+        self,
+        study: str,
+        task: str,
+        read: Read,
+        least: int,
+        table: Table | None = None,
+        *,
+        compare: bool = True,
+        flow: OwnFlow | None = None,
     ) -> bool:
         """Record an analysis before its first totals are sent. Call it within `locked`.
 
@@ -88,6 +97,7 @@ class Studies(Notes):
             least: The `least` of its schema.
             table: A copy to keep, with which the analysis continues if the organisation's table changes.
             compare: False if the records were chosen within the same `locked`, or their totals were sent already.
+            flow: The organisation's exact numbers, which have to stay the same in all rounds.
 
         Returns:
             False if another analysis has begun since `choose`, so that the records have to be chosen again.
@@ -95,7 +105,8 @@ class Studies(Notes):
         if self._file(study) is None:
             if compare and not self.choose(study, read, least).taken.all():
                 return False
-            self.add(study, Earlier(task, least, read, self._patients.population, self._patients.numbers), table)
+            patients = self._patients
+            self.add(study, Earlier(task, least, read, patients.population, patients.numbers, flow), table)
         return True
 
     def newest(self, study: str) -> Earlier | None:

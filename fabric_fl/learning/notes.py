@@ -8,13 +8,14 @@ import json
 import secrets
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from functools import cached_property
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
+from fabric_fl.analyses.flow import OwnFlow
 from fabric_fl.data import Table, Terms
 from fabric_fl.data.block import Mask
 from fabric_fl.data.population import Population
@@ -39,6 +40,7 @@ class Earlier:
         read: What it has read of the organisation's records.
         population: The population in its plan, if it names one.
         numbers: The patient numbers of its table, if that has any and the plan names a population.
+        flow: How many of the table's people it has excluded, and why, if it counts that.
     """
 
     task: str
@@ -46,6 +48,7 @@ class Earlier:
     read: Read
     population: Population | None = None
     numbers: PatientNumbers | None = None
+    flow: OwnFlow | None = None
 
 
 class Notes:
@@ -82,6 +85,10 @@ class Notes:
     def others(self, study: str = "") -> Iterator[Earlier]:
         """Yield all analyses but this one, the newest first."""
         return (self._load(file) for file in self._files() if not file.stem.endswith(_name(study)))
+
+    def flow_of(self, task: str) -> OwnFlow | None:
+        """Return the organisation's exact numbers in the analysis with this task ID; None if there are none."""
+        return next((earlier.flow for earlier in self.others() if earlier.task == task), None)
 
     def add(self, study: str, earlier: Earlier, table: Table | None) -> None:
         """Record an analysis, with a copy of its table if one is given."""
@@ -207,6 +214,8 @@ def _save_earlier(file: Path, earlier: Earlier) -> None:
     arrays = {_HASHES: np.stack([read.people, *read.columns.values()])}
     if earlier.population is not None:
         about["population"] = earlier.population.to_json()
+    if earlier.flow is not None:
+        about["flow"] = asdict(earlier.flow)
     if earlier.numbers is not None:
         about[_NUMBERS], arrays[_NUMBERS] = earlier.numbers.kind, earlier.numbers.hashes
     _save(file, about, arrays)
@@ -232,6 +241,7 @@ def _load(file: Path) -> Earlier:
         Read(dict(zip(about["columns"], columns, strict=True)), people),
         Population(**about["population"]) if "population" in about else None,
         PatientNumbers(about[_NUMBERS], arrays[_NUMBERS]) if _NUMBERS in about else None,
+        OwnFlow.from_json(about["flow"]) if "flow" in about else None,
     )
 
 

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import numpy as np
 
+from fabric_fl.analyses.flow import OwnFlow
 from fabric_fl.analyses.study import Study
 from fabric_fl.analyses.trees import Trees
 from fabric_fl.data import Table, TableError
@@ -50,6 +51,7 @@ class OwnPart:
         told: What the organisation reads before it joins, a sentence or two each.
         has_begun: Whether its sums have left the house in an earlier version, which kept no hashes.
         patients: Their population, and the others with which it is compared.
+        flow: How many of its people are analysed, and why the others are not; None if the analysis does not count that.
     """
 
     study: Study
@@ -62,6 +64,7 @@ class OwnPart:
     told: tuple[str, ...] = ()
     has_begun: bool = False
     patients: Patients = field(default_factory=Patients, repr=False)
+    flow: OwnFlow | None = None
 
 
 def name_of(task: TrainingTask) -> str:
@@ -83,7 +86,7 @@ def own_part(task: TrainingTask, table: OwnTable, private: Path, studies: Studie
         whole, kept = table.records(schema, held_out=isinstance(study, Trees))
     except TableError as error:
         raise DataError(error.message, code=error.code, remedy=error.remedy) from error
-    count, told = len(whole), list[str]()
+    available, told = whole, list[str]()
     begun, has_begun = studies.begun(name_of(task)), _has_begun(task, private)
     patients = patients_of(study.terms, table, studies)
     if begun is None:
@@ -99,13 +102,20 @@ def own_part(task: TrainingTask, table: OwnTable, private: Path, studies: Studie
     else:
         if table.reading is not None and table.reading.corrections == WAIT:
             whole, waits = _as_before(whole, studies)
+            available = whole
             told += [waits] if waits else []
         whole, choice = _chosen(task, whole, study, columns, studies)
     study = study.at_home(whole, chance_of(own_key(private)))
     records = study.usable(whole)
     read = Read.of_table(studies.keyed, records, columns)
-    if len(records) < count:
-        told.insert(0, f"{len(records):,} of {count:,} records take part{_why(study, choice, count)}")
+    flow = None
+    if study.has_flow:
+        flow = (begun and begun.flow) or study.own_flow(available, records, kept)
+        study = study.with_flow(flow)
+        if flow.analysed < flow.available:
+            told.insert(0, f"{flow.sentence} {_protection(choice)}".rstrip())
+    elif len(records) < len(available):
+        told.insert(0, f"{len(records):,} of {len(available):,} records take part{_why(study, choice, len(available))}")
     marks = [name for name in study.columns_read if not isinstance(schema.column(name), Number)]
     alone = _alone(read, marks)
     if alone:
@@ -119,7 +129,9 @@ def own_part(task: TrainingTask, table: OwnTable, private: Path, studies: Studie
         told += _newcomers(task, records, read, marks, studies)
     kept = None if kept is None else study.usable(kept)
     corrected = 0 if choice is None else choice.corrected
-    return OwnPart(study, whole, records, kept, read, alone, corrected, tuple(told), has_begun is not None, patients)
+    return OwnPart(
+        study, whole, records, kept, read, alone, corrected, tuple(told), has_begun is not None, patients, flow
+    )
 
 
 def changed_since() -> DataError:
@@ -213,8 +225,14 @@ def _why(study: Study, choice: Choice | None, count: int) -> str:
     if not choice.why:
         return f": {study.left_out}."
     others = study.left_out
-    wait = " `--corrections wait` takes the earlier values, and nobody is left out for them." * bool(choice.corrected)
-    return f". {choice.why}{wait}" + (f" {others[0].upper()}{others[1:]}." if len(choice.taken) < count else "")
+    return f". {_protection(choice)}" + (f" {others[0].upper()}{others[1:]}." if len(choice.taken) < count else "")
+
+
+def _protection(choice: Choice | None) -> str:
+    """Return which earlier analysis causes exclusions, and how to avoid them; "" if none does."""
+    if choice is None:
+        return ""
+    return choice.why + " `--corrections wait` uses the earlier values instead." * bool(choice.corrected)
 
 
 def _alone(read: Read, marks: Sequence[str]) -> int:

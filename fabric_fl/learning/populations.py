@@ -72,10 +72,10 @@ class Patients:
     questions: tuple[Question, ...] = ()
 
     @classmethod
-    def as_answered(cls, terms: Terms, private: Path) -> Self:
+    def as_answered(cls, population: Population | None, private: Path, outcome: str = "") -> Self:
         """Return the patients of a task with the answers that were given earlier, without looking at a table."""
-        answers = {} if terms.population is None else _stored(private).get(terms.population.id, {})
-        return cls(terms.population, heading(terms.schema.target), answers=answers)
+        answers = {} if population is None else _stored(private).get(population.id, {})
+        return cls(population, heading(outcome), answers=answers)
 
     @property
     def same_populations(self) -> frozenset[str]:
@@ -151,7 +151,7 @@ def patients_of(terms: Terms, table: OwnTable, notes: Notes) -> Patients:
     Raises:
         DataError: The table does not fit.
     """
-    patients = Patients.as_answered(terms, notes.private)
+    patients = Patients.as_answered(terms.population, notes.private, terms.schema.target)
     if terms.population is None:
         return patients
     patients = replace(patients, numbers=_numbers(table, terms.schema, notes))
@@ -230,11 +230,11 @@ def _is_about(earlier: Earlier, population: Population) -> bool:
 def _by_population(analyses: Iterable[Earlier]) -> dict[Population, list[Earlier]]:
     """Return the analyses that name a population. It has the name that it has in the newest one."""
     newest: dict[str, Population] = {}
-    found: dict[Population, list[Earlier]] = {}
+    grouped: dict[Population, list[Earlier]] = {}
     for earlier in analyses:
         if earlier.population is not None:
-            found.setdefault(newest.setdefault(earlier.population.id, earlier.population), []).append(earlier)
-    return found
+            grouped.setdefault(newest.setdefault(earlier.population.id, earlier.population), []).append(earlier)
+    return grouped
 
 
 def _read(table: OwnTable, schema: Schema, notes: Notes) -> Read:
@@ -245,10 +245,10 @@ def _read(table: OwnTable, schema: Schema, notes: Notes) -> Read:
 
 def _numbers(table: OwnTable, schema: Schema, notes: Notes) -> PatientNumbers | None:
     try:
-        found = table.patient_numbers(schema)
+        numbers = table.patient_numbers(schema)
     except TableError as error:
         raise DataError(error.message, code=error.code, remedy=error.remedy) from error
-    return None if found is None else PatientNumbers(found[0], notes.keyed.patients(found[1]))
+    return None if numbers is None else PatientNumbers(numbers[0], notes.keyed.patients(numbers[1]))
 
 
 def _numbers_in(read: Read) -> PatientNumbers | None:

@@ -51,8 +51,8 @@ def by_numbers(now: PatientNumbers | None, before: PatientNumbers | None) -> Ver
 def by_columns(now: Read, before: Read) -> Verdict:
     """Compare the shared columns, also without any one or two of them.
 
-    The people are the same if one of these comparisons finds them. They are others only if that does not rest on a
-    single column, which may just be written differently.
+    The people are the same if one of these comparisons finds them, clearly more often than it would find strangers.
+    They are others only if that does not rest on a single column, which may just be written differently.
     """
     if not len(now) or not len(before):
         return Verdict.UNKNOWN
@@ -67,9 +67,17 @@ def by_columns(now: Read, before: Read) -> Verdict:
             if not ignored:  # Fewer columns cannot tell either.
                 return Verdict.UNKNOWN
             verdict = Verdict.UNKNOWN if ignored == 1 else verdict
-        elif np.mean(_occurrences(distinguished, earlier) > 0) >= _FOUND:
-            return Verdict.SAME
+        elif (share := np.mean(_occurrences(distinguished, earlier) > 0)) >= _FOUND:
+            chance = _chance_of_a_match(earlier)
+            if share >= chance + _FOUND * (1 - chance):
+                return Verdict.SAME
+            verdict = Verdict.UNKNOWN
     return verdict
+
+
+def _chance_of_a_match(hashes: Hashes) -> float:
+    """Return how likely a stranger has the values of one of these records: as likely as they have each other's."""
+    return float(np.mean(_occurrences(hashes[:: 1 + len(hashes) // _SAMPLE], hashes) > 1))
 
 
 def _records(now: Read, before: Read, shared: list[str]) -> Iterator[tuple[int, Hashes, Hashes]]:

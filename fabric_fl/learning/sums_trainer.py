@@ -149,4 +149,5 @@ class SumsTrainer:
         assert self.table is not None
         copy = part.whole if self.table.rules.copies and not part.whole.is_packed else None
         studies, least = self._studies.about(part.patients), part.study.terms.schema.least
-        return studies.begin(name_of(task), task.id, part.read, least, copy, compare=compare and not part.has_begun)
+        compare = compare and not part.has_begun
+        return studies.begin(name_of(task), task.id, part.read, least, copy, compare=compare, flow=part.flow)

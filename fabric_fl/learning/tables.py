@@ -118,6 +118,11 @@ class OwnTable:
         self._numbers: dict[str, tuple[int, Integers] | None] = {}
         self._parts: tuple[Table, Table | None] | None = None
 
+    @property
+    def source(self) -> tuple[Any, Any]:
+        """The data and the holdout, as they were given."""
+        return self._data, self._holdout
+
     def examples(self, data: str | None) -> tuple[Examples, Examples | None]:
         """Return what to train on and what to score on, as the task's `data` says.
 

@@ -109,7 +109,8 @@ def prepare(private: Path, joint: Task, judged: Judged | None, held: Table | Non
     told, brought = "", Differences(*[0.0] * _COUNT)
     if judged is not None and held is not None:
         least = held.schema.least
-        studies = Studies(private).about(Patients.as_answered(Terms.from_text(joint.data or ""), private))
+        population = Terms.from_text(joint.data or "").population
+        studies = Studies(private).about(Patients.as_answered(population, private, held.schema.target))
         name = "\n".join((joint.id, joint.model.architecture, joint.data or ""))
         read = Read.of_table(studies.keyed, held, [column.name for column in held.schema.columns])
         try:

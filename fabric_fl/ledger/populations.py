@@ -13,14 +13,18 @@ from fabric_fl.ledger.client import FLLedger
 from fl_chaincode.records import Task
 
 
+def population_in(task: Task) -> Population | None:
+    """Return the population that a task's plan names; None if it names none."""
+    subject = _subject(task.data)
+    return None if subject is None else subject.population
+
+
 def populations_on(ledger: FLLedger) -> list[Population]:
     """Return each population that a task names, once, in the order of their names."""
-    found: dict[str, Population] = {}
-    for task in ledger.tasks():
-        subject = _subject(task.data)
-        if subject is not None and subject.population is not None:
-            found.setdefault(subject.population.id, subject.population)
-    return sorted(found.values(), key=lambda population: population.name.casefold())
+    named: dict[str, Population] = {}
+    for population in filter(None, map(population_in, ledger.tasks())):
+        named.setdefault(population.id, population)
+    return sorted(named.values(), key=lambda population: population.name.casefold())
 
 
 def may_share_people(task: Task, other: Task, same_populations: Collection[str] = ()) -> bool:

@@ -7,13 +7,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from fabric_fl.analyses.flow import ROUNDING
 from fabric_fl.analyses.report import Report, measured, p_value
 from fabric_fl.analyses.report import ratio as short
 from fabric_fl.data.spoken import spoken
 from fabric_fl.data.spreadsheet import csv_line
 from fabric_fl.ledger.names import capitalised, listed
 
-_ABOUT = "Organisations tell in threes who was left out, so that no number tells of one or two people."
 _UNBROKEN = re.compile(r"[-\d][^a-z]*( to [^a-z]*)?")
 _SIGNS = re.compile(r"(?<=\d) (?=%)|(?<=\S) (?=[=<] ?\d)|(?<=[=<]) (?=\d)")
 _PERCENT = re.compile(r"(?<=\d)%")
@@ -62,8 +62,9 @@ def typeset(text: str) -> str:
 def people(report: Report) -> Iterator[Table]:
     """Yield who was left out of a regression, and who took part."""
     if report.flow:
-        rows = [(label, f"{number:,}") for label, number in report.flow]
-        yield Table("flow", "Who took part, and who was left out", ("", "records"), rows, (_ABOUT,))
+        rows = [*report.flow.lines]
+        note = ROUNDING if report.flow.is_recorded and report.flow.exclusions else report.flow.sentence
+        yield Table("flow", "People available, excluded and analysed", ("", "people"), rows, (note,))
     if report.people:
         note = "Numbers: mean (standard deviation). Others: how many (share)."
         header = ("", f"{round(report.facts['records']):,} records")

@@ -1,6 +1,7 @@
 """Nobody takes part before somebody has approved exactly that."""
 
 import json
+import threading
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -321,3 +322,33 @@ def test_an_organisation_that_may_not_declare_reads_why_nothing_is_approved(desk
     with pytest.raises(ApprovalError, match=r"cannot be declared for cancer: .*admin"):
         approve(desk, trainer, part)
     assert Approvals(desk).decisions("purposeful") == []
+
+
+@pytest.mark.parametrize("setting", ["needed", "always"])
+def test_a_program_without_an_approval_is_reported_or_stopped(desk, consortium, setting):
+    fields = {"schema": 1, "msp_id": "Org1MSP", "channel": "fl", "chaincode": "fl", "private": "private"}
+    fields |= {"store": "blobs", "stores": {}, "approval": setting}
+    (desk.profile / "participant.json").write_text(json.dumps(fields))
+    consortium.create_task(k=3)
+    ledger, stop, warnings = consortium.ledgers["Org1MSP"], threading.Event(), []
+
+    def run():
+        """Return whether an update is sent."""
+        stop.clear()
+        with consortium.participant("Org1MSP", on_step=lambda *_: stop.set(), on_wait=warnings.append) as me:
+            me.profile, me._needs_approval = desk.profile, True
+            me.run(consortium.task, stop=stop)
+        return bool(ledger.status(consortium.task).submitted)
+
+    if setting == "needed":
+        assert run()
+        assert "task-1 has no approval for these data" in warnings[0]
+        assert [line["did"] for line in House(desk).notices()] == ["took part in task-1 without an approval"]
+        return
+    with pytest.raises(ApprovalMissing, match="fabric-fl approval ask task-1"):
+        run()
+    assert not ledger.status(consortium.task).submitted
+    page = ask(desk, ledger, consortium.task, Part(ParticipantFile.load(desk.profile / "participant.json")), "Max")
+    Approvals(desk).approve(consortium.task, page.digest, "Anna", ON_PAPER)
+    assert run()
+    assert not [line for line in House(desk).notices() if "without an approval" in line["did"]]

@@ -1,0 +1,105 @@
+"""One question after the other on one ledger: the right patients are analysed, and the result has their number."""
+
+import numpy as np
+import pytest
+from hospitals import Hospitals, at_each
+from living import HOSPITALS
+from organisations import ORGANISATIONS
+
+from fabric_fl.learning.notes import Notes
+from fabric_fl.learning.populations import SamePatientsError
+from fabric_fl.ledger.shown import ShownError
+from fabric_fl.question import Question
+from fl_chaincode.records import Masking
+
+BIRTHS, HEARTS, LIVERS = ("weight", "weeks", "length"), ("stay", "age", "pulse"), ("alt", "ast", "bilirubin")
+
+
+@pytest.fixture
+def hospitals(tmp_path, worker):
+    return Hospitals(tmp_path, worker)
+
+
+def numbered(tables, prefix):
+    return {msp_id: table.assign(patient=[f"{prefix}{n}" for n in table.index]) for msp_id, table in tables.items()}
+
+
+def joined(hospitals, question):
+    records = hospitals.ledger.records(Masking, {"task": Question(hospitals.ledger, question).counts.id})
+    return {record.participant for record in records}
+
+
+@pytest.mark.parametrize("named", [True, False], ids=["with populations", "without"])
+def test_births_and_then_heart_patients_are_all_analysed(hospitals, named):
+    births = hospitals.ask("births", named and "Newborns", numbered(at_each(60, 1, *BIRTHS), "B"))
+    hearts = hospitals.ask("hearts", named and "Heart failure", numbered(at_each(66, 2, *HEARTS), "H"))
+
+    assert births.title == "180 records of 3 organisations. No organisation excluded ten or more people."
+    assert (hearts.flow.available, hearts.flow.analysed) == (198, 198)
+
+
+def test_a_fourth_hospital_is_asked_and_asks_after_two_questions_about_other_patients(hospitals):
+    hospitals.ask("births", "Newborns", numbered(at_each(30, 1, *BIRTHS), "B"))
+    hospitals.ask("hearts", "Heart failure", numbered(at_each(30, 2, *HEARTS), "H"))
+    hospitals.admit_fourth()
+    livers = numbered(at_each(30, 3, *LIVERS, hospitals=HOSPITALS), "L")
+
+    assert hospitals.ask("livers", "Cirrhosis", livers).flow.analysed == 120
+    assert hospitals.ask("again", "Cirrhosis", livers, creator="Org4MSP").flow.analysed == 120
+    with pytest.raises(ShownError, match="could work out the update of Org4MSP"):  # the same patients, with one more
+        hospitals.send("hearts-2", "Heart failure", at_each(30, 2, *HEARTS, hospitals=HOSPITALS))
+
+
+def test_a_further_column_that_three_patients_lack_excludes_ten_and_the_flow_says_why(hospitals):
+    tables = at_each(60, 1, "stay", "age", "pulse")
+    first = hospitals.ask("first", "Heart failure", {who: each.drop(columns="pulse") for who, each in tables.items()})
+    for table in tables.values():
+        table.loc[[3, 17, 40], "pulse"] = np.nan
+    second = hospitals.ask("second", "Heart failure", tables, kind="linear")
+
+    assert (first.flow.analysed, second.flow.analysed) == (180, 150)
+    assert second.flow.excluded in (27, 30, 33, 36)  # each hospital publishes its ten as 9 or 12
+    assert f"150 of about {150 + second.flow.excluded} records of 3 organisations" in second.title
+    assert "excluded because a value was missing" in second.title
+    assert second.title.endswith("so that two analyses do not reveal single patients.")
+    for msp_id in ORGANISATIONS:
+        notes = Notes(hospitals.folder / f"private-{msp_id}")
+        later, earlier = (set(each.read.together(["stay", "age", "sex"]).tolist()) for each in notes.others())
+        assert len(earlier ^ later) == 10
+        assert notes.flow_of("second").sentence == (
+            "50 of your 60 patients are analysed. Excluded: 3 because pulse was missing; 7 so that two analyses do not "
+            "reveal single patients."
+        )
+
+
+def test_another_name_for_the_same_patients_stops_at_the_data_manager(hospitals):
+    tables = at_each(60, 1, *HEARTS)
+    hospitals.ask("first", "Heart failure", tables)
+    draft = hospitals.send("second", "Invented", {msp_id: table[1:] for msp_id, table in tables.items()})
+
+    with pytest.raises(SamePatientsError, match="seems to hold patients of an earlier question about “Heart failure”"):
+        hospitals.answer(draft)
+    assert not joined(hospitals, "second")
+
+    hospitals.answers = {"same-patients:heart-failure": "yes"}
+    assert hospitals.answer(draft).flow.analysed == 150
+
+
+def test_another_name_does_not_hide_that_a_fourth_hospital_would_be_read(hospitals):
+    tables = at_each(30, 1, *HEARTS, hospitals=HOSPITALS)
+    hospitals.ask("first", "Heart failure", {msp_id: tables[msp_id] for msp_id in ORGANISATIONS})
+    hospitals.admit_fourth()
+    hospitals.answers = {"same-patients:heart-failure": "yes"}
+
+    with pytest.raises(ShownError, match="could work out the update of Org4MSP"):
+        hospitals.answer(hospitals.send("second", "Invented", tables))
+    assert joined(hospitals, "second") <= {"Org4MSP"}
+
+
+def test_an_analysis_is_repeated_after_one_about_other_columns(hospitals):
+    hospitals.ask("hearts", None, at_each(30, 1, *HEARTS))
+    hospitals.ask("births", None, at_each(200, 2, *BIRTHS))
+    hospitals.tables = at_each(45, 1, *HEARTS)
+    hospitals.again("hearts", "hearts-2")
+
+    assert hospitals.result("hearts-2").flow.analysed == 135

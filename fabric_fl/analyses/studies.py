@@ -117,7 +117,9 @@ def new_study(kind: str, fields: Mapping[str, Any], terms: Terms) -> Study:
     """
     if kind not in STUDIES:
         return _added(kind, fields, terms)
-    return analysis_class(kind).new_study(kind, fields, terms)
+    from fabric_fl.analyses.study import FLOW
+
+    return analysis_class(kind).new_study(kind, fields if "v" in fields else {FLOW: True, **fields}, terms)
 
 
 def read_study(kind: str, architecture: str, terms: Terms) -> Study:

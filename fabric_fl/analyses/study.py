@@ -67,7 +67,7 @@ class Study(ABC):
         self.target = terms.schema.column(terms.schema.target)
         self.organisations = options.organisations()
         self.fields: dict[str, Any] = {"organisations": self.organisations}
-        self.has_flow = self.can_count_flow and options.flag(FLOW)
+        self.has_flow = options.flag(FLOW) and self.can_count_flow
         self.fields |= {FLOW: True} if self.has_flow else {}
         self._read(options)
         options.end()

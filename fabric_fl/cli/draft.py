@@ -157,7 +157,7 @@ def _draft_question(
             remedy="Answer that, and run the command again.",
         )
     population = chosen_population(named, file, asked.schema, asked.said.reading, profile, is_question=True)
-    text = task_file(asked, trainers or _asked_trainers(profile), lambda _: False, population=population)
+    text = task_file(asked, trainers or _asked_trainers(profile), lambda _: False)  # POP
     written = {"schema.yaml": asked.schema, "task.yaml": text}
     for name, content in written.items():
         with file.with_name(name).open("x", encoding="utf-8") as new:

@@ -151,7 +151,7 @@ class Choice:
         least, said = in_words(self.least), []
         if self.waiting:
             wait = "1 new patient waits" if self.waiting == 1 else f"{self.waiting} new patients wait"
-            said.append(f"{wait} until there are {least}, so that two analyses do not reveal single patients.")
+            said.append(f"{wait} until there are {least}, to protect them.")
         if self.left_out:
             why = []
             if self.gone:

@@ -47,7 +47,7 @@ def people(count, seed=1):
 
 
 def told(caplog):
-    messages = [message for message in caplog.messages if "take part" in message or "correct" in message]
+    messages = [message for message in caplog.messages if "are analysed" in message or "correct" in message]
     caplog.clear()
     return messages
 
@@ -58,8 +58,8 @@ def test_two_new_patients_wait_and_ten_take_part(hospital, caplog):
     assert told(caplog) == []
     assert set(hospital.send(table[:152], hospital.task("heart-2"))) == set(range(150))
     assert told(caplog) == [
-        "150 of 152 records take part. 2 new patients wait until there are ten, so that two analyses do not "
-        "reveal single patients."
+        "150 of your 152 patients are analysed. Excluded: 2 so that two analyses do not reveal single patients. 2 new "
+        "patients wait until there are ten, to protect them."
     ]
     assert len(hospital.send(table, hospital.task("heart-3"))) == 160
 
@@ -74,8 +74,9 @@ def test_who_lacks_a_value_in_the_second_study_is_not_alone_in_their_difference(
     assert len(second) == 140
     assert 7 not in second
     assert told(caplog) == [
-        "140 of 150 records take part. 1 patient of risk is not in this analysis: 9 others are excluded, so that both "
-        "analyses differ in ten patients. Others lack a value, or fewer than 10 have all values."
+        "140 of your 150 patients are analysed. Excluded: 1 because income was missing; 9 so that two analyses do not "
+        "reveal single patients. 1 patient of risk is not in this analysis: 9 others are excluded, so that both "
+        "analyses differ in ten patients."
     ]
 
 
@@ -85,8 +86,9 @@ def test_a_corrected_value_costs_ten_patients_or_waits(hospital, caplog):
     table.loc[5, "age"] += 1
     assert len(hospital.send(table, hospital.task("second"))) == 50
     assert told(caplog) == [
-        "50 of 60 records take part. 1 value was corrected since first: 10 others are excluded, so that both analyses "
-        "differ in ten patients. `--corrections wait` takes the earlier values, and nobody is left out for them."
+        "50 of your 60 patients are analysed. Excluded: 10 so that two analyses do not reveal single patients. 1 value "
+        "was corrected since first: 10 others are excluded, so that both analyses differ in ten patients. "
+        "`--corrections wait` uses the earlier values instead."
     ]
 
 

@@ -47,8 +47,7 @@ def test_one_new_example_waits_and_ten_are_trained_on(tmp_path, examples, caplog
     assert train(tmp_path, "monday", NumpyTrainer((x[:150], y[:150]))) == 150
     assert train(tmp_path, "tuesday", NumpyTrainer((x[:151], y[:151]))) == 150
     assert caplog.messages == [
-        "150 of 151 records take part. 1 new patient waits until there are ten, so that two analyses do not "
-        "reveal single patients."
+        "150 of 151 records take part. 1 new patient waits until there are ten, to protect them."
     ]
     assert train(tmp_path, "friday", NumpyTrainer((x[:160], y[:160]))) == 160
 

@@ -107,7 +107,7 @@ def draft(
     written = {name: file.parent / name for name in ("schema.yaml", "task.yaml")}
     _require_new(*written.values())
     if ask is not None:
-        _draft_question(file, ask, target or "", about, options, trainers, profile, out, trial=trial, named=population)
+        _draft_question(file, ask, target or "", about, options, trainers, profile, out, trial=trial)
         return
     if about or trial:
         raise click.UsageError("--about and --trial belong to --ask soon.")
@@ -134,7 +134,6 @@ def _draft_question(
     out: Output,
     *,
     trial: bool,
-    named: str | None,
 ) -> None:
     """Write the files of a question, which are those that the pages write, and say what it could show."""
     from fabric_fl.questions.questions import Said, task_file, understand
@@ -156,8 +155,7 @@ def _draft_question(
             code="FL-DATA-QUESTION",
             remedy="Answer that, and run the command again.",
         )
-    population = chosen_population(named, file, asked.schema, asked.said.reading, profile, is_question=True)
-    text = task_file(asked, trainers or _asked_trainers(profile), lambda _: False)  # POP
+    text = task_file(asked, trainers or _asked_trainers(profile), lambda _: False)
     written = {"schema.yaml": asked.schema, "task.yaml": text}
     for name, content in written.items():
         with file.with_name(name).open("x", encoding="utf-8") as new:

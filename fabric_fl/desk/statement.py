@@ -286,9 +286,9 @@ def _linked(leaving: Leaving | None) -> Iterator[str]:
 def _totals(task: Task) -> str:
     """Return what an analysis adds up, with an example in terms of its own outcome."""
     schema = Terms.from_text(task.data or "").schema
-    if isinstance(schema.column(schema.target), Number):
-        return f"totals over your records, such as the sum of {schema.target}"
-    return f"totals over your records, such as how many have each value of {schema.target}"
+    is_number = isinstance(schema.column(schema.target), Number)
+    example = f"the sum of {schema.target}" if is_number else f"how many have each value of {schema.target}"
+    return f"totals over your records, such as {example}"
 
 
 def _known(task: Task, leaving: Leaving | None) -> Iterator[str]:

@@ -159,7 +159,7 @@ def test_the_table_says_where_a_curve_ends():
     assert report.title == "died: 312 records of 3 organisations, 125 yes"
     assert [line[0] for line in report.lines] == ["group: a", "group: b"]
     assert set(report.header[1:-1]) <= {f"{row['time']:g} days" for row in report.records}
-    assert "more than half of those who were still watched had left observation." in report.notes[-1]
+    assert "more than half of those who were still watched had left observation." in report.notes[-2]
 
 
 def test_headings_leave_room_between_them():
@@ -180,7 +180,7 @@ def test_only_new_curves_without_a_step_are_life_tables():
     study, _ = told(people_after_prison(), 364, by="group")
     again = read_study("survival", study.architecture, study.terms)
     assert type(again) is LifeTable
-    assert again.architecture == study.architecture == '{"by":"group","organisations":3,"time":"day","v":3}'
+    assert again.architecture == study.architecture == '{"by":"group","flow":true,"organisations":3,"time":"day","v":3}'
     for options in ('{"organisations":3,"time":"day"}', '{"by":"group","organisations":3,"time":"day","v":2}'):
         assert type(read_study("survival", options, study.terms)) is not LifeTable
         assert read_study("survival", options, study.terms).architecture == options

@@ -25,10 +25,15 @@ def sites_of(people, sites):
     return [people[sites == site] for site in range(max(sites) + 1)]
 
 
+NOBODY = "No organisation excluded ten or more people."
+
+
 def study_of(kind, frames, text, **options):
     """Return a regression with its tables."""
     tables = tables_of(frames, schema(text))
-    return Rounds(kind, {"organisations": len(tables), **options}, told_in_threes(tables)), tables
+    return Rounds(
+        kind, {"organisations": len(tables), "flow": "v" not in options, **options}, told_in_threes(tables)
+    ), tables
 
 
 def fitted(kind, frames, text, **options):
@@ -220,7 +225,7 @@ def test_a_treatment_that_helps_in_each_hospital_helps_in_all():
     design = np.column_stack([pooled.treated, pooled.age, np.repeat(np.eye(3), 500, axis=0)]).astype(float)
     pool = statsmodels.GLM(pooled.died, design, statsmodels.families.Binomial()).fit()
     assert ratio["ratio"] == pytest.approx(np.exp(pool.params[0]), rel=1e-6)
-    assert report.title == f"died: 1,500 records of 3 organisations, {pooled.died.sum()} yes. Nobody was left out."
+    assert report.title == f"died: 1,500 records of 3 organisations, {pooled.died.sum()} yes. {NOBODY}"
 
 
 def test_effects_beside_a_product_are_told_at_the_mean_or_within_a_subgroup():
@@ -348,7 +353,7 @@ def test_who_lacks_a_value_is_told_by_column():
     study, model, _ = fitted("logistic", frames, WARDS, columns=["age", "shock"])
     report = study.report(model)
     assert report.title.startswith("died: 390 of about 480 records of 3 organisations, ")
-    assert report.title.endswith("yes. About 90 lacked a value (age 90).")
+    assert report.title.endswith("yes. About 90 people were excluded because age was missing.")
 
 
 def test_separated_answers_are_held_by_a_prior_as_if_half_a_patient_more_were_there():
@@ -562,7 +567,7 @@ def test_a_cox_model_of_418_liver_patients_says_who_lacks_a_value_and_merges_a_s
     assert fit.errors[:7] * scale == pytest.approx(pool.bse, rel=1e-6)
     assert lines(report)["edema: 1.0, against 0.0"][1] == "fewer than 20 in all; counted with 0.0"
     assert report.title.startswith("status: 276 of about ")
-    assert "lacked a value (trig " in report.title
+    assert "because trig was missing" in report.title
 
 
 def test_an_organisation_with_fewer_than_ten_complete_records_adds_nothing_and_the_others_read_so():
@@ -571,8 +576,7 @@ def test_an_organisation_with_fewer_than_ten_complete_records_adds_nothing_and_t
     study, model, _ = fitted("logistic", [*frames[:2], few], WARDS, columns=["age", "ward"])
     report = study.report(model)
     assert report.facts["records"] == 320
-    assert re.search(r"About 15[0-9] lacked a value \(age 15[0-9]\)\.", report.title)
-    assert re.search(r"About 6 are of organisations with fewer than 10 complete records\.", report.title)
+    assert re.search(r"About 1(59|62) people were excluded because their organisation had too few", report.title)
     pooled = pd.concat(frames[:2]).replace({"ward": {"isle": "west"}})
     marks = [pooled.ward == ward for ward in ("south", "west")]
     design = np.column_stack([pooled.age, *marks, np.repeat(np.eye(2), 160, axis=0)]).astype(float)

@@ -28,7 +28,7 @@ def test_a_misspelt_file_is_named_at_once_although_the_task_comes_later(call, tm
 
     assert said.splitlines() == [
         "error FL-DATA-FILE: patiens.csv cannot be read: No such file or directory",
-        "Is patients.csv meant?",
+        "Did you mean patients.csv?",
     ]
 
 
@@ -40,7 +40,8 @@ def test_a_task_whose_name_is_misspelt_is_told_by_its_name(call, clients, tmp_pa
 
     assert call(*command, "diabets").stderr.splitlines() == [
         "error FL-TASK-UNKNOWN: there is no task diabets",
-        "Is diabetes meant? Check its id; `fabric-fl task list` shows what there is. With --wait you begin as soon as "
+        "Did you mean diabetes? Check its id; `fabric-fl task list` shows what there is. "
+        "With --wait you begin as soon as "
         "it is created.",
     ]
     assert call(*command, "lungs").stderr.splitlines()[1].startswith("Check its id; ")

@@ -567,7 +567,7 @@ def test_a_cox_model_of_418_liver_patients_says_who_lacks_a_value_and_merges_a_s
     assert fit.errors[:7] * scale == pytest.approx(pool.bse, rel=1e-6)
     assert lines(report)["edema: 1.0, against 0.0"][1] == "fewer than 20 in all; counted with 0.0"
     assert report.title.startswith("status: 276 of about ")
-    assert "because trig was missing" in report.title
+    assert "because chol was missing" in report.title
 
 
 def test_an_organisation_with_fewer_than_ten_complete_records_adds_nothing_and_the_others_read_so():

@@ -311,13 +311,17 @@ class ConnectionProfile:
             return SigningIdentity.from_msp_dir(place, self.msp_id)
         except (InvalidIdentity, OSError) as error:
             remedy = (
-                "Enrol the identity again, take the folder from whoever runs the organisation's peer, or pass "
+                "Enrol the identity again, get the folder from the operator of the organisation's peer, or pass "
                 "`identity=SigningIdentity.from_msp_dir(…)` to `connect`."
             )
             raise ProfileError(str(error), code="FL-IDENTITY", remedy=remedy) from error
 
 
 def _find(path: Path) -> Path:
+    if not path.suffix and not path.exists():
+        raise ProfileError(
+            f"there is no organisation folder {str(path)!r}", remedy="Pass an existing one, such as .network/org1."
+        )
     if not path.is_dir():
         return path
     for name in _NAMES:

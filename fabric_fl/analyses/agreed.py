@@ -75,7 +75,7 @@ class Agreed(Repeating):
         level = options.name("level")
         if level not in (None, COMMON) or (level and self.kind == COX):
             raise StudyError(
-                f"level is {level!r}; the one choice is `common`, one level for all organisations, and cox has none"
+                f"level is {level!r}; the one choice is `common`, one intercept for all organisations, and cox has none"
             )
         self.common = level == COMMON
 

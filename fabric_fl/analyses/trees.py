@@ -156,7 +156,7 @@ class Trees(Study):
         "rate": "the learning rate, 0.3 unless given",
         "penalty": "on the leaves, XGBoost's lambda; 1 unless given",
         "bins": "into how many ranges numbers are sorted, 32 unless given",
-        "strict": "`false`: better trees, but the difference of two sums can tell of single records",
+        "strict": "`false`: better trees, but the difference of two sums can reveal single records",
     }
     width = 8
     can_count_flow = True

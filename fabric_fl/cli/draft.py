@@ -28,24 +28,24 @@ _MASKED = 3  # trainers, or each would know the other's part of a sum
 
 @click.command()
 @click.argument("file", type=click.Path(path_type=Path))
-@click.option("--target", help="What is to be predicted: a header of FILE.")
-@click.option(
-    "--part", is_flag=True, help="Draft what we alone bring, for an analysis over columns of different organisations."
-)
+@click.option("--target", help="The column to predict.")
+@click.option("--part", is_flag=True, help="Draft only your organisation's columns, for a linked analysis.")
 @click.option(
     "--ask",
     type=click.Choice(["soon", "along", "next", "who"]),
-    help="Draft a question as pages do: does --about change how soon the target comes; what goes along with it; how "
-    "likely is it for the next one; who are these.",
+    help="Draft a question as the web interface does: does --about affect the time to the target; what is associated "
+    "with it; how likely is it for a new case; who are these people.",
 )
 @click.option("--about", default="", metavar="COLUMN", help="With --ask soon: the column that is asked about.")
-@click.option("--trial", is_flag=True, help="With --ask soon: that column was given by lot.")
+@click.option("--trial", is_flag=True, help="With --ask soon: that column was assigned at random.")
 @click.option(
     "--population",
     metavar="NAME",
     help="Who the patients are, such as 'Heart failure'. If they are also in an earlier question, use its name.",
 )
-@click.option("--trainer", "trainers", multiple=True, metavar="NAME", help="Who trains, as registered; repeat it.")
+@click.option(
+    "--trainer", "trainers", multiple=True, metavar="NAME", help="A trainer's registered name; repeat it for each."
+)
 @with_yes_and_no
 @click.option("--missing", multiple=True, help="A word that means in this file that a value is missing.")
 @with_answers
@@ -59,7 +59,7 @@ _MASKED = 3  # trainers, or each would know the other's part of a sum
     show_envvar=True,
     type=click.Path(path_type=Path),
     callback=remember,
-    help="The organisation's folder: whoever has registered is then proposed as trainers.",
+    help="Your organisation's folder. With it, all registered organisations are proposed as trainers.",
 )
 @with_output
 def draft(
@@ -81,10 +81,10 @@ def draft(
     profile: Path | None,
     out: Output,
 ) -> None:
-    """Write schema.yaml and task.yaml beside FILE, for people to read and correct.
+    """Draft schema.yaml and task.yaml from FILE, in the same folder, for you to review.
 
-    The draft has the columns of FILE with kind, unit, decimals and a range that is plausible anywhere. No file is
-    overwritten, and nothing is sent. With --part it is one file, for the sponsor of a cross-industry task.
+    The draft lists the columns of FILE with type, unit, decimals and plausible range. The command overwrites no files
+    and sends nothing. With --part it writes one file, for the creator of a linked analysis.
     """
     from fabric_fl.data import ReadingOptions
     from fabric_fl.data.drafting import draft_schema
@@ -163,7 +163,7 @@ def _draft_question(
     lines = [asked.question, *(f"{note}." for note in asked.notes)]
     if asked.shows:
         sizes = ", ".join(f"{words} with {sites} like this" for sites, _, words in asked.shows)
-        lines.append(f"The smallest difference {asked.between} that would be seen in 4 of 5 cases: {sizes}.")
+        lines.append(f"The smallest difference {asked.between} that would be detected with 80% power: {sizes}.")
     folder = () if "FABRIC_FL_PROFILE" in os.environ else ("--profile", str(profile or "FOLDER"))
     create = shlex.join(("fabric-fl", "task", "create", str(file.with_name("task.yaml")), *folder))
     lines.append(f"Read both files with the others, then: {create}")
@@ -177,7 +177,7 @@ def _require_new(*files: Path) -> None:
         raise FabricFLError(
             f"{' and '.join(existing)} exist already, and are not overwritten",
             code="FL-OUTPUT-FILE",
-            remedy="Go on with these, or move them away first.",
+            remedy="Continue with these files, or move them away first.",
         )
 
 
@@ -195,8 +195,8 @@ def _draft_part(file: Path, target: str | None, options: ReadingOptions, profile
     lines += [f"Left out: {header}: {why}." for header, why in drafted.schema.left_out.items()]
     lines += [f"{note}." for note in drafted.schema.notes]
     if drafted.questions:
-        lines.append(f"To be answered where {UNANSWERED} stands: {'; '.join(drafted.questions)}?")
-    lines.append("Read it, and send it to the task's sponsor. The table stays here.")
+        lines.append(f"Replace each {UNANSWERED} with an answer: {'; '.join(drafted.questions)}?")
+    lines.append("Read it, and send it to the task's creator. The table stays here.")
     out.text("\n".join(lines), {"written": [str(written)], "questions": drafted.questions})
 
 
@@ -214,7 +214,7 @@ def _asked_target(file: Path, options: ReadingOptions) -> str:
 
     headers = headers_of(file, options)
     if not sys.stdin.isatty():
-        raise click.UsageError(f"What is to be predicted? Name it with --target: {', '.join(headers[:40])}.")
+        raise click.UsageError(f"Choose the column to predict with --target. The file has: {', '.join(headers[:40])}.")
     click.echo(f"Columns of {file.name}: {', '.join(headers)}", err=True)
     return str(click.prompt("What is to be predicted", err=True))
 
@@ -263,7 +263,7 @@ def _told(schema: SchemaDraft, written: dict[str, Path], task: str, folder: tupl
     lines = [f"{schema.target} is to be predicted from {columns}."]
     lines += [f"Left out: {header}: {why}." for header, why in schema.left_out.items()]
     lines += [f"{note}." for note in schema.notes]
-    asks = f"To be answered where {UNANSWERED} stands in"
+    asks = f"Replace each {UNANSWERED} with an answer in"
     if schema.questions:
         lines.append(f"{asks} {written['schema.yaml']}: what is plausible for {', '.join(schema.questions)}?")
     if UNANSWERED in task:

@@ -167,7 +167,7 @@ def decline(ledger: FLLedger, task: str) -> str:
     except LedgerRefused as error:
         if error.code != "FL-TASK-JOINED":
             raise
-        return "The others know already that this organisation takes part: what was added up stays added up."
+        return "The others know already that this organisation takes part: totals that include its data do not change."
     return REFUSED
 
 
@@ -216,14 +216,14 @@ class Permission:
         asks = command_line("approval", "ask", name, *self._part.options)
         if latest is None:
             return ApprovalMissing(
-                f"nobody has approved yet that this organisation takes part in {name}",
-                remedy=(f"`{asks}` writes the page that somebody is to approve."),
+                f"{name} needs an approval before your organisation can take part",
+                remedy=(f"Run `{asks}` to create the page for the approver."),
             )
         old, new = latest.asked.basis, self._part.basis(task)
         parts = (("the plan", old.plan, new.plan), ("how the table is read", old.match, new.match))
         changed = [what for what, before, now in (*parts, ("the table", old.table, new.table)) if before != now]
         message = f"of {name}, {listed(changed)} is not what {latest.who} has approved"
-        return ApprovalMissing(message, remedy=f"`{asks}` writes the page that somebody is to approve now.")
+        return ApprovalMissing(message, remedy=f"Run `{asks}` to create the new page for the approver.")
 
 
 def has_holdout(arrays: Path) -> bool:

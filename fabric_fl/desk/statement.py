@@ -36,8 +36,8 @@ _FEW = 5
 """Small groups that are named."""
 _HEADERS = 8
 """Columns that are named."""
-OTHERS, TOGETHER = "Anybody else in the group, alone", "Others who act together, and break the agreement"
-KNOWING, OUTSIDE = "Somebody who knows a patient very well", "Anybody outside the group"
+OTHERS, TOGETHER = "Any other member, acting alone", "Several members, if they collude"
+KNOWING, OUTSIDE = "A person who knows a patient very well", "Anyone outside the consortium"
 
 
 @dataclass(frozen=True)
@@ -206,21 +206,21 @@ def _plan(task: Task, sponsor: str) -> Iterator[str]:
         if terms.plan.population is not None:
             yield _sentence(f"The patients are: {terms.plan.population.name}")
         if terms.plan.trial:
-            yield _sentence(f"{spoken(terms.plan.about)} was given by lot")
+            yield _sentence(f"{spoken(terms.plan.about)} was randomised")
         if terms.plan.curves:
             yield _sentence(curves_told(terms, terms.plan))
         if terms.plan.message:
-            yield f"{sponsor} writes: {terms.plan.message}"
+            yield f"Message from {sponsor}: {terms.plan.message}"
     if terms is not None and task.model.kind == COUNTS:
         columns = listed([column.name for column in terms.schema.columns])
-        yield f"First everybody's records are counted, once: how the values of {columns} are spread."
+        yield f"First, each organisation counts once how the values of {columns} are spread."
         return
     yield from sentences(task.to_json(), readers=False)
 
 
 def _stays(task: Task, leaving: Leaving | None) -> Iterator[str]:
     if task.crossing is None:
-        yield "The data itself, every record of it. No other computer reads it."
+        yield "All your records. None of them is sent."
     else:
         yield "The file itself."
     if leaving is None:
@@ -228,12 +228,12 @@ def _stays(task: Task, leaving: Leaving | None) -> Iterator[str]:
     if leaving.unread:
         more = len(leaving.unread) - _HEADERS
         shown = listed([*leaving.unread[:_HEADERS], *[f"{more} more"] * (more > 0)])
-        yield _sentence(f"Columns that nobody asked for are never sent: {shown}")
+        yield _sentence(f"Columns that this question does not use: {shown}")
     if leaving.schema.group is not None:
         group = leaving.schema.group.name
-        yield f"Whose record it is: {group} keeps the records of one together here, and is sent to nobody."
+        yield f"The column {group}, which only keeps each person's records together."
     if leaving.held_out:
-        yield f"{thousands(leaving.held_out)} records that are kept to check the model. No model learns from them."
+        yield f"{thousands(leaving.held_out)} held-out records, which test the model. No model is trained on them."
 
 
 def _leaves(task: Task, member: str, leaving: Leaving | None) -> Iterator[str]:
@@ -242,9 +242,9 @@ def _leaves(task: Task, member: str, leaving: Leaving | None) -> Iterator[str]:
         return
     if leaving is not None and leaving.counts:
         told = (
-            "Each is a multiple of three near the exact one"
+            "Each count is rounded to a multiple of three"
             if has_rounded_counts(task.id if task.model.kind == COUNTS else Terms.from_text(task.data or "").counted)
-            else f"Each is 0, or of {leaving.schema.least} records at least"
+            else f"Each count is 0, or at least {leaving.schema.least}"
         )
         when = "Already sent" if leaving.sent_before else "Once"
         first = leaving.schema.columns[0].name
@@ -257,7 +257,7 @@ def _leaves(task: Task, member: str, leaving: Leaving | None) -> Iterator[str]:
         yield f"In each round: {_totals(task)}."
     else:
         numbers = thousands(task.model.size // 4)
-        yield f"In each round: an update of the model, some {numbers} numbers that are computed from your records."
+        yield f"In each round: an update of the model, about {numbers} numbers that are computed from your records."
     if _is_study(task):
         yield (
             "With these totals: exactly how many people are analysed, and rounded, how many are excluded for each "
@@ -265,9 +265,12 @@ def _leaves(task: Task, member: str, leaving: Leaving | None) -> Iterator[str]:
         )
     holds_out = (task.model.kind != COUNTS or _is_study(task)) and kind_of(planned_kind(task)).holds_out
     if holds_out and task.masking is not None and leaving is not None and leaving.held_out:
-        yield "After the last model: by how much it errs on the records that are kept, beside your own model."
+        yield "After the last model: its errors on your held-out records, and those of your own model."
     if task.masking is not None:
-        yield "Each of these is hidden with random numbers, which cancel when those of all who take part are added up."
+        yield (
+            "All of these are masked: random numbers hide them, and cancel out when the totals of all organisations "
+            "are added."
+        )
     is_measured = task.model.kind != COUNTS and (task.scoring.rule != "none" or task.worst is not None)
     if holds_out and is_measured and member in task.validators and (leaving is None or leaving.held_out):
         yield "As a validator, unmasked: how well each model does on your held-out records, and how many these are."
@@ -297,8 +300,11 @@ def _known(task: Task, leaving: Leaving | None) -> Iterator[str]:
     if task.crossing is not None:
         yield "The result, and how many people the tables have in common."
     elif _is_study(task):
-        yield "The answer, from the records of all who take part."
-        yield "How many of all of them have several properties at once. These can be few people."
+        yield "The result, from the records of all organisations."
+        yield (
+            "How many people in all organisations share a combination of properties. This can be very few people, or "
+            "one."
+        )
     elif task.model.kind != COUNTS:
         yield "The common model, after each round."
     if not _is_study(task) and task.model.kind != COUNTS:  # each update is weighted by this number
@@ -317,8 +323,10 @@ def _learn(task: Task, learnt: Sequence[tuple[str, str]], leaving: Leaving | Non
         small += " To avoid this, ask the creator for a question with fewer of these columns."
     two = [_sentence(clause) for who, clause in learnt if who == TWO]
     two += [f"{ANY_TWO}."] * (task.crossing is not None)
-    yield TOGETHER, " ".join((*two, *[small] * bool(small))) or "No more than each of them alone."
-    among = "With much skill, whether this person is among the records of all who take part."
+    yield TOGETHER, " ".join((*two, *[small] * bool(small))) or "No more than each of them separately."
+    among = "With expert knowledge, whether this person is in the data."
+    if _is_study(task) and task.crossing is None:
+        among += " If nobody else has this person's combination of properties, perhaps also other values, such as age."
     yield KNOWING, among
     if task.masking is None:
         yield OUTSIDE, "Each update, if they can read your blob store or that of a validator."
@@ -341,7 +349,7 @@ def _match(reading: ReadingOptions) -> Iterator[str]:
         yield f"In {column}, {listed([f'{word} means {level}' for word, level in levels.items()])}."
     yield from (f"You have no {column}." for column in reading.absent)
     if reading.missing:
-        yield f"{listed(reading.missing)} means that nobody knows the value."
+        yield f"{listed(reading.missing)} means that the value is missing."
     if reading.dates:
         yield f"Dates are read {reading.dates}."
     yield from (f"{capitalised(meaning)}." for meaning in reading.meanings_of_answers.values())

@@ -117,8 +117,8 @@ class MaskedRole:
             raise DataError(
                 f"your table no longer has the new patients with which you have joined {joined.task}",
                 code="FL-DATA-CHANGED",
-                remedy="Nothing was sent. Give the file again with which you have joined, or ask the sponsor to end "
-                f"the study: `fabric-fl task cancel {joined.task}`.",
+                remedy="Nothing was sent. Give the file again with which you have joined, or ask the creator to end "
+                f"the analysis: `fabric-fl task cancel {joined.task}`.",
             )
 
     def _require_accepted(self) -> None:
@@ -141,7 +141,7 @@ class MaskedRole:
         self._judge(
             shown,
             lambda: (
-                f"Nothing was sent. Some organisations {why} {', '.join(shown[0].tasks[1:])}: ask the sponsor to end "
+                f"Nothing was sent. Some organisations {why} {', '.join(shown[0].tasks[1:])}: ask the creator to end "
                 f"this task with `fabric-fl task cancel {task.id}`."
             ),
         )

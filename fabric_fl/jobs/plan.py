@@ -21,7 +21,9 @@ class PlanError(FabricFLError):
     """A task is not (any more) what its participants were asked."""
 
     code = "FL-PLAN-CHANGED"
-    remedy = "Take no part in it until your people have read the new plan: ask the task's sponsor what has changed."
+    remedy = (
+        "Do not take part until your organisation has reviewed the new plan: ask the task's creator what has changed."
+    )
 
 
 def require_plan(ledger: FLLedger, task: Task) -> None:
@@ -43,7 +45,7 @@ def require_plan(ledger: FLLedger, task: Task) -> None:
         raise PlanError(
             f"{name_of(task)} was to begin by {date_in_words(terms.plan.until)}, and not all had joined by then",
             code="FL-PLAN-LAPSED",
-            remedy="Ask its sponsor to ask the question again, with a later day.",
+            remedy="Ask its creator to ask the question again, with a later day.",
         )
 
 

@@ -59,11 +59,11 @@ def test_a_person_votes_declares_sets_a_budget_and_leaves(pages, page, scenario)
     page.get_by_role("cell", name="Dr. Weber").wait_for()
 
     page.get_by_role("link", name="Our data").click()
-    page.get_by_label("For what", exact=True).first.fill("heart")
+    page.get_by_label("Purpose", exact=True).first.fill("heart")
     page.get_by_role("button", name="Declare", exact=True).click()
     page.get_by_text("Declaration 1 for heart: 20 examples, without an end").wait_for()
     page.get_by_text("Set a budget").click()
-    page.get_by_label("For what", exact=True).last.fill("heart")
+    page.get_by_label("Purpose", exact=True).last.fill("heart")
     page.get_by_role("button", name="Set the budget").click()
     page.get_by_text("trains without noise in").wait_for()  # a refusal says why
     assert scenario.read("declarations:List", ORG1)[0]["num_examples"] == 20

@@ -9,10 +9,10 @@ STATEMENT = Statement(
     about="St Mary asks. Uniklinik takes part. 206 records of export.csv are prepared.",
     plan=("All 3 trainers take part in each round.",),
     match=("Your column Alter is age.",),
-    stays=("The data itself, every record of it. No other computer reads it.",),
+    stays=("All your records. None of them is sent.",),
     leaves=("In each round: sums over our records.",),
-    known=("The answer, from the records of all who take part.",),
-    learn=(("Others who act together", "Any two of these together can read what the third one sends."),),
+    known=("The result, from the records of all organisations.",),
+    learn=(("Several members", "Any two of these together can read what the third one sends."),),
     earlier=("No earlier question used your records.",),
     records=206,
 )

@@ -38,7 +38,8 @@ def test_a_check_is_told_in_a_sentence_and_signed_roughly():
     yes = np.arange(104) < 28
     made = checked(np.where(yes, 0.5, 0.25), yes)
     assert (
-        made.sentence == "Of 100 pairs of your patients the model ranks 100 correctly. It said 32 of 100, and 27 had it."
+        made.sentence
+        == "Of 100 pairs of your patients the model ranks 100 correctly. It said 32 of 100, and 27 had it."
     )
     assert made.signed == {"records": 100, "cases": 28, "pairs": 100, "said": 30, "seen": 25}
 

@@ -137,8 +137,8 @@ def test_a_missing_profile_is_named(call, tmp_path):
     result = call("participant", "list", "--profile", tmp_path / "nobody")
 
     assert result.exit_code == 1
-    assert result.stderr.startswith("error FL-PROFILE: ")
-    assert "nobody" in result.stderr
+    assert result.stderr.startswith(f"error FL-PROFILE: there is no organisation folder '{tmp_path / 'nobody'}'\n")
+    assert "Pass an existing one" in result.stderr
 
 
 def test_creating_a_task_publishes_its_model_and_locks_its_budget(call, created, tmp_path):

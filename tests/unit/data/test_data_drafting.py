@@ -215,7 +215,7 @@ def draft(table, *arguments):
 def test_the_command_writes_two_files_and_overwrites_none(table):
     asked = draft(table)
     assert asked.exit_code == 2
-    assert "Name it with --target: Pat.-Nr., Name, Alter," in asked.stderr
+    assert "The file has: Pat.-Nr., Name, Alter," in asked.stderr
     names = [word for name in ("City Hospital", "Clinic 2", "Clinic 3") for word in ("--trainer", name)]
     drafted = draft(table, "--target", "died", *names)
     assert drafted.exit_code == 0, drafted.stderr

@@ -76,11 +76,11 @@ def test_the_page_says_what_stays_what_leaves_and_who_could_learn_more(desk, led
 
     assert page.title == "May Clinique Est take part in “lungs”?"
     assert page.about == "Asked by St Mary. Also invited: Uniklinik. 60 records of export.csv are prepared."
-    assert "Columns that nobody asked for are never sent: name." in page.stays
-    assert page.leaves[-1].startswith("Each of these is hidden with random numbers")
+    assert "Columns that this question does not use: name." in page.stays
+    assert page.leaves[-1].startswith("All of these are masked")
     told = dict(page.learn)
-    assert "only the sum of those of St Mary, Uniklinik, Clinique Est" in told["Anybody else in the group, alone"]
-    together = told["Others who act together, and break the agreement"]
+    assert "only the sum of those of St Mary, Uniklinik, Clinique Est" in told["Any other member, acting alone"]
+    together = told["Several members, if they collude"]
     assert together.startswith("St Mary and Uniklinik together can read what you send.")
     # the rows 0, 12, 24, 36 and 48 are those that 2, 3 and 4 divide
     assert "5 with ward: south, smokes: no and sick: yes" in together
@@ -90,7 +90,7 @@ def test_the_page_says_what_stays_what_leaves_and_who_could_learn_more(desk, led
 def test_without_an_approval_nobody_takes_part(desk, ledger, part):
     task, permission = ledger.task("lungs"), Permission(desk, part)
 
-    with pytest.raises(ApprovalMissing, match="nobody has approved yet") as missing:
+    with pytest.raises(ApprovalMissing, match="needs an approval before") as missing:
         permission.require(task)
     assert missing.value.code == "FL-APPROVAL-MISSING"
     assert "fabric-fl approval ask lungs" in missing.value.remedy

@@ -83,7 +83,7 @@ def test_who_approves_the_counting_reads_what_leaves_for_the_answer(file):
     sums = "totals over your records, such as how many have each value of relapse."
     assert f"After that, in each round until the result is available: {sums}" in first.leaves
     assert f"In each round: {sums}" in then.leaves
-    assert {"The answer, from the records of all who take part."} <= {*first.known} & {*then.known}
+    assert {"The result, from the records of all organisations."} <= {*first.known} & {*then.known}
 
 
 def test_a_plan_says_what_leaves_a_house(file):

@@ -75,7 +75,7 @@ def test_noise_is_told_where_a_task_asks_for_it(page):
     noisy = specified(purpose="credit", privacy={"batches": 1, "clip": "1", "noise": "8"})
     text = text_of(replace(page, task=noisy))
     assert "About a single record, no more than the organisation's privacy budget for credit allows" in text
-    assert "much skill" not in text
+    assert "An expert" not in text
 
 
 def test_the_page_says_who_reads_it(page):

@@ -290,12 +290,12 @@ def _notes(study: Agreed, fit: Fit, facts: dict[str, float]) -> Iterator[str]:
     if study.kind == COX:
         yield "Each organisation has a baseline of its own (strata); ties by Efron's method."
     elif not study.common:
-        yield "Each organisation has a level of its own."
+        yield "Each organisation has its own intercept."
     columns, least = len(fit.rows) - len(fit.why), study.terms.schema.least
     if study.kind != COX and not study.common and course.records < _FEW * columns * study.organisations:
         yield (
             f"Few records for {counted(columns, 'column')}: {'differences' if study.kind == LINEAR else 'ratios'} may "
-            "be too large. Take fewer, or level: common."
+            "be too large. Use fewer columns."
         )
     if study.kind == POISSON and facts["dispersion"] > 1.5:
         yield f"The counts vary {facts['dispersion']:.1f} times as much as Poisson's model expects."
@@ -326,7 +326,9 @@ def _holds(study: Agreed, fit: Fit, facts: dict[str, float]) -> Iterator[str]:
     for index in told:
         p = between_p(fit, index)
         if p is not None and p < _SURE / len(told) and not study.penalty:
-            yield f"{fit.rows[index].term.name} differs between organisations ({equals_p(p)}): the row is their mean."
+            term = fit.rows[index].term
+            curved = ", or the association is not linear" * any(factor.kind == "number" for factor in term.factors)
+            yield f"{term.name}: the organisations' results differ{curved} ({equals_p(p)}). The row is their mean."
     if "time_p" in facts:
         changing = [
             name.removeprefix("time_p ") for name, p in facts.items() if name.startswith("time_p ") and p < _SURE

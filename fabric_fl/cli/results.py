@@ -38,6 +38,8 @@ if TYPE_CHECKING:
 def results(task: str, number: int | None, form: str, decimal: str, profile: Path) -> None:
     """Show what TASK has found: coefficients, curves, a summary, or which columns its trees use."""
     from fabric_fl.data.spreadsheet import csv_with_decimal_commas, formula_with_decimal_commas
+    from fabric_fl.explain.context import context_of
+    from fabric_fl.explain.headline import headline
     from fabric_fl.learning import TrainingTask
     from fabric_fl.learning.kinds import part_of
     from fabric_fl.learning.notes import Notes
@@ -51,6 +53,7 @@ def results(task: str, number: int | None, form: str, decimal: str, profile: Pat
         models = CommittedModels(session.ledger, session.reader, record)
         report: Report = shown(TrainingTask.from_spec(record), models.read(wanted))
         digest = models.record(wanted).digest
+        answer = headline(record, report, context_of(session.ledger, record))
         warn_revoked(session.ledger, task, wanted)
     own = Notes(ConnectionProfile.load(profile).participant.private).flow_of(task)
     if not report.records and form in ("csv", "formula"):
@@ -61,6 +64,8 @@ def results(task: str, number: int | None, form: str, decimal: str, profile: Pat
         )
     if form == "table":
         click.echo("\n".join(printed(report)))
+        if answer is not None and answer.sentence != f"{report.title.rstrip('.')}.":
+            click.echo("\n".join(("", answer.lead, *answer.cautions)))
         if own is not None:  # Not on standard output, which people pass on: these numbers stay in the organisation.
             click.echo(f"For your organisation only: {own.sentence}", err=True)
     elif form == "csv" and decimal == "comma":
@@ -78,6 +83,7 @@ def results(task: str, number: int | None, form: str, decimal: str, profile: Pat
         click.echo(formula_with_decimal_commas(report.formula) if decimal == "comma" else report.formula)
     else:
         value = {"task": task, "model": wanted, "digest": digest, **as_json(report)}
+        value |= {} if answer is None else {"answer": answer.lead, "cautions": list(answer.cautions)}
         click.echo(json.dumps(value, indent=2, ensure_ascii=False))
 
 

@@ -14,6 +14,7 @@ from pathlib import Path
 import numpy as np
 
 from fabric_fl.analyses.flow import OwnFlow
+from fabric_fl.analyses.studies import analysis_of
 from fabric_fl.analyses.study import Study
 from fabric_fl.analyses.trees import Trees
 from fabric_fl.data import Table, TableError
@@ -78,6 +79,7 @@ def own_part(task: TrainingTask, table: OwnTable, private: Path, studies: Studie
     Raises:
         DataError: The table does not fit, or has changed since the study began (FL-DATA-CHANGED), or would differ from
             an earlier study in a few patients (FL-DATA-EARLIER).
+        TableError: A question about the table has no answer, or one that rules the table out.
         SamePatientsError: The data manager has to say whether the table holds patients of another population.
     """
     study, studies = study_of(task), studies or Studies(private)
@@ -104,6 +106,8 @@ def own_part(task: TrainingTask, table: OwnTable, private: Path, studies: Studie
             whole, waits = _as_before(whole, studies)
             available = whole
             told += [waits] if waits else []
+        if analysis := analysis_of(task.kind, task.architecture, study.terms):
+            told += analysis.check_table(whole, {} if table.reading is None else table.reading.answers)
         whole, choice = _chosen(task, whole, study, columns, studies)
     study = study.at_home(whole, chance_of(own_key(private)))
     records = study.usable(whole)

@@ -24,7 +24,7 @@ from fabric_fl.ledger.names import capitalised, in_words, listed
 from fabric_fl.models import CommittedModels
 from fabric_fl.pages.figures import Figure, figures
 from fabric_fl.pages.rendering import environment
-from fabric_fl.pages.tables import Table, findings, people, typeset
+from fabric_fl.pages.tables import Table, compared, findings, people, typeset
 from fabric_fl.question import BENEFIT
 from fl_chaincode.records import Head, Model, Reveal, Task
 
@@ -100,8 +100,8 @@ def paper_of(ledger: FLLedger, name: str, models: Callable[[Task], CommittedMode
         for other, place in studies.beside(task)
         if (more := _report(ledger, other, models)) is not None and more.records
     ]
-    tables = [*people(report), *(_baseline(table, plan) for *_, table, place in beside if place < 0), own]
-    tables += [table for *_, table, place in beside if place > 0]
+    tables = [*people(report), *(_baseline(table, plan) for *_, table, place in beside if place < 0)]
+    tables += [*compared(described.analysis, report), own, *(table for *_, table, place in beside if place > 0)]
     tables.append(Table("variables", "What each column means", ("", "values"), list(variables(terms))))
     drawn = [picture for each in (report, *(more for _, more, *_ in beside)) for picture in figures(each, target)]
     methods = [*described.methods(f"Table {len(tables)}")]

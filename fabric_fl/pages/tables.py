@@ -7,7 +7,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from fabric_fl.analyses.analysis import Analysis
 from fabric_fl.analyses.flow import ROUNDING
+from fabric_fl.analyses.kinds.comparing import Comparing
+from fabric_fl.analyses.kinds.sentences import p_text, who, with_level
 from fabric_fl.analyses.report import Report, measured, p_value
 from fabric_fl.analyses.report import ratio as short
 from fabric_fl.data.spoken import spoken
@@ -71,8 +74,28 @@ def people(report: Report) -> Iterator[Table]:
         yield Table("people", "Those who took part", header, report.people, (note,))
 
 
+def compared(analysis: Analysis, report: Report) -> Iterator[Table]:
+    """Yield the risks or means of the groups in question, with their difference: overall, and in each subgroup."""
+    numbers = report.findings
+    if not isinstance(analysis, Comparing) or numbers is None or numbers.comparison is None or not numbers.about:
+        return
+    measure, schema, subgroups = analysis.measure, analysis.terms.schema, numbers.subgroups
+    comparisons, notes = {"all": numbers.comparison}, []
+    if subgroups is not None and subgroups.interaction_p is not None:
+        comparisons |= {with_level(schema.column(subgroups.column), level): it for level, it in subgroups.comparisons}
+        notes.append(f"Planned interaction with {spoken(subgroups.column)}: {p_text(subgroups.interaction_p)}.")
+    scale, rows = measure.scale(*comparisons.values(), difference=numbers.comparison.difference), []
+    for name, comparison in comparisons.items():
+        apart = comparison.difference
+        difference = f"{scale.gap(comparison)} ({scale.span(apart)})" if apart and apart.low is not None else _NOTHING
+        rows.append((name, *(scale.value(group.estimate.value) for group in comparison.groups), difference))
+    groups = (who(schema.column(numbers.about), group) for group in numbers.comparison.groups)
+    caption = capitalised(measure.subject(numbers.comparison))
+    yield Table("groups", caption, ("", *groups, "difference (95% interval)"), rows, notes)
+
+
 def findings(report: Report, target: str, *, name: str) -> Table:
-    """Return what a study has found: of a regression the crude values beside the adjusted ones.
+    """Return what a study has found: for a regression, each estimate without and with the other columns.
 
     Args:
         report: Of the study.
@@ -93,7 +116,8 @@ def findings(report: Report, target: str, *, name: str) -> Table:
             ps = [p_value(record[of]) for of in ("crude_p", "p", "organisations_p")]
             rows.append(((record["label"], crude, ps[0], adjusted, *ps[1:]), record["why"] or ""))
     lines, reasons = _without_reasons(rows)
-    header = ("", f"crude {effect} (95 % interval)", "p", f"adjusted {effect} (95 % interval)", "p")
+    alone = f"{effect} adjusted for the organisation only (95% interval)"
+    header = ("", alone, "p", f"{effect} also adjusted for the other columns (95% interval)", "p")
     caption = f"{capitalised(effect)}s of {spoken(target)}: {report.title.partition(': ')[2].partition('. ')[0]}"
     last = "p, between organisations"
     return Table(name, caption, (*header, last), lines, (*reasons, *report.notes), report.records)

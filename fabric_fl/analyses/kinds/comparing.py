@@ -240,11 +240,10 @@ class Comparing(Analysis):
             yield design_question(COMPETING_EVENTS, text, "the result says that its risks are too high", "nothing can")
 
     def table_questions(self, table: Table) -> Iterator[Question]:
-        must_answer = bool(self.plan.design or self.plan.population)  # tasks of earlier versions have neither
         if self.is_timed:
-            yield from several_rows(table, must_answer=must_answer)
+            yield from several_rows(table, must_answer=table.has_periods and bool(self.plan.design))
         if self.is_risk:
-            yield from no_outcome(table, self.terms, self._not_randomised, must_answer=must_answer)
+            yield from no_outcome(table, self.terms, self._not_randomised)
 
     def check_design(self) -> None:
         if self._first_day and self.plan.design.get(FIRST_DAY) is False:

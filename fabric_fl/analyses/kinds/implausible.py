@@ -29,7 +29,7 @@ def several_rows(table: Table, *, must_answer: bool) -> Iterator[Question]:
         yield Question.of(SEVERAL_ROWS, text, assumed="" if must_answer else "parallel")
 
 
-def no_outcome(table: Table, terms: Terms, columns: Sequence[str], *, must_answer: bool) -> Iterator[Question]:
+def no_outcome(table: Table, terms: Terms, columns: Sequence[str]) -> Iterator[Question]:
     """Yield questions about a yes-or-no outcome that never occurs: in the whole table, or in one category."""
     target = terms.schema.target
     name, known, occurred = spoken(target), table.given(target), table.values[target] == 1
@@ -40,8 +40,7 @@ def no_outcome(table: Table, terms: Terms, columns: Sequence[str], *, must_answe
         if people >= _MANY if not risk else risk < 1 and people * math.log1p(-risk) < math.log(_UNLIKELY):
             others = f", but in {Scale.of_risks([risk]).value(risk)} elsewhere" if risk else ""
             text = f"{capitalised(name)} occurred in none of your {people:,} people{others}. Was it recorded?"
-            # A question that arises only from the others' counts must not stop an analysis that has begun.
-            yield Question.of(f"{target}:{RECORDED}", text, assumed="" if must_answer and people >= _MANY else "yes")
+            yield Question.of(f"{target}:{RECORDED}", text, assumed="yes")
         return
     for column in map(terms.schema.column, columns):
         for value, level in enumerate(column.answers):
@@ -49,7 +48,7 @@ def no_outcome(table: Table, terms: Terms, columns: Sequence[str], *, must_answe
             if members.sum() * outcomes >= _EXPECTED * people and not (members & occurred).any():
                 whom = f"your {int(members.sum()):,} people {with_level(column, level)}"
                 text = f"{capitalised(name)} occurred in none of {whom}. Is it possible in them?"
-                yield Question.of(f"{column.name}:{POSSIBLE}", text, assumed="" if must_answer else "yes")
+                yield Question.of(f"{column.name}:{POSSIBLE}", text, assumed="yes")
                 break
 
 

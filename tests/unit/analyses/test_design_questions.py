@@ -1,5 +1,7 @@
 """What analysts and data managers are asked before anything is sent, and what their answers rule out."""
 
+from dataclasses import replace
+
 import numpy as np
 import pandas as pd
 import pytest
@@ -101,22 +103,25 @@ def cox(table, *, design, counts=None):
         ),
     ],
 )
-def test_a_data_manager_must_answer_a_new_question_and_is_only_warned_by_an_earlier_one(
-    table, key, text, accepted, rejected
-):
+def test_a_data_manager_is_warned_until_an_answer_accepts_or_rejects_the_table(table, key, text, accepted, rejected):
     table = table()
     analysis = cox(table, design=True)
 
-    with pytest.raises(OpenQuestionError) as asked:
-        analysis.check_table(table, {})
+    (warning,) = analysis.check_table(table, {})
     with pytest.raises(TableError) as refused:
         analysis.check_table(table, {key: rejected})
 
-    assert (asked.value.question.key, asked.value.question.text) == (key, text)
+    assert warning.startswith(f"{text} Answer with --answer {key}=")
     assert refused.value.code == "FL-DATA-DESIGN"
     assert analysis.check_table(table, {key: accepted}) == []
-    (warning,) = cox(table, design=False).check_table(table, {})
-    assert warning.startswith(f"{text} Answer with --answer {key}=")
+
+
+def test_rows_that_look_like_periods_need_an_answer_unless_the_task_is_of_an_earlier_version():
+    table = replace(patients(lambda frame: frame.days % 3 == 0, "group: {name: patient}\n"), has_periods=True)
+
+    with pytest.raises(OpenQuestionError, match="Are these successive periods"):
+        cox(table, design=True).check_table(table, {})
+    assert len(cox(table, design=False).check_table(table, {})) == 1
 
 
 def test_no_outcome_is_asked_about_only_if_chance_does_not_explain_it():

@@ -43,7 +43,7 @@ def test_a_reader_of_the_ledger_writes_all_that_a_journal_asks_for(release, tmp_
         *("figure-1.svg", "figure-2.svg"),
     }
     assert re.search(r">prio</th>\s*<td[^>]*>1\.\d+ \(1\.\d+ to 1\.\d+\)</td>", page)
-    assert re.search(r">records of 3 organisations</th>\s*<td[^>]*>432</td>", page)
+    assert re.search(r">analysed</th>\s*<td[^>]*>432</td>", page)
     assert "Logistic regression with a separate intercept for each organisation related arrest to fin, age" in page
     assert "organisations recomputed each round (model SHA-256 " in page
     assert "Nothing proves that each organisation sent what its records give." in page

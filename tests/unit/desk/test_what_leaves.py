@@ -2,24 +2,36 @@
 
 import json
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from dataclasses import replace
 
 import numpy as np
 import pandas as pd
 import pytest
-from crossed_task import NAMES, Four
+from crossed_task import NAMES, Four, people, write_files
 from organisations import ORGANISATIONS
+from organisations import patients as examples
+from plants import Fleet, Plant
+from studies import committed
 from studytask import Study
 
 from fabric_fl.blobs import BlobReader
+from fabric_fl.cli.dataset import trainer_for
 from fabric_fl.coordinator import counted, create_task, read_task_file
-from fabric_fl.data import Terms
+from fabric_fl.data import ReadingOptions, Terms
 from fabric_fl.desk.asking import Part, ask, examine
 from fabric_fl.desk.folder import Desk
 from fabric_fl.explain.crossed import ANY_TWO
 from fabric_fl.explain.departed import departed
 from fabric_fl.explain.reading import who_reads
+from fabric_fl.learning import LogTrainer, TrainingTask
+from fabric_fl.learning.ownpart import own_part
+from fabric_fl.learning.studies import numbers_of
+from fabric_fl.learning.tables import OwnTable
+from fabric_fl.models import CommittedModels
 from fabric_fl.pages.preview import Preview
 from fabric_fl.question import Question
+from fl_chaincode.records import Masking
 from hlf.profile import ParticipantFile
 
 ME = "Org2MSP"
@@ -119,6 +131,90 @@ def test_what_leaves_is_what_was_approved(tmp_path, worker, kind):
 
     pages = [request.statement for request in requests]
     compare(kind, pages, ledgers[ME], study.consortium.chain, study.consortium.folder / ME / "store")
+    if is_covered:
+        assert "how many are excluded for each reason" in " ".join(pages[0].leaves)
+        for analysis in filter(None, (task, Question(ledgers[ME], "release").curves)):
+            require_totals_of_approved_tables(ledgers[ME], reader, analysis, parts.values())
+
+
+def require_totals_of_approved_tables(ledger, reader, task, parts):
+    """Compute every round's totals again from the approved files: the committed models hold these, and no more."""
+    training, models = TrainingTask.from_spec(task), CommittedModels(ledger, reader, task)
+    own = [own_part(training, OwnTable(part.data, part.holdout), part.settings.private) for part in parts]
+    study, before = own[0].study, None
+    opened = study.written if task.model.kind == "trees" else study.parts_of
+    for number in range(1, ledger.latest_model(task.id).j + 1):
+        expected = committed([each.study for each in own], [each.records for each in own], before)
+        before = numbers_of(models.read(number))
+        assert opened(before)[1].tolist() == opened(expected)[1].tolist()
+        assert study.follows(None if number == 1 else numbers_of(models.read(number - 1)), before)
+        assert study.flow(before, 0) == study.flow(expected, 0)
+    print(f"{task.id}: {study.count} totals in each of {number} rounds are those of the approved tables")
+
+
+@pytest.mark.parametrize("kind", ["arrays", "devices"])
+def test_what_leaves_of_data_without_columns(tmp_path, consortium, kind):
+    consortium.create_task(k=3, min_updates=3, rounds=1, patience_s=60)
+    ledger, everyone = consortium.ledgers[ME], [consortium.participant(msp_id) for msp_id in ORGANISATIONS]
+    file = tmp_path / "examples.npz" if kind == "arrays" else None
+    with ExitStack() as running:
+        if file:
+            np.savez(file, **dict(zip(("x", "y", "x_holdout", "y_holdout"), (*examples(1), *examples(2)), strict=True)))
+            trainer = trainer_for("numpy-mlp", file, None, ReadingOptions())
+        else:
+            plant = running.enter_context(closing(Plant(tmp_path / "plant", 3)))
+            for seed, name in enumerate(plant.names):
+                np.savez(plant.folder / f"{name}.npz", **dict(zip("xy", examples(seed), strict=True)))
+            trainer = plant.start()
+            running.enter_context(Fleet([plant.machine(name) for name in plant.names]))
+        page = ask(Desk(tmp_path), ledger, consortium.task, part_of(ME, tmp_path / "private", file), "Max").statement
+        everyone[1]._member.use(trainer)
+        consortium.run(everyone)
+
+    compare(kind, [page], ledger, consortium.chain, consortium.folder / ME / "store")
+    assert "That you take part, and with how many records." in page.known
+
+
+def test_what_leaves_of_a_log_of_decisions(tmp_path, consortium):
+    policy = "policy: {actions: [stay, go], state: [first, second], discount: 0.5}"
+    (tmp_path / "task.yaml").write_text(f"id: rule\ntrainers: [{ME}]\n{policy}\nrounds: 1\n")
+    state, log = np.eye(2)[np.arange(80) % 2], tmp_path / "log.npz"
+    np.savez(log, state=state, action=np.arange(80) // 40, reward=state[:, 0], next_state=state[::-1])
+    consortium.create_task()
+    ledger, store, pages = consortium.ledgers[ME], consortium.stores[ME], []
+    draft = read_task_file(tmp_path / "task.yaml")
+    part = replace(part_of(ME, tmp_path / "private", log), is_log=True)
+
+    with consortium.participant(ME) as me:
+        me._member.use(LogTrainer(log))
+        for _ in ("counts", "training"):
+            if ready := counted(ledger, store, BlobReader(store, {}), draft):
+                create_task(ledger, store, ME, ready)
+            pages.append(ask(Desk(tmp_path), ledger, "rule", part, "Max").statement)
+            me.run(Question(ledger, "rule").current.id)
+
+    compare("log of decisions", pages, ledger, consortium.chain, consortium.folder / ME / "store")
+
+
+@pytest.mark.parametrize("organisations", [tuple(NAMES)])
+def test_four_commands_say_what_two_others_can_read_before_anyone_joins(call, chain, tmp_path):
+    ledger, table = chain.client(ME), tmp_path / f"{NAMES[ME]}.csv"
+    ledger.init_consortium()
+    for msp_id, name in NAMES.items():
+        chain.client(msp_id).register(name)
+    write_files(tmp_path, people(1100), 1100)
+    settings = tmp_path / "org2" / "participant.json"
+    settings.write_text(json.dumps(json.loads(settings.read_text()) | {"approval": "needed"}))  # so that `run` ends
+
+    created = call("task", "create", tmp_path / "task.yaml")
+    asked = call("approval", "ask", "joint", "--data", table, organisation=2)
+    call("data", "preview", table, "--task", "joint", "--out", tmp_path / "preview.html", organisation=2)
+    run = call("participant", "run", "joint", "--data", table, organisation=2)
+
+    assert "FL-APPROVAL-MISSING" in run.stderr
+    for text in (created.output, asked.output, (tmp_path / "preview.html").read_text(), run.output):
+        assert ANY_TWO in " ".join(text.split())
+    assert not list(ledger.records(Masking))
 
 
 def test_a_linked_analysis_says_everywhere_what_two_others_can_read(tmp_path, worker):

@@ -15,7 +15,7 @@ from plants import Fleet, Plant
 from studies import committed
 from studytask import Study
 
-from fabric_fl.blobs import BlobReader
+from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.cli.dataset import trainer_for
 from fabric_fl.coordinator import counted, create_task, read_task_file
 from fabric_fl.data import ReadingOptions, Terms
@@ -197,7 +197,7 @@ def test_what_leaves_of_a_log_of_decisions(tmp_path, consortium):
 
 
 @pytest.mark.parametrize("organisations", [tuple(NAMES)])
-def test_four_commands_say_what_two_others_can_read_before_anyone_joins(call, chain, tmp_path):
+def test_four_commands_say_what_two_others_can_read_before_anyone_joins(call, chain, tmp_path, monkeypatch):
     ledger, table = chain.client(ME), tmp_path / f"{NAMES[ME]}.csv"
     ledger.init_consortium()
     for msp_id, name in NAMES.items():
@@ -205,6 +205,10 @@ def test_four_commands_say_what_two_others_can_read_before_anyone_joins(call, ch
     write_files(tmp_path, people(1100), 1100)
     settings = tmp_path / "org2" / "participant.json"
     settings.write_text(json.dumps(json.loads(settings.read_text()) | {"approval": "needed"}))  # so that `run` ends
+
+    opened = {"msp_id": ME, "ledger": ledger, "private": tmp_path / "org2" / "private", "others": {}}
+    opened |= {"store": BlobStore(tmp_path / "org2" / "blobs")}
+    monkeypatch.setattr("fabric_fl.participant.open_organisation", lambda *_: opened)  # the ledger in memory
 
     created = call("task", "create", tmp_path / "task.yaml")
     asked = call("approval", "ask", "joint", "--data", table, organisation=2)

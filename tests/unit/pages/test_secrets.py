@@ -13,10 +13,12 @@ from click.testing import CliRunner
 from contract.contract_scenario import ORG1
 from scenes import consortium
 from served_pages import ATTRIBUTES, ServedPages
+from unit.pages.test_routes_and_roles import APART, QUESTION, TABLES
 from visitors import Visitor
 
 from fabric_fl.cli.coordinator import login
 from fabric_fl.data import reading
+from fabric_fl.desk import apart as apart_module
 from fabric_fl.desk.apart import apart
 from fabric_fl.desk.folder import Desk
 from hlf.devnet.identity import Organization
@@ -127,3 +129,40 @@ def test_the_web_server_itself_reads_no_table(pages, monkeypatch):
     assert pages.taking.approvals.asked("stroke").hands == (pages.people.person(owner.session).actor,)
     assert owner.send("/data/declare", table=owner.add(TABLE), purpose="stroke").status == 303
     assert owner.send("/tasks/heart/check/file", file=owner.add(TABLE)).status == 303
+
+
+@pytest.mark.parametrize("role", ["owner", "colleague"])
+def test_each_route_in_the_table_of_routes_keeps_to_its_row(pages, monkeypatch, role):
+    """Called with another person's table in every field, or with one's own: none reads or deletes what it must not."""
+    for name in ("sheet_layouts", "text_layouts"):
+        monkeypatch.setattr(reading, name, lambda *_, **__: read_here.append(route))
+    started, wait, read_here, route = [], apart_module._await, [], ""
+    monkeypatch.setattr(apart_module, "_await", lambda *work: started.append((route, work)) or wait(*work))
+    doctor, carol = (Visitor(pages).come_in(name, "asker", "data manager", "approver") for name in ("Doc", "Carol"))
+    private = doctor.add(TABLE.replace("diabetes", "unsent"), "private.csv")
+    draft = doctor.send("/ask", file=private).headers["Location"].rpartition("/")[2]
+    take_part(carol)
+    carol.send("/tasks/heart/check/file", file=carol.add(TABLE))
+    who = doctor if role == "owner" else carol
+
+    for route, (whose, where) in sorted(TABLES.items(), key=lambda row: row[0].endswith(("/end", "delete"))):
+        method, path = route.split()
+        path = path.format(task="heart" if "/check" in path else "stroke", draft=draft)
+        has_body = method == "PUT" or path == "/tasks/new/columns"  # The table itself is sent, not an ID.
+        if has_body:
+            token = {"X_Form_Token": pages.people.form_token(who.session), **who.headers()}
+            answer = pages.ask(method, f"{path}?name=t.csv&target=died", TABLE.replace(CELL, "40"), **token)
+        elif method == "GET":
+            answer = who.get(f"{path}?file={private}")
+        else:
+            answer = who.send(path, file=private, table=private, purpose="stroke", why="No.")
+        assert answer.status < 500, route
+        assert where == APART or route not in dict(started), route
+        if role == "colleague":
+            assert "unsent" not in answer.text, route
+            assert answer.status == 403 or whose == QUESTION or has_body, route
+
+    assert read_here == []
+    if role == "colleague":
+        assert not [route for route, work in started if route and private in repr(work)]
+        assert doctor.get(f"/ask/{draft}").status == 200  # Its table is still there.

@@ -249,6 +249,9 @@ def _leaves(task: Task, member: str, leaving: Leaving | None) -> Iterator[str]:
         when = "Already sent" if leaving.sent_before else "Once"
         first = leaving.schema.columns[0].name
         yield f"{when}: counts, such as how many of your records have a value in {first}. {told}."
+    elif task.model.kind == COUNTS:  # of a log, or of the organisation's machines
+        first = Terms.from_text(task.data or "").schema.columns[0].name
+        yield f"Once: counts, such as how many of your records have a value in {first}."
     if task.model.kind == COUNTS and _is_study(task):
         yield f"After that, in each round until the result is available: {_totals(task)}."
     elif task.model.kind == COUNTS:

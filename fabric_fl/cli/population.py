@@ -39,7 +39,8 @@ def chosen_population(
         if known:
             _say(f"Earlier questions were about: {'; '.join(each.name for each in known)}.")
         also = " If some are in an earlier question, give its name" if known else " Give a name such as Heart failure"
-        name = click.prompt(f"Who are these patients?{also}", default=proposed and proposed.name, err=True)
+        default = None if proposed is None else proposed.name
+        name = click.prompt(f"Who are these patients?{also}", default=default, err=True)
     if name is not None and name.strip():
         population = _named(name, known)
         if known and population not in known:

@@ -266,6 +266,7 @@ def _leaves(task: Task, member: str, leaving: Leaving | None) -> Iterator[str]:
             "With these totals: exactly how many people are analysed, and rounded, how many are excluded for each "
             "reason and how many of those had the outcome."
         )
+        yield "Depending on the question, also: risks or survival curves by group, and how well the model predicts."
     holds_out = (task.model.kind != COUNTS or _is_study(task)) and kind_of(planned_kind(task)).holds_out
     if holds_out and task.masking is not None and leaving is not None and leaving.held_out:
         yield "After the last model: its errors on your held-out records, and those of your own model."

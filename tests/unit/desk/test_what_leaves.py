@@ -39,13 +39,14 @@ SCHEMA = """
 columns:
 - {name: age, kind: number, low: 0, high: 120}
 - {name: days, kind: number, unit: days, low: 0, high: 2000}
+- {name: treated, kind: yes-no}
 - {name: ill, kind: yes-no}
 target: ill
 """
 PLAN = "\nplan: {question: 'Who is ill?'%s}"
 KINDS = {
-    "regression": "{kind: logistic}" + PLAN % "",
-    "survival": "{kind: cox, time: days}" + PLAN % ", curves: {time: days}",
+    "regression": "{kind: logistic}" + PLAN % ", about: treated",
+    "survival": "{kind: cox, time: days}" + PLAN % ", about: treated, curves: {time: days, by: treated}",
     "summary": "{kind: summary}" + PLAN % "",
     "trees": "{kind: trees, trees: 1, depth: 1}" + PLAN % "",
     "plain training": "{kind: numpy-mlp, hidden: 0}\nrounds: 1",
@@ -65,7 +66,7 @@ def patients():
     random = np.random.default_rng(4)
     age = random.integers(30, 90, 450)
     ill = np.where(random.random(450) < age / 120, "yes", "no")
-    return pd.DataFrame({"age": age, "days": random.integers(1, 1500, 450), "ill": ill})
+    return pd.DataFrame({"age": age, "days": random.integers(1, 1500, 450), "treated": age % 2, "ill": ill})
 
 
 def part_of(msp_id, private, table, holdout=None):
@@ -132,7 +133,8 @@ def test_what_leaves_is_what_was_approved(tmp_path, worker, kind):
     pages = [request.statement for request in requests]
     compare(kind, pages, ledgers[ME], study.consortium.chain, study.consortium.folder / ME / "store")
     if is_covered:
-        assert "how many are excluded for each reason" in " ".join(pages[0].leaves)
+        for words in ("how many are excluded for each reason", "risks or survival curves by group"):
+            assert words in " ".join(pages[0].leaves)
         for analysis in filter(None, (task, Question(ledgers[ME], "release").curves)):
             require_totals_of_approved_tables(ledgers[ME], reader, analysis, parts.values())
 

@@ -60,7 +60,7 @@ def results(task: str, number: int | None, form: str, decimal: str, profile: Pat
         raise FabricFLError(
             report.title,
             code="FL-STUDY-OPEN",
-            remedy="There is a table as soon as it has settled: `fabric-fl results TASK`.",
+            remedy="There is a table as soon as the fit has converged: `fabric-fl results TASK`.",
         )
     if form == "table":
         click.echo("\n".join(printed(report)))

@@ -114,7 +114,11 @@ def findings(report: Report, target: str, *, name: str) -> Table:
             value = "coefficient" if record["ratio"] is None else "ratio"
             adjusted = record["answers"] or _interval(record, value, "low", "high")
             ps = [p_value(record[of]) for of in ("crude_p", "p", "organisations_p")]
-            rows.append(((record["label"], crude, ps[0], adjusted, *ps[1:]), record["why"] or ""))
+            cells = (crude, ps[0], adjusted, *ps[1:])
+            withheld = record.get("withheld")  # such as a hazard ratio that changes over time
+            rows.append(
+                ((record["label"], *("" if withheld else cell for cell in cells)), record["why"] or withheld or "")
+            )
     lines, reasons = _without_reasons(rows)
     alone = f"{effect} adjusted for the organisation only (95% interval)"
     header = ("", alone, "p", f"{effect} also adjusted for the other columns (95% interval)", "p")

@@ -1,6 +1,7 @@
 """A task from the form to the audit file, in a real browser and on a running network."""
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -182,14 +183,12 @@ def test_a_doctor_asks_others_take_part_and_the_answer_stands_there(network, par
         ]
         try:
             page.goto(f"{served}/tasks/new-therapy-relapse-or-death")
-            rarer = 100 * (1 - hazard_ratio(wards))
-            page.get_by_role("heading", name=f"New therapy makes relapse or death {rarer:.0f} % rarer.").wait_for(
-                timeout=300_000
-            )
+            result = re.compile(r"relapse or death.* with new therapy", re.IGNORECASE)
+            page.get_by_role("heading", name=result, level=1).wait_for(timeout=300_000)
             assert [process.wait(120) for process in running] == [0, 0]  # when the curves are drawn, too
             page.reload()
-            page.get_by_text("of 100 with new therapy and").wait_for()
-            page.get_by_text("had no relapse or death.").wait_for()
+            page.get_by_text("in 100 with new therapy").first.wait_for()
+            assert f"Hazard ratio {hazard_ratio(wards):.2f} (95% interval" in page.content()
         finally:
             for process in running:
                 process.kill()

@@ -13,10 +13,10 @@ from fabric_fl.cli.livelines import LiveLines
 from fabric_fl.cli.output import Output, with_decimals, with_output
 from fabric_fl.cli.session import open_session, with_profile
 from fabric_fl.ledger.names import joined, named, organisations
-from fl_chaincode.records import ABORTED, COMMITTED, OPEN, SEALED, WAITING, Task
 
 if TYPE_CHECKING:
     from fabric_fl.coordinator import RoundProgress
+    from fl_chaincode.records import Task
 
 _COLUMNS = ("ROUND", "MODEL", "STATUS", "SELECTED", "SUBMITTED", "REVEALED", "QUORUM", "DIGEST", "METRICS")
 
@@ -94,6 +94,8 @@ def _row(progress: RoundProgress) -> tuple[object, ...]:
 
 def _short(progress: RoundProgress) -> str:
     """Return what there is to say of a round in one line of a terminal."""
+    from fl_chaincode.records import ABORTED, COMMITTED, OPEN, SEALED, WAITING
+
     if progress.status == COMMITTED:
         measured = (
             f"{name} {metric_text(name, value) if value >= CAP else f'{value / 1e6:.3g}'}"
@@ -126,6 +128,8 @@ def _sentence(progress: RoundProgress) -> str:
 
 def _details(progress: RoundProgress) -> Iterator[str]:
     """Yield what matters of a round in its present state."""
+    from fl_chaincode.records import OPEN, WAITING
+
     if progress.status == WAITING:
         yield progress.awaits or "not all trainers have joined"
         return

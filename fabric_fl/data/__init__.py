@@ -1,15 +1,20 @@
 """From a person's table to the terms that a task's participants have agreed on.
 
-Importing this loads neither TensorFlow nor pandas.
+Each name is loaded when it is first used, and none loads TensorFlow or pandas.
 """
 
-from fabric_fl.data.errors import SchemaError, TableError
-from fabric_fl.data.options import ReadingOptions
-from fabric_fl.data.reading import Examination, examine, read_table
-from fabric_fl.data.schema import Schema
-from fabric_fl.data.schemafile import read_schema
-from fabric_fl.data.table import Table
-from fabric_fl.data.terms import Terms
+from typing import TYPE_CHECKING
+
+from fabric_fl._lazy import loader
+
+if TYPE_CHECKING:
+    from fabric_fl.data.errors import SchemaError, TableError
+    from fabric_fl.data.options import ReadingOptions
+    from fabric_fl.data.reading import Examination, examine, read_table
+    from fabric_fl.data.schema import Schema
+    from fabric_fl.data.schemafile import read_schema
+    from fabric_fl.data.table import Table
+    from fabric_fl.data.terms import Terms
 
 __all__ = [
     "Examination",
@@ -23,3 +28,16 @@ __all__ = [
     "read_schema",
     "read_table",
 ]
+
+__getattr__ = loader(
+    __name__,
+    {
+        **dict.fromkeys(("SchemaError", "TableError"), "errors"),
+        "ReadingOptions": "options",
+        **dict.fromkeys(("Examination", "examine", "read_table"), "reading"),
+        "Schema": "schema",
+        "read_schema": "schemafile",
+        "Table": "table",
+        "Terms": "terms",
+    },
+)

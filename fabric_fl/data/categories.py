@@ -8,6 +8,7 @@ from datetime import date, time, timedelta
 import numpy as np
 
 from fabric_fl.data.block import Block, Integers, smallest_type
+from fabric_fl.data.layout import TypedCells
 from fabric_fl.data.schema import Category, Column, YesNo
 from fabric_fl.data.units import Quantity
 from fabric_fl.data.words import ERRORS, NO, YES, folded, with_ascii_digits, without_zeros, word_of
@@ -44,6 +45,9 @@ class WordCells:
 
     def glance(self, cells: Sequence[object]) -> Integers:
         """Look up what the cells stand for, while they are in the processor's cache."""
+        if isinstance(cells, TypedCells):
+            words, places = cells.words()
+            return self.glance(words)[places]
         return np.fromiter(map(self._known.__getitem__, cells), self._type, len(cells))
 
     def read(self, seen: Sequence[Integers]) -> Block:

@@ -16,7 +16,7 @@ from fabric_fl.data.dates import ORDERS, YEAR_FIRST, DateCells
 from fabric_fl.data.errors import Problem
 from fabric_fl.data.groups import ROUNDED, GroupCells
 from fabric_fl.data.header import SINCE, UNTIL, VALUE, Place
-from fabric_fl.data.layout import Columns, Row, Stretch
+from fabric_fl.data.layout import Columns, Row, Stretch, TypedCells
 from fabric_fl.data.numbers import MARKS, POINT, Glance, NumberCells
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.parts import Parts, new_parts
@@ -60,7 +60,7 @@ class Strand:
     def add(self, block: Block, rows: npt.NDArray[np.int64], cells: Sequence[object]) -> None:
         self.parts.add(block.values)
         if self.different is not None:
-            self.different.update(cells)
+            self.different.update(cells.words()[0] if isinstance(cells, TypedCells) else cells)
         self.given += len(block.values) - (0 if block.absent is None else int(np.count_nonzero(block.absent)))
         if block.misfits is not None:
             places = np.flatnonzero(block.misfits)

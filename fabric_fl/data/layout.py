@@ -5,13 +5,19 @@ A program's table is a DataFrame, or a database cursor after its query. Rows are
 
 from __future__ import annotations
 
+from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import chain
-from typing import Any
+from typing import TYPE_CHECKING, Any, Protocol, TextIO
 
 from fl_device.textfile import OR_WINDOWS
+
+if TYPE_CHECKING:
+    import numpy as np
+    import numpy.typing as npt
 
 Row = Sequence[object]
 Columns = Sequence[Sequence[object]]
@@ -34,6 +40,23 @@ class Skipped(list[object]):
         self.kind = kind
 
 
+class Text(Protocol):
+    """A text file with a separator, which can be read from any row on."""
+
+    @property
+    def separator(self) -> str: ...
+
+    @property
+    def size(self) -> int:
+        """Bytes of the file."""
+
+    def opened(self, skipped: int) -> AbstractContextManager[TextIO]:
+        """Open the file, and read past so many rows."""
+
+    def rows(self, position: int, number: int) -> Iterator[Row]:
+        """Yield the rows from a position that `tell` has returned, before which there are `number` rows."""
+
+
 @dataclass(frozen=True)
 class Layout:
     """Rows that can be read from the start; those of a cursor only once.
@@ -51,6 +74,7 @@ class Layout:
         hidden_rows: Numbers of the rows that a spreadsheet hides, and that are read all the same.
         hidden_columns: Positions of the cells in a row that a spreadsheet hides.
         merged: By position, the numbers of the rows whose cell continues a merged cell above it.
+        text: The file, if it is a text with one separator between cells.
     """
 
     name: str
@@ -65,6 +89,7 @@ class Layout:
     hidden_rows: Sequence[int] = field(default=(), repr=False)
     hidden_columns: frozenset[int] = frozenset()
     merged: Mapping[int, Sequence[range]] = field(default_factory=dict, repr=False)
+    text: Text | None = None
 
     @property
     def has_commas(self) -> bool:
@@ -164,6 +189,26 @@ class _Cells(Sequence[object]):
 
     def __getitem__(self, index: Any) -> Any:
         return self._whole[index]
+
+
+class TypedCells(Sequence[object]):
+    """Cells of text in one column, which answer common questions without a Python step for each cell."""
+
+    @abstractmethod
+    def numbers(self, mark: str) -> npt.NDArray[np.float64]:
+        """Return the plain numbers with this decimal mark, and something not finite for every other cell."""
+
+    @abstractmethod
+    def has_mark(self) -> bool:
+        """Return whether a cell contains a point or a comma."""
+
+    @abstractmethod
+    def words(self, among: npt.NDArray[np.bool_] | None = None) -> tuple[list[str], npt.NDArray[np.intp]]:
+        """Return the different texts of all cells or of some, and the index of each cell's text."""
+
+    @abstractmethod
+    def are_in(self, texts: Sequence[object]) -> npt.NDArray[np.bool_]:
+        """Return which cells are one of these texts."""
 
 
 class Stretch:

@@ -17,6 +17,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.data.block import Block, Integers, Mask, smallest_type
+from fabric_fl.data.layout import TypedCells
 from fabric_fl.data.question import CLOCK, FLAGS, PERCENT, Question
 from fabric_fl.data.schema import Number
 from fabric_fl.data.units import SECONDS, Conversion, Quantity, conversions, find_unit, unit_key
@@ -31,6 +32,7 @@ _MEMORY = 20_000  # cells whose reading is remembered
 _LONGEST = 100  # characters of a number
 _NOISE = 1e-6  # steps by which floating point may move a value
 _NOTHING = -(1 << 99)  # what a cell without a value is read as; no number is that low
+_HUGE = Fraction(1 << 98)  # stands for any larger number, such as 1e400, which floating point cannot hold
 
 
 def _form(mark: str, other: str) -> re.Pattern[str]:
@@ -124,6 +126,8 @@ class NumberCells:
 
     def glance(self, cells: Sequence[object]) -> Glance:
         """Read plain numbers with a decimal point: quickly, while the cells are in the processor's cache."""
+        if isinstance(cells, TypedCells):
+            return Glance(self._plain_of_typed(cells, POINT), cells.has_mark())
         try:
             text = "".join(cells)  # type: ignore[arg-type]
         except TypeError:  # a workbook's
@@ -199,7 +203,9 @@ class NumberCells:
     def read(self, cells: Sequence[object], mark: str, seen: Glance) -> Block:
         """Read them, with this decimal mark."""
         numbers = seen.numbers
-        if seen.marked and mark == COMMA:
+        if seen.marked and mark == COMMA and isinstance(cells, TypedCells):
+            numbers = self._plain_of_typed(cells, mark)
+        elif seen.marked and mark == COMMA:
             numbers = self._plain(cells, mark) if set(map(type, cells)) == {str} else None  # type: ignore[arg-type]
         block = self._each(cells, mark) if numbers is None else self._scaled(numbers, cells, mark)
         unclear = self._unclear(cells, mark) if seen.marked and mark not in self.proven else None
@@ -309,6 +315,20 @@ class NumberCells:
                 continue
         return None
 
+    def _plain_of_typed(self, cells: TypedCells, mark: str) -> Floats | None:
+        """Return what `_plain` does, which then only reads the different cells that are not converted yet."""
+        numbers = cells.numbers(mark)
+        others = ~np.isfinite(numbers)
+        words, places = cells.words(others)
+        if not words:
+            return numbers
+        values = None if "_" in "".join(words) else self._plain(words, mark)
+        if values is None:
+            return None
+        numbers = numbers.copy()
+        numbers[others] = values[places]
+        return numbers
+
     def _scaled(self, numbers: Floats, cells: Sequence[object], mark: str) -> Block:
         if len(self._codes):
             numbers = np.where(np.isin(numbers, self._codes), np.nan, numbers)
@@ -397,6 +417,7 @@ class NumberCells:
         value = self._unrounded(word, mark, self._conversion_beside(cell.unit) if isinstance(cell, Quantity) else None)
         if value is None:
             return None
+        value = max(-_HUGE, min(value, _HUGE))
         if value.denominator != 1 and len(self._finer[mark]) < _MEMORY:
             self._finer[mark][cell] = float(value)
         return round(value)  # half to even

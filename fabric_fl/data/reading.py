@@ -11,9 +11,10 @@ import stat
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from importlib.util import find_spec
 from itertools import chain, compress, islice
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 import numpy.typing as npt
@@ -26,7 +27,18 @@ from fabric_fl.data.errors import OpenQuestionError, Problem, TableError
 from fabric_fl.data.filekinds import refuse_other_kinds
 from fabric_fl.data.findings import Findings
 from fabric_fl.data.header import Header, HeaderFinder, distinct_names, units_row, with_two_header_rows, with_units
-from fabric_fl.data.layout import HEAD, ROWS_OF_PART, Columns, Layout, Row, Skipped, Stretch, columns_of, frame_layout
+from fabric_fl.data.layout import (
+    HEAD,
+    ROWS_OF_PART,
+    Columns,
+    Layout,
+    Row,
+    Skipped,
+    Stretch,
+    TypedCells,
+    columns_of,
+    frame_layout,
+)
 from fabric_fl.data.oneanswer import one_answer
 from fabric_fl.data.options import ReadingOptions, meanings
 from fabric_fl.data.packed import is_folder, open_table
@@ -44,8 +56,14 @@ from fabric_fl.data.words import folded, heading, word_of
 from fabric_fl.data.workbook import is_workbook, sheet_layouts
 from fabric_fl.data.yesno import Meanings
 from fl_device.rows import SINGULAR, kind_of
+from hlf.machine import system
+
+if TYPE_CHECKING:
+    from fabric_fl.data.typed import TypedReader
 
 _FIRST_BLOCK, _BLOCK = 2, 10  # parts at a time
+_TYPED_BYTES = 4 << 20  # A smaller file is read before polars would be loaded.
+_TYPED_MEMORY = 2 << 30  # With less, polars is not used: it would end the process when memory runs out.
 _LEAD = 100  # a reading with so many more misfits than another one is given up
 _OUTSIDE = 0.05  # of a column's numbers may be implausible, and count as missing
 _LISTED = 20
@@ -387,6 +405,7 @@ class _Reading:
         header = with_units(header, [self._header_row, *first], schema, units or {})
         self._width = len(self._header_row)
         self._layout = layout
+        self._typed = _typed_reader(layout, self._width)
         self._uneven = 0
         missing = (*schema.missing, *options.missing)
         self._plans = [
@@ -481,9 +500,19 @@ class _Reading:
         return values
 
     def _blocks(self) -> Iterator[tuple[Numbers, Stretch]]:
-        size = _FIRST_BLOCK
+        yield from islice(self._blocks_of_rows(_FIRST_BLOCK), 1)
+        if self._typed is not None:
+            for rows in self._typed.blocks(self._next - self._layout.first, _BLOCK * ROWS_OF_PART):
+                columns = [rows.column(position) for position in range(self._width)]
+                for plan in self._plans:
+                    plan.glance(columns)
+                self._next += len(columns[0])
+                yield np.arange(self._next - len(columns[0]), self._next), rows
+            self._rows = self._typed.rest()
+        yield from self._blocks_of_rows(_BLOCK)
+
+    def _blocks_of_rows(self, size: int) -> Iterator[tuple[Numbers, Stretch]]:
         while parts := list(islice(self._parts(), size)):
-            size = _BLOCK
             yield np.concatenate([numbers for numbers, _ in parts]), Stretch([columns for _, columns in parts])
 
     def _parts(self) -> Iterator[tuple[Numbers, Columns]]:
@@ -545,7 +574,7 @@ class _Reading:
         numbers = numbers[is_record]
         self._numbers.add(numbers)
         if self._meaning is not None:
-            self._meaning.add(rows, is_record, numbers)
+            self._meaning.add(rows, is_record, numbers, None if self._typed is None else self._typed.hashes)
         for plan, cells, blocks in taken:
             for reading, block in blocks.items():
                 quoted = plan.at_fault(rows, cells, reading, block)
@@ -556,6 +585,8 @@ class _Reading:
         """Return where a column's name stands in it again: that may be a word of a level that takes any."""
         plan, cells, _ = next((each for each in taken if each[0].place is not None), taken[0])
         names = [self._header_row[position] for position in plan.place.positions.values()] if plan.place else []
+        if isinstance(cells, TypedCells):
+            return cells.are_in(names)
         return np.fromiter((cell in names for cell in cells), np.bool_, len(cells))
 
     def _is_no_record(self, row: Row) -> bool:
@@ -705,6 +736,17 @@ class _Reading:
         which = f" (rows {where})" if strand.given else ""
         text = f"{column.name}: {strand.outside} of {count} values are {within}{which}{hint}"
         self._findings.problems.append(Problem(text, column=column.name))
+
+
+def _typed_reader(layout: Layout, width: int) -> TypedReader | None:
+    """Return the faster reader for a large text file; None if polars is not installed, or would not help."""
+    if layout.text is None or layout.text.size < _TYPED_BYTES or width < 2:
+        return None
+    if find_spec("polars") is None or system.memory() < _TYPED_MEMORY:
+        return None
+    from fabric_fl.data.typed import TypedReader
+
+    return TypedReader(layout.text, width)
 
 
 def _headings(row: Row) -> list[str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from itertools import compress, islice
 from typing import TypeVar
@@ -40,6 +40,7 @@ _RUN, _DIFFERENT = 10, 20  # so many different rows are not repeated by chance: 
 
 T = TypeVar("T")
 Indices = npt.NDArray[np.int64]
+Hasher = Callable[[Stretch], Indices]
 
 
 def count_column(header: Row, records: Sequence[Row], answer: str | None) -> int | None:
@@ -113,8 +114,8 @@ class RowMeaning:
         self._periods: tuple[int, int] | None = None
         self._backwards: list[int] = []
 
-    def add(self, rows: Stretch, is_record: Mask, numbers: Indices) -> None:
-        """Look at the next rows. `numbers` are those of the rows that are records."""
+    def add(self, rows: Stretch, is_record: Mask, numbers: Indices, hashes: Hasher | None = None) -> None:
+        """Look at the next rows. `numbers` are those of the rows that are records; `hashes` replaces Python's."""
 
         def records(cells: Iterable[T]) -> Iterable[T]:
             return cells if len(numbers) == len(is_record) else compress(cells, is_record)
@@ -122,7 +123,7 @@ class RowMeaning:
         if not self._seen:
             self._begin([*islice(records(rows.rows()), _FIRST)])
         if self._seen < _COMPARED or self._answers.get(REPEATED_ROWS) == "exclude":
-            self._hashes.append(_hashes(rows, len(is_record))[is_record])
+            self._hashes.append((hashes(rows) if hashes else _hashes(rows, len(is_record)))[is_record])
         self._seen += len(numbers)
         if self._unnamed is not None:
             self._unnamed.add(records(rows.column(self._unnamed.position)))

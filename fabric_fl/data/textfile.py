@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import csv
 import re
+from collections import deque
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
 from functools import partial
 from itertools import islice
 from pathlib import Path
@@ -49,7 +52,8 @@ def text_layouts(path: Path, encoding: str | None = None, known: str = "", *, an
     layouts: list[Layout] = []
     errors: list[TableError] = []
     for name, separator in _SEPARATORS.items():
-        rows = partial(_rows, path, chosen, separator)
+        text = _Text(path, chosen, separator)
+        rows: Callable[[], Iterator[Row]] = text.rows
         head: list[Row] = []
         try:
             head.extend(islice(rows(), HEAD))
@@ -60,7 +64,10 @@ def text_layouts(path: Path, encoding: str | None = None, known: str = "", *, an
         if head:  # where this is the right one, reading all of it tells the error again
             if _has_row_names(head):
                 head, rows = [["", *head[0]], *head[1:]], partial(_named_rows, rows)
-            layouts.append(Layout(f"a text with {name}", head, rows, exact=separator == BLANKS, notes=notes))
+            exact = separator == BLANKS
+            layouts.append(
+                Layout(f"a text with {name}", head, rows, exact=exact, notes=notes, text=None if exact else text)
+            )
     if errors and not layouts:
         raise errors[0]
     return _without_words(layouts)
@@ -114,26 +121,50 @@ def _encoding(path: Path, known: str) -> Encoding:
     return encoding
 
 
-def _rows(path: Path, encoding: Encoding, separator: str) -> Iterator[Row]:
-    number = 0
-    try:
-        with path.open(encoding=encoding.name, errors=encoding.errors, newline="") as file:
-            lines = map(joined, _lines(file, path)) if separator == BLANKS else _lines(file, path)
-            for row in csv.reader(lines, delimiter=separator, skipinitialspace=True, strict=True):
-                number += 1
-                yield row
-    except LookupError as error:
-        raise TableError(
-            f"there is no encoding {encoding.name!r}", remedy="Name one such as cp1250 or utf-16."
-        ) from error
-    except OSError as error:
-        raise TableError(f"{path} cannot be read: {error.strerror}", code="FL-DATA-FILE") from None
-    except csv.Error as error:
-        raise TableError(
-            f"{path.name}, row {number + 1}: a quotation mark is not closed, or stands within a cell ({error})",
-            code="FL-DATA-QUOTES",
-            remedy="Open the file in a spreadsheet and save it again as CSV.",
-        ) from None
+@dataclass(frozen=True)
+class _Text:
+    """A file with an encoding and a separator (`fabric_fl.data.layout.Text`)."""
+
+    path: Path
+    encoding: Encoding
+    separator: str
+
+    @property
+    def size(self) -> int:
+        return self.path.stat().st_size
+
+    @contextmanager
+    def opened(self, skipped: int = 0) -> Iterator[TextIO]:
+        try:
+            with self.path.open(encoding=self.encoding.name, errors=self.encoding.errors, newline="") as file:
+                deque(islice(self._split(file), skipped), 0)
+                yield file
+        except LookupError as error:
+            raise TableError(
+                f"there is no encoding {self.encoding.name!r}", remedy="Name one such as cp1250 or utf-16."
+            ) from error
+        except OSError as error:
+            raise TableError(f"{self.path} cannot be read: {error.strerror}", code="FL-DATA-FILE") from None
+
+    def rows(self, position: int = 0, number: int = 0) -> Iterator[Row]:
+        try:
+            with self.opened() as file:
+                file.seek(position)
+                for row in self._split(file):
+                    number += 1
+                    yield row
+        except csv.Error as error:
+            raise TableError(
+                f"{self.path.name}, row {number + 1}: a quotation mark is not closed, or stands within a cell "
+                f"({error})",
+                code="FL-DATA-QUOTES",
+                remedy="Open the file in a spreadsheet and save it again as CSV.",
+            ) from None
+
+    def _split(self, file: TextIO) -> Iterator[Row]:
+        lines = _lines(file, self.path)
+        lines = map(joined, lines) if self.separator == BLANKS else lines
+        return csv.reader(lines, delimiter=self.separator, skipinitialspace=True, strict=True)
 
 
 def _lines(file: TextIO, path: Path) -> Iterator[str]:

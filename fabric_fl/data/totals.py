@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from fabric_fl.data.layout import Row, Stretch
-from fabric_fl.data.numbers import is_number
+import numpy as np
+
+from fabric_fl.data.layout import Row, Stretch, TypedCells
+from fabric_fl.data.numbers import POINT, is_number
 from fabric_fl.data.words import TOTALS, heading, word_of
 
 _LABELS = (
@@ -85,6 +87,8 @@ class Totals:
 
 def _labels(cells: Sequence[object]) -> set[str]:
     """Return the texts that contain a word for totals. Most columns have none, which one search shows."""
+    if isinstance(cells, TypedCells):
+        cells, _ = cells.words(~np.isfinite(cells.numbers(POINT)))
     texts = {cell for cell in cells if isinstance(cell, str)}
     joined = "\n".join(texts).lower()
     hints = [hint for hint in _HINTS if hint in joined]

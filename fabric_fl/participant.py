@@ -29,7 +29,7 @@ from fabric_fl.explain.best import number_to_use
 from fabric_fl.jobs import comparing, sequence
 from fabric_fl.jobs.announcer import Listener
 from fabric_fl.jobs.conditions import NotNamedError
-from fabric_fl.jobs.member import Choices, Member
+from fabric_fl.jobs.member import Choices, Follow, Member
 from fabric_fl.jobs.participation import Observer
 from fabric_fl.jobs.spending import Spending, SpentFile
 from fabric_fl.learning import NoData, Trainer, TrainingTask
@@ -104,6 +104,7 @@ class Participant:
         is_dismissed: returns whether the other organisations no longer know this one.
         rules: what the organisation asks of studies before it joins them.
         spent: where the organisation keeps what it has spent of its privacy budgets; without it only the ledger knows.
+        follow: lends a ledger that reads from the organisation's own copy, for tasks with `sending: sealed`.
 
     Attributes:
         profile: the organisation's folder; None if `connect` did not make this object.
@@ -126,6 +127,7 @@ class Participant:
         is_dismissed: Callable[[], bool] = lambda: False,
         rules: OwnRules | None = None,
         spent: SpentFile | None = None,
+        follow: Follow | None = None,
     ) -> None:
         self.msp_id = msp_id
         self.ledger = ledger
@@ -155,6 +157,7 @@ class Participant:
             require_no_refusal=self._require_no_refusal,
             approval_of=self._approval_of,
             create_if_counted=self.creator.create_if_counted,
+            follow=follow,
         )
         self._resources.push(self._made)
         self._wallet = Wallet(ledger, msp_id)

@@ -113,7 +113,7 @@ def serve(
     with open_session(profile) as session:
         health = _health(home or loaded.folder.parent)
         here = str(loaded.folder.absolute()) if listening.rules.open else ""
-        mirror = Mirror(folder / "ledger.sqlite")
+        mirror = Mirror.of(loaded.folder)
         service = Service(session.network, settings.chaincode, caller, mirror, health, here)
         people = People(settings.msp_id, folder / "session.key", service.msps, House(Desk(loaded.folder)))
         members = _members(profile, session, home or loaded.folder.parent)

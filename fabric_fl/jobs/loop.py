@@ -60,11 +60,18 @@ class Job:
 
     def run(self) -> CommittedModel:
         """Take part until the task has ended or the job is stopped, and return the newest model."""
-        member, task = self._member, self._part.task
+        if self._part.task.sending is None or self._member.follow is None:
+            return self._run()
+        with self._member.follow() as ledger:
+            self._part.ledger = ledger  # The roles write through it, so that it knows what the copy must have.
+            return self._run()
+
+    def _run(self) -> CommittedModel:
+        member, task, ledger = self._member, self._part.task, self._part.ledger
         refusals, dismissal = _Refusals(member.ledger, member.msp_id), member.dismissal()
         status: TaskStatus | None = None
         shown = in_cell() if self._choices.progress is None else self._choices.progress
-        with Wakeups(member.ledger, task.id) as wakeups, TaskBar(shown=shown) as bar:
+        with Wakeups(ledger, task.id) as wakeups, TaskBar(shown=shown) as bar:
             while not self._choices.is_stopped:
                 member.require_no_refusal(name_of(task))
                 known = None if status is None else wakeups.tell(status, member.msp_id)
@@ -73,7 +80,7 @@ class Job:
                 awaited: Mapping[str, int] = {}
                 pause = POLL_S
                 try:
-                    status = known or member.ledger.status(task.id)
+                    status = known or ledger.status(task.id)
                     awaited = status.awaited
                     self._announcer.look(status, self._validator.refusals, self._validator.unpublished)
                     bar.look(status)

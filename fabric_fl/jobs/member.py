@@ -33,6 +33,8 @@ from hlf.gateway import GatewayError
 
 logger = logging.getLogger(__name__)
 
+Follow = Callable[[], contextlib.AbstractContextManager[FLLedger]]
+
 
 @dataclass(frozen=True)
 class Choices:
@@ -58,6 +60,7 @@ class Member:
         approval_of: Returns the digest of the approval with which it joins a task, given the one that the caller has
             passed. It raises an error if one is required and missing.
         create_if_counted: Creates a task that this program has asked for, once its initial counts are there.
+        follow: Lends a ledger that reads a task's status from the organisation's copy; None without a copy.
         has_left: Whether the last job ended because the organisation left the network, or was dismissed.
     """
 
@@ -79,6 +82,7 @@ class Member:
     require_no_refusal: Callable[[str], None]
     approval_of: Callable[[Task, str | None], str | None]
     create_if_counted: Callable[[str], object]
+    follow: Follow | None = None
     has_left: bool = False
 
     def __post_init__(self) -> None:

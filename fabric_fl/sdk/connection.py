@@ -10,7 +10,10 @@ from fabric_fl.jobs.spending import SpentFile
 from fabric_fl.jobs.stores import NamedStores, own_store
 from fabric_fl.learning.tables import OwnRules
 from fabric_fl.ledger import FLLedger
-from fabric_fl.ledger.creators import signed_call
+from fabric_fl.ledger.creators import SignedCall, signed_call
+from fabric_fl.ledger.mirror import Mirror
+from fabric_fl.ledger.mirror.followed import followed_ledger
+from fl_chaincode.caller import Caller
 from hlf.gateway import connect as connect_gateway
 from hlf.gateway.membership import is_dismissed
 from hlf.gateway.peer import ask
@@ -24,14 +27,15 @@ def open_organisation(profile: ConnectionProfile, resources: contextlib.ExitStac
     gateway = resources.enter_context(connect_gateway(profile))
     query = partial(ask, profile.peer, profile.identity, settings.channel, "qscc")
     roots = ChannelRoots(profile, settings.channel)
-    ledger = FLLedger.on(
-        gateway.network(settings.channel),
-        settings.chaincode,
-        signed=lambda transaction: signed_call(query, settings.channel, transaction, roots.require),
-    )
+    network, caller = gateway.network(settings.channel), Caller.from_creator(profile.identity.serialize())
+
+    def signed(transaction: str) -> SignedCall:
+        return signed_call(query, settings.channel, transaction, roots.require)
+
     return {
         "msp_id": settings.msp_id,
-        "ledger": ledger,
+        "ledger": FLLedger.on(network, settings.chaincode, signed=signed),
+        "follow": partial(followed_ledger, network, settings.chaincode, caller, Mirror.of(profile.folder), signed),
         "private": settings.private,
         "store": own_store(settings),
         "others": NamedStores(settings),

@@ -13,7 +13,7 @@ from collections.abc import Callable
 
 import grpc
 
-from hlf.gateway.commit import SubmittedTransaction
+from hlf.gateway.commit import Status, SubmittedTransaction
 from hlf.gateway.contract import Contract
 from hlf.gateway.errors import (
     CommitError,
@@ -115,11 +115,15 @@ class PersistentContract:
     Args:
         contract: Where calls go.
         patience: Seconds for which a transaction is pursued after it was endorsed.
+
+    Attributes:
+        height: How many blocks the ledger had once the last valid transaction was in it; 0 before the first.
     """
 
     def __init__(self, contract: Contract, patience: float) -> None:
         self._contract = contract
         self._patience = patience
+        self.height = 0
 
     def evaluate(self, name: str, /, *args: str) -> bytes:
         return self._contract.evaluate(name, *args)
@@ -133,7 +137,9 @@ class PersistentContract:
             CommitStatusError: Its fate is still unknown when patience ends.
             CommitError: In the ledger, as invalid.
         """
-        return pursue(self._contract.new_proposal(name, *args).endorse(), Backoff(self._patience))
+        transaction = self._contract.new_proposal(name, *args).endorse()
+        self.height = _committed(transaction, Backoff(self._patience)).block_number + 1
+        return transaction.result
 
 
 def pursue(transaction: Transaction, backoff: Backoff) -> bytes:
@@ -144,6 +150,11 @@ def pursue(transaction: Transaction, backoff: Backoff) -> bytes:
         CommitStatusError: Its fate is still unknown when patience ends.
         CommitError: It is in the ledger as invalid.
     """
+    _committed(transaction, backoff)
+    return transaction.result
+
+
+def _committed(transaction: Transaction, backoff: Backoff) -> Status:
     submitted: SubmittedTransaction | None = None
     while True:
         try:
@@ -158,7 +169,7 @@ def pursue(transaction: Transaction, backoff: Backoff) -> bytes:
             continue
         if not status.successful:
             raise CommitError(status)
-        return transaction.result
+        return status
 
 
 def is_passing(error: GatewayError) -> bool:

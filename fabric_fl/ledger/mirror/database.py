@@ -11,7 +11,7 @@ import json
 import sqlite3
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 from fabric_fl.ledger.mirror.blocks import Call, CopiedBlock
 from fl_chaincode.records import Opening, Settlement
@@ -76,6 +76,11 @@ class Mirror:
 
     def __init__(self, path: Path) -> None:
         self.path = path
+
+    @classmethod
+    def of(cls, organisation: Path) -> Self:
+        """Return the copy in an organisation's folder, which its jobs and its web interface share."""
+        return cls(organisation / "coordinator" / "ledger.sqlite")
 
     def prepare(self) -> None:
         """Make the tables where there are none of this schema."""

@@ -51,22 +51,30 @@ class Following:
 
 
 class Follower:
-    """Copy block after block in a thread of its own, for as long as the process lives.
+    """Copy block after block in a thread of its own, until it is closed.
 
     Args:
         network: The channel.
         chaincode: The contract's name.
         mirror: Where the copy goes.
         changed: Called, in that thread, after each block and whenever `following` has changed.
+        is_quiet: Whether to log neither calls nor outages, for a reader that does not depend on the copy.
     """
 
     def __init__(
-        self, network: Blocks, chaincode: str, mirror: Mirror, changed: Callable[[Following], None] = lambda _: None
+        self,
+        network: Blocks,
+        chaincode: str,
+        mirror: Mirror,
+        changed: Callable[[Following], None] = lambda _: None,
+        *,
+        is_quiet: bool = False,
     ) -> None:
         self._network = network
         self._chaincode = chaincode
         self._mirror = mirror
         self._changed = changed
+        self._is_quiet = is_quiet
         self._closed = threading.Event()
         self._blocks: Any = None
         self._thread = threading.Thread(target=self._run, name="ledger", daemon=True)
@@ -100,7 +108,7 @@ class Follower:
                 if not self._closed.is_set():
                     expected = isinstance(error, (FabricFLError, MalformedMessage, sqlite3.Error, OSError))
                     said = (error.message, error.remedy) if isinstance(error, FabricFLError) else (str(error), "")
-                    if said[0] != self.following.problem:  # once, however often it is tried
+                    if said[0] != self.following.problem and not self._is_quiet:  # once, however often it is tried
                         _log.warning("the ledger cannot be followed: %s", error, exc_info=not expected)
                     self._tell(problem=said[0], remedy=said[1])
                     self._closed.wait(_PAUSE)
@@ -122,6 +130,8 @@ class Follower:
         self._tell(height=start, behind=max(0, end - start), problem="")
         with self._mirror.kept_open(), self._network.block_events(start_block=start) as blocks:
             self._blocks = blocks
+            if self._closed.is_set():  # `close` came before there was a stream to end.
+                return
             for block in blocks:
                 copied = read_block(block, self._chaincode)
                 if not self._mirror.path.exists():
@@ -130,7 +140,8 @@ class Follower:
                 # another process that writes the same file may have been first
                 if not self._mirror.apply(copied) and self._mirror.height() < copied.number:
                     return
-                _log_calls(copied)
+                if not self._is_quiet:
+                    _log_calls(copied)
                 self._tell(height=copied.number + 1, behind=max(0, end - copied.number - 1), problem="")
 
     def _check_channel(self) -> None:

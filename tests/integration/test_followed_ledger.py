@@ -1,0 +1,117 @@
+"""A job reads a task's status from its copy of the ledger, but only if the copy is as new as the job's knowledge."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import sqlite3
+from contextlib import closing, contextmanager
+from itertools import count
+
+import pytest
+from devnet_tasks import three_organisations
+from waiting import wait_for
+
+from fabric_fl.ledger.mirror import Mirror
+from fabric_fl.ledger.mirror.followed import followed_ledger
+from fl_chaincode.caller import Caller
+from hlf.gateway.retry import PersistentContract
+
+FIRST, SECOND = "Org1MSP", "Org2MSP"
+NUMBERS = count()
+
+
+@pytest.fixture(scope="module")
+def tasks():
+    with three_organisations() as running:
+        yield running
+
+
+@pytest.fixture
+def task(tasks):
+    return tasks.create(f"task-{next(NUMBERS)}", sending="sealed")
+
+
+@pytest.fixture
+def asked(monkeypatch):
+    """The questions for a status that reach a peer."""
+    questions, evaluate = [], PersistentContract.evaluate
+
+    def counted(contract, name, /, *args):
+        questions.extend([args] if name == "tasks:Status" else [])
+        return evaluate(contract, name, *args)
+
+    monkeypatch.setattr(PersistentContract, "evaluate", counted)
+    return questions
+
+
+@contextmanager
+def following(tasks, mirror):
+    with tasks.network.gateway("org1") as gateway:
+        network = gateway.network(tasks.network.channel)
+        with followed_ledger(network, "fl", Caller(FIRST), mirror) as ledger:
+            yield ledger
+
+
+def is_answered_by_the_copy(ledger, task, asked):
+    ledger.register(FIRST, f"block {next(NUMBERS)}")
+    asked.clear()
+    ledger.status(task)
+    return not asked
+
+
+def send(ledger, task):
+    ledger.publish_update(task, 1, digest="ab" * 32, size=1, num_examples=1)
+
+
+def test_the_copy_answers_as_the_peer_does_and_knows_what_was_just_written(tasks, task, asked, tmp_path):
+    with following(tasks, Mirror(tmp_path / "copy")) as ledger:
+        wait_for(lambda: is_answered_by_the_copy(ledger, task, asked))
+        send(ledger, task)
+        assert ledger.status(task).submitted == (FIRST,)
+        send(tasks.ledgers[SECOND], task)  # Without a stream of events, the job has not heard of this.
+        wait_for(lambda: len(tasks.ledgers[FIRST].status(task).submitted) == 2)
+        assert ledger.status(task) == tasks.ledgers[FIRST].status(task)
+
+
+def test_the_peer_answers_if_the_copy_has_stopped(tasks, task, asked, tmp_path):
+    mirror = Mirror(tmp_path / "copy")
+    with following(tasks, mirror) as ledger:
+        wait_for(lambda: is_answered_by_the_copy(ledger, task, asked))
+        with closing(sqlite3.connect(mirror.path, isolation_level=None, timeout=30)) as blocking:
+            blocking.execute("BEGIN IMMEDIATE")
+            send(ledger, task)
+            assert ledger.status(task).submitted == (FIRST,)
+            assert asked
+        wait_for(lambda: is_answered_by_the_copy(ledger, task, asked))
+
+
+def test_the_peer_answers_if_a_record_is_of_a_newer_contract(tasks, task, asked, tmp_path):
+    mirror = Mirror(tmp_path / "copy")
+    with following(tasks, mirror) as ledger:
+        wait_for(lambda: is_answered_by_the_copy(ledger, task, asked))
+        newer = json.dumps(ledger.task(task).to_json() | {"unknown": 1}).encode()
+        with closing(sqlite3.connect(mirror.path, isolation_level=None, timeout=30)) as connection:
+            connection.execute("UPDATE record SET value = ? WHERE key = ?", (newer, f"task/{task}"))
+        assert not is_answered_by_the_copy(ledger, task, asked)
+
+
+def test_the_peer_answers_if_the_copy_is_ahead_of_a_restored_ledger(tasks, task, asked, tmp_path):
+    mirror = Mirror(tmp_path / "copy")
+    with following(tasks, mirror) as ledger:
+        wait_for(lambda: is_answered_by_the_copy(ledger, task, asked))
+    with closing(sqlite3.connect(mirror.path, isolation_level=None)) as connection:
+        connection.execute("UPDATE meta SET value = value + 1000 WHERE name = 'height'")
+    with following(tasks, mirror) as ledger:
+        assert not any(is_answered_by_the_copy(ledger, task, asked) for _ in range(5))
+
+
+def test_a_task_ends_also_where_no_copy_can_be_written_and_nothing_is_logged(tasks, task, caplog):
+    folder = Mirror.of(tasks.folder(SECOND)).path.parent
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.touch()
+    tasks.finish(task)
+
+    assert tasks.ledgers[FIRST].status(task).state == "finished"
+    assert Mirror.of(tasks.folder(FIRST)).path.exists()
+    assert [record for record in caplog.records if "mirror" in record.name] == []

@@ -1,7 +1,7 @@
-"""`python -m bench` measures and writes `bench/results.json`, each part as soon as it has ended.
+"""`python -m bench` measures the main parts, in about 15 minutes, and writes each to `bench/results.json` when it ends.
 
-`python -m bench PART…` measures only these, and leaves the others as they were; `python -m bench --table` prints all of
-it as Markdown.
+`python -m bench PART…` measures these instead, and `--all` every part, in about 45 minutes. What is not measured stays
+as it was. `python -m bench --table` prints all results as Markdown.
 """
 
 from __future__ import annotations
@@ -16,7 +16,21 @@ from dataclasses import replace
 from pathlib import Path
 from statistics import median
 
-from bench import aggregation, contract, devices, devnet, fabric, files, growth, many, masking, page, results, studies
+from bench import (
+    aggregation,
+    contract,
+    devices,
+    devnet,
+    fabric,
+    files,
+    growth,
+    many,
+    masking,
+    page,
+    results,
+    studies,
+    waiting,
+)
 from bench.child import Child
 from bench.results import Result
 from bench.rounds import WARM_UP, Organisations, Timing, organisations
@@ -29,14 +43,15 @@ SCORERS = 8
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m bench", description="Measure into bench/results.json.")
-    parser.add_argument("parts", nargs="*", metavar="PART", help=f"all if none is named: {', '.join(PARTS)}")
+    parser.add_argument("parts", nargs="*", metavar="PART", help=f"any of: {', '.join(PARTS)}")
+    parser.add_argument("--all", action="store_true", help="measure every part, not only the main ones")
     parser.add_argument("--table", action="store_true", help="print what was measured, and measure nothing")
     given = parser.parse_args()
     if unknown := set(given.parts) - set(PARTS):
         parser.error(f"no such part: {', '.join(sorted(unknown))}; there are {', '.join(PARTS)}")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # what was started is ended, as by Ctrl-C
     if not given.table:
-        for part in given.parts or possible():
+        for part in given.parts or [part for part in possible() if given.all or part in results.MAIN]:
             _tell(part)
             results.save(part, PARTS[part]())
     print(results.table())
@@ -100,7 +115,7 @@ def _rounds(number: int, size: Size, reference: Child, running: Organisations, f
 
 
 def scoring() -> list[Result]:
-    """Measure what scoring by standing takes of a round of eight organisations at 1 MB."""
+    """Measure what scoring by merit takes of a round of eight organisations at 1 MB."""
     (size,) = (size for size in SIZES if size.label == "1 MB")
     with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as temporary:
         folder = Path(temporary)
@@ -108,7 +123,7 @@ def scoring() -> list[Result]:
         with Child("bench.reference") as reference:
             model = reference.ask(size=size.label, path=str(blob))
         with organisations(folder / "network", SCORERS) as running:
-            scored = running.run("scored", model, blob, size.rounds + WARM_UP, scoring="standing")
+            scored = running.run("scored", model, blob, size.rounds + WARM_UP, scoring="merit")
     seconds, whole = scored.phases["score"], median(scored.seconds)
     note = f"{1000 * seconds:.0f} ms / {1000 * whole:.0f} ms, medians of {len(scored.seconds)}"
     return [Result(f"score phase / round, 1 MB, {SCORERS} organisations", seconds / whole, 0.1, note=note)]
@@ -148,6 +163,7 @@ PARTS: Mapping[str, Callable[[], list[Result]]] = {
     "growth": growth.measure,
     "organisations on Fabric": growth.on_fabric,
     "page": page.measure,
+    "waiting": waiting.measure,
     "trees": studies.measure,
     "devices": devices.measure,
     "quality of trees": quality,

@@ -13,9 +13,10 @@ from bench.rounds import WARM_UP, Timing, organisations
 from bench.workload import ORGANISATIONS, SIZES
 from fabric_fl.ledger import FLLedger
 
-CHAINS = {"round": ("submit", "reveal", "attest", "commit"), "masked round": ("submit", "attest", "commit")}
-"""By kind of round, the phases that end with a transaction, which the next phase waits for."""
-TRANSACTIONS = 30
+KINDS = ("round", "masked round")
+IN_A_ROW = 3
+"""Transactions of a round that must follow one another: updates, attestations, and the commit."""
+TRANSACTIONS = 15
 BLOCK_MS = 500
 """As where organisations are apart: a block that waits leaves the processors time for all else."""
 
@@ -33,9 +34,9 @@ def measure() -> list[Result]:
                 before = latencies(running.ledger, TRANSACTIONS)
                 timings = {
                     kind: running.run(
-                        kind.replace(" ", "-"), model, blob, 2 * size.rounds + WARM_UP, masked="masked" in kind
+                        kind.replace(" ", "-"), model, blob, size.rounds + WARM_UP, masked="masked" in kind
                     )
-                    for kind in CHAINS
+                    for kind in KINDS
                 }
                 one = median(before + latencies(running.ledger, TRANSACTIONS))
             results += _results(where, size.label, timings, one)
@@ -45,7 +46,7 @@ def measure() -> list[Result]:
 def _results(where: str, size: str, timings: dict[str, Timing], one: float) -> list[Result]:
     results = [Result(f"{where}: submit to commit", 1000 * one, unit="ms", note=f"median of {2 * TRANSACTIONS}")]
     for kind, timing in timings.items():
-        whole, count = median(timing.seconds), len(CHAINS[kind])
+        whole, count = median(timing.seconds), IN_A_ROW
         note = f"{1000 * whole:.0f} ms / {count} times {1000 * one:.0f} ms, medians of {len(timing.seconds)}"
         name = f"{where}: {kind} / its {count} transactions, {size}"
         results.append(Result(name, whole / (count * one), 1.3, note=note))

@@ -13,7 +13,11 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
+from statistics import mean, median
+from typing import NamedTuple
 
 import numpy as np
 
@@ -24,7 +28,7 @@ from bench.rounds import WARM_UP, organisations
 from bench.usage import peak, processor
 from bench.workload import SIZES
 from fabric_fl.analyses.studies import study_class
-from fabric_fl.data import Terms, read_schema, read_table
+from fabric_fl.data import Table, Terms, read_schema, read_table
 from fabric_fl.data.threes import chance_of
 from fabric_fl.learning.earlier import Studies
 from fabric_fl.learning.hashes import Read
@@ -33,9 +37,10 @@ from fabric_fl.network.engine import find_program
 ORGANISATIONS = (3, 8, 16, 32, 64)
 ON_FABRIC = (3, 8)
 RECORDS, MORE = 100_000, 10
-_ROUNDS = 10
+_ON_FABRIC_MS = {8: 450}
+_ROUNDS = 5
 _COLUMNS = 8
-_SCHEMA = "\n".join(
+SCHEMA = "\n".join(
     ["columns:"]
     + [f"- {{name: x{number}, kind: number, low: -10, high: 10, decimals: 2}}" for number in range(_COLUMNS)]
     + ["- {name: ill, kind: yes-no}", "target: ill", ""]
@@ -54,24 +59,57 @@ def measure() -> list[Result]:
 
 
 def on_fabric() -> list[Result]:
-    """Measure what a round of a small model takes of the processors on Hyperledger Fabric."""
-    results = []
+    """Measure what a round of a small model costs on Hyperledger Fabric, sealed and in two steps by turns."""
+    results, costs = [], []
     for count in ON_FABRIC:
-        with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as temporary:
-            folder = Path(temporary)
-            blob = folder / "initial.safetensors"
-            with Child("bench.reference") as reference, organisations(folder / "network", count, "fabric") as running:
-                model = reference.ask(size=SIZES[0].label, path=str(blob))
-                running.run("warm", model, blob, WARM_UP + 1)
-                network = int((folder / "network" / "supervisord.pid").read_text())
-                before = processor(network), running.processor()
-                running.run("measured", model, blob, _ROUNDS + WARM_UP)
-                after = processor(network), running.processor()
-        theirs, ours = ((b - a) / (_ROUNDS + WARM_UP) / count for a, b in zip(before, after, strict=True))
-        note = f"{1000 * theirs:.0f} ms of Fabric and the contract, {1000 * ours:.0f} ms of the participant"
+        sealed, two_steps = _costs(count)
+        costs.append(sealed.processor)
+        note = (
+            f"{1000 * sealed.network:.0f} ms of Fabric and the contract, {1000 * sealed.own:.0f} ms of the participant"
+        )
         name = f"Fabric: processor time of a round for each of {count} organisations, {SIZES[0].label}"
-        results.append(Result(name, 1000 * (theirs + ours), unit="ms", note=note))
-    return results
+        results.append(Result(name, 1000 * sealed.processor, _ON_FABRIC_MS.get(count), "ms", note))
+        for what, new, old in (
+            ("processor time", sealed.processor, two_steps.processor),
+            ("duration", sealed.duration, two_steps.duration),
+        ):
+            name = f"Fabric, {count} organisations: {what} of a round, sealed / in two steps"
+            results.append(Result(name, new / old, note=f"{1000 * new:.0f} ms / {1000 * old:.0f} ms"))
+    name = f"Fabric: processor time of a round for each of {ON_FABRIC[1]} / of {ON_FABRIC[0]} organisations"
+    return [*results, Result(name, costs[1] / costs[0], 3)]
+
+
+class _Cost(NamedTuple):
+    """Seconds of a round: the processor time of one organisation's share of the network and of its participant."""
+
+    network: float
+    own: float
+    duration: float
+
+    @property
+    def processor(self) -> float:
+        return self.network + self.own
+
+
+def _costs(count: int) -> tuple[_Cost, _Cost]:
+    """Return the mean cost of a sealed round, and of one in two steps."""
+    costs: dict[bool, list[_Cost]] = {False: [], True: []}
+    rounds = _ROUNDS + WARM_UP
+    with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as temporary:
+        folder = Path(temporary)
+        blob = folder / "initial.safetensors"
+        with Child("bench.reference") as reference, organisations(folder / "network", count, "fabric") as running:
+            model = reference.ask(size=SIZES[0].label, path=str(blob))
+            running.run("warm", model, blob, WARM_UP + 1)
+            network = int((folder / "network" / "supervisord.pid").read_text())
+            for turn, in_two_steps in enumerate((False, True, True, False)):
+                before = processor(network), running.processor()
+                timing = running.run(f"turn-{turn}", model, blob, rounds, in_two_steps=in_two_steps)
+                after = processor(network), running.processor()
+                theirs, ours = ((b - a) / rounds / count for a, b in zip(before, after, strict=True))
+                costs[in_two_steps].append(_Cost(theirs, ours, median(timing.seconds)))
+    sealed, two_steps = (_Cost(*map(mean, zip(*costs[kind], strict=True))) for kind in (False, True))
+    return sealed, two_steps
 
 
 def has_fabric() -> bool:
@@ -85,7 +123,8 @@ def _alone(what: str, records: int) -> tuple[float, float]:
     return told["seconds"], told["bytes"] / 1e6
 
 
-def _write(file: Path, records: int) -> None:
+def write_table(file: Path, records: int) -> None:
+    """Write a CSV file that fits `SCHEMA`."""
     random = np.random.default_rng(0)
     values = random.normal(size=(records, _COLUMNS)).clip(-10, 10)
     ill = random.random(records) < 1 / (1 + np.exp(-values[:, 0]))
@@ -95,13 +134,19 @@ def _write(file: Path, records: int) -> None:
             written.write(",".join([*(f"{value:.2f}" for value in row), "yes" if yes else "no"]) + "\n")
 
 
+def round_of_analysis(table: Table) -> Callable[[], object]:
+    """Return what computes one organisation's totals for a round of a logistic regression."""
+    study = study_class("logistic")("logistic", {"organisations": 3}, Terms(table.schema))
+    return partial(study.at_home(table, chance_of(b"bench")).totals, study.usable(table), None)
+
+
 def main() -> None:
     what, records = sys.argv[1], int(sys.argv[2])
     with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as temporary:
         folder = Path(temporary)
-        (folder / "schema.yaml").write_text(_SCHEMA)
+        (folder / "schema.yaml").write_text(SCHEMA)
         schema = read_schema(folder / "schema.yaml")
-        _write(folder / "table.csv", records)
+        write_table(folder / "table.csv", records)
         began = time.process_time()
         table = read_table(folder / "table.csv", schema)
         if what == "study":  # an organisation's part in it: who takes part beside earlier studies, and one round's sums
@@ -109,8 +154,7 @@ def main() -> None:
             studies = Studies(folder / "private")
             read = Read.of_table(studies.keyed, table, [column.name for column in schema.columns])
             studies.begin("a", "a", read.take(studies.choose("a", read, schema.least).taken), schema.least)
-            study = study_class("logistic")("logistic", {"organisations": 3}, Terms(schema))
-            study.at_home(table, chance_of(b"bench")).totals(study.usable(table), None)
+            round_of_analysis(table)()
         print(json.dumps({"seconds": time.process_time() - began, "bytes": peak()}))
 
 

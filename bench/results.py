@@ -6,7 +6,7 @@ import json
 import os
 import subprocess
 import time
-from collections.abc import Sequence
+from collections.abc import Container, Iterable, Sequence
 from dataclasses import asdict, dataclass
 from hashlib import sha256
 from pathlib import Path
@@ -17,15 +17,29 @@ ROOT = Path(__file__).parent.parent
 PAGE = ROOT / "docs" / "measured.md"
 _WRITTEN = tuple(f":!{path.relative_to(ROOT)}" for path in (FILE, PAGE))  # by the parts before
 _MARKS = ("<!-- bench -->\n", "<!-- /bench -->")
+MAIN = ("rounds", "rounds on Fabric", "organisations on Fabric", "scoring", "masked rounds", "page", "waiting")
+"""The parts that `make bench` measures."""
 _SHOWN = (  # the rows of the page
-    *(f"round / TFF round, {size} MB" for size in (0.1, 10, 100)),
+    *(f"round / TFF round, {size} MB" for size in (0.1, 1, 10, 100)),
     "masked round / plain round, 10 MB",
+    "score phase / round, 1 MB, 8 organisations",
+    "round with 200 readers of the page / without, 10 MB",
+    *(f"{network}: round / its 3 transactions, 0.1 MB" for network in ("Fabric", "Fabric, a block every 0.5 s")),
+    *(
+        f"Fabric, {count} organisations: {what} of a round, sealed / in two steps"
+        for count in (3, 8)
+        for what in ("processor time", "duration")
+    ),
+    "Fabric: processor time of a round for each of 8 organisations, 0.1 MB",
+    "Fabric: processor time of a round for each of 8 / of 3 organisations",
+    "read 1,000,000 rows / pandas.read_csv",
+    "a round of an analysis of 1,000,000 records / statsmodels' whole fit",
+    "the slowest `--help` / `python -c pass`",
+    "`task show` / `python -c pass`",
     "mask an update of 100 MB for 5 organisations / Flower's SecAgg+ client",
     "peak memory of aggregation / model",
     "devnet: start to first commit, 3 organisations",
     *(f"devnet: processor time of a round for each of {count} organisations" for count in (3, 64)),
-    *(f"{network}: round / its 4 transactions, 0.1 MB" for network in ("Fabric", "Fabric, a block every 0.5 s")),
-    "Fabric: processor time of a round for each of 8 organisations, 0.1 MB",
     "devices: peak memory of the service, 0.1 MB",
     "devices: peak memory of one, 1 MB",
     "study: processor time for ten times the records",
@@ -80,6 +94,7 @@ def _circumstances() -> dict[str, Any]:
         "commit": _git("rev-parse", "HEAD"),
         "changed_since": bool(_git("status", "--porcelain", "--", ".", *_WRITTEN)),
         "cores": len(os.sched_getaffinity(0)),
+        "load": round(os.getloadavg()[0], 1),
         "sha256_gb_per_s": float(f"{0.1 / min(seconds):.3g}"),
     }
 
@@ -90,15 +105,26 @@ def _git(*arguments: str) -> str:
 
 
 def table_block() -> str:
-    """Return the page's table, with the marks around it."""
-    return f"{_MARKS[0]}{table(chief=True)}\n{_MARKS[1]}"
+    """Return the page's tables, with the marks around them: the main parts, and then the others."""
+    parts = json.loads(FILE.read_text())
+    main = [part for name, part in parts.items() if name in MAIN]
+    tables = [
+        _table(main, _SHOWN),
+        "From other runs:",
+        _table([each for each in parts.values() if each not in main], _SHOWN),
+    ]
+    return _MARKS[0] + "\n\n".join(tables) + f"\n{_MARKS[1]}"
 
 
-def table(*, chief: bool = False) -> str:
-    """Return the saved results as a table in Markdown: all of them, or only the rows of the page."""
+def table() -> str:
+    """Return all saved results as a table in Markdown."""
+    return _table(json.loads(FILE.read_text()).values())
+
+
+def _table(parts: Iterable[Any], names: Container[str] | None = None) -> str:
     lines = ["| measured | value | target | |", "|---|--:|--:|---|"]
-    for result in (result for part in json.loads(FILE.read_text()).values() for result in part["results"]):
-        if chief and result["name"] not in _SHOWN:
+    for result in (result for part in parts for result in part["results"]):
+        if names is not None and result["name"] not in names:
             continue
         mark = {True: "holds", False: "**missed**", None: ""}[result["holds"]]
         value = f"{result['value']:g} {result['unit']}".strip()

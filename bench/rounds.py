@@ -72,15 +72,20 @@ class Organisations:
         *,
         scoring: str = "none",
         masked: bool = False,
+        in_two_steps: bool = False,
     ) -> Timing:
-        """Run a task with this scoring rule, its updates masked or not, and return how long its rounds took.
+        """Run a task with this scoring rule, and return how long its rounds took.
+
+        Its updates are masked, or sent in two steps, or else sealed.
 
         Raises:
             RuntimeError: The organisations did not end with the same model.
         """
         self.store.put(blob, model["initial"])
-        masking = {"masking": {"groups": 1}} if masked else {}
-        self.ledger.create_task(specification(task, model, rounds, len(self._children), scoring) | masking)
+        sending: dict[str, Any] = (
+            {"masking": {"groups": 1}} if masked else {} if in_two_steps else {"sending": "sealed"}
+        )
+        self.ledger.create_task(specification(task, model, rounds, len(self._children), scoring) | sending)
         for child in self._children:
             child.tell(task=task)
         answers = [child.answer() for child in self._children]
@@ -139,7 +144,8 @@ def specification(task: str, model: Mapping[str, Any], rounds: int, count: int, 
         "quantisation": {"f": 24, "bound": 2**30},
         "max_examples": EXAMPLES,
         "aggregation": {"rule": "none"},
-        "scoring": {"rule": scoring, "cap_percent": 200} | ({"checking_percent": 25} if scoring == "standing" else {}),
+        "scoring": {"rule": scoring, "cap_percent": 200}
+        | ({"checking_percent": 25} if scoring in ("standing", "merit") else {}),
         "budget": 0,
         "horizon_rounds": rounds,
     }

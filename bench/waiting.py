@@ -1,0 +1,106 @@
+"""What people wait for outside a round: a large table, an analysis of it, and the start of a command.
+
+Each value is a ratio of processor times. The two sides take turns, and their medians are compared.
+"""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Mapping
+from functools import partial
+from pathlib import Path
+from resource import RUSAGE_CHILDREN, getrusage
+from statistics import median
+
+import click
+
+from bench.contract_calls import specification
+from bench.growth import SCHEMA, round_of_analysis, write_table
+from bench.results import Result
+from fabric_fl import cli
+from fabric_fl.data import read_schema, read_table
+from fabric_fl.ledger import FLLedger
+from fabric_fl.testing import Network
+
+RECORDS = 1_000_000
+_TURNS = 5
+_COMMAND = str(Path(sys.executable).with_name("fabric-fl"))
+
+
+def measure() -> list[Result]:
+    return [*_table(), *_commands()]
+
+
+def _table() -> list[Result]:
+    import pandas as pd
+    import statsmodels.api as sm
+
+    with tempfile.TemporaryDirectory(prefix="fabric-fl-bench-") as temporary:
+        file, schema_file = Path(temporary) / "table.csv", Path(temporary) / "schema.yaml"
+        schema_file.write_text(SCHEMA)
+        write_table(file, RECORDS)
+        read = partial(read_table, file, read_schema(schema_file))
+        table, frame = read(), pd.read_csv(file)
+        model = sm.Logit(frame.pop("ill") == "yes", sm.add_constant(frame))
+        seconds = _in_turn(
+            {
+                "read": read,
+                "pandas": partial(pd.read_csv, file),
+                "round": round_of_analysis(table),
+                "statsmodels": partial(model.fit, disp=False),
+            }
+        )
+    return [
+        _ratio(f"read {RECORDS:,} rows / pandas.read_csv", seconds["read"], seconds["pandas"], 1.5),
+        _ratio(
+            f"a round of an analysis of {RECORDS:,} records / statsmodels' whole fit",
+            *(seconds["round"], seconds["statsmodels"], 0.25),
+        ),
+    ]
+
+
+def _commands() -> list[Result]:
+    def program(*words: str | Path) -> Callable[[], object]:
+        return partial(subprocess.run, words, stdout=subprocess.DEVNULL, check=True)
+
+    names = cli.main.list_commands(click.Context(cli.main))
+    with Network(1) as network, network.gateway("org1") as gateway:
+        ledger = FLLedger.on(gateway.network(network.channel))
+        ledger.init_consortium()
+        ledger.register("Organisation 1")
+        ledger.create_task(specification("task", ["Org1MSP"], ["Org1MSP"], min_updates=1))
+        seconds = _in_turn(
+            {name: program(_COMMAND, name, "--help") for name in names}
+            | {
+                "python": program(sys.executable, "-c", "pass"),
+                "task show": program(_COMMAND, "task", "show", "task", "--profile", network.organization("org1")),
+            }
+        )
+    slowest = max(names, key=seconds.__getitem__)
+    return [
+        _ratio("the slowest `--help` / `python -c pass`", seconds[slowest], seconds["python"], 4, f"`{slowest}`: "),
+        _ratio("`task show` / `python -c pass`", seconds["task show"], seconds["python"], 11),
+    ]
+
+
+def _in_turn(jobs: Mapping[str, Callable[[], object]]) -> dict[str, float]:
+    """Return the median seconds of processor time that each job takes, with the programs that it runs."""
+    seconds: dict[str, list[float]] = {name: [] for name in jobs}
+    for _ in range(_TURNS):
+        for name, job in jobs.items():
+            before = _processor()
+            job()
+            seconds[name].append(_processor() - before)
+    return {name: median(taken) for name, taken in seconds.items()}
+
+
+def _processor() -> float:
+    children = getrusage(RUSAGE_CHILDREN)
+    return time.process_time() + children.ru_utime + children.ru_stime
+
+
+def _ratio(name: str, seconds: float, base: float, target: float, which: str = "") -> Result:
+    return Result(name, seconds / base, target, note=f"{which}{1000 * seconds:.0f} ms / {1000 * base:.0f} ms")

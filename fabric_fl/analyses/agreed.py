@@ -36,6 +36,7 @@ from fabric_fl.analyses.examined import Examined
 from fabric_fl.analyses.flow import MISSING, TOO_SMALL, Exclusion, Flow
 from fabric_fl.analyses.likelihood import COX, LINEAR, LOGISTIC, POISSON, check_answer
 from fabric_fl.analyses.options import Options
+from fabric_fl.analyses.risksets import check_start
 from fabric_fl.analyses.stages import Known, Stages
 from fabric_fl.analyses.study import STEP, Model
 from fabric_fl.analyses.sweep import sweep
@@ -82,7 +83,10 @@ class Agreed(Repeating):
     def _prepare(self) -> None:
         check_answer(self.kind, self.target, self.time, self.terms.schema)
         schema = self.terms.schema
-        taken = (schema.target, *([self.time] if self.time else []))
+        self.start = schema.start if self.kind == COX else None
+        if self.start is not None:
+            check_start(schema, self.time or "")
+        taken = self._needed
         names = self._names or [column.name for column in schema.features if column.name not in taken]
         self.design = Design(self.terms, names, self._reference, taken)
         if self.within is not None and not self.design.products_with(self.within):
@@ -90,7 +94,7 @@ class Agreed(Repeating):
                 f"within is {self.within!r}; expected a category or a yes-no column with a product among the columns, "
                 f'such as "treated:{self.within}"'
             )
-        self.rounds = 3 if self.kind == LINEAR else ROUNDS
+        self.rounds = 3 if self.kind == LINEAR else ROUNDS + (self.version >= STAGED)
         given = {
             "reference": self._reference,
             "time": self.time,
@@ -110,6 +114,11 @@ class Agreed(Repeating):
         return self.kind == POISSON or course.several > 0 if self._robust is None else self._robust
 
     @property
+    def may_be_robust(self) -> bool:
+        """Return whether the errors can turn out to be robust, before the people are counted."""
+        return self.kind == POISSON or self.terms.schema.group is not None if self._robust is None else self._robust
+
+    @property
     def levels(self) -> int:
         """Return how many levels the study has found: one for each organisation, or one for all."""
         return 1 if self.common else self.organisations
@@ -127,11 +136,8 @@ class Agreed(Repeating):
 
     @cached_property
     def stages(self) -> Stages:
-        """Return the totals that are added alongside the fit; `Rounds._staged` computes an organisation's."""
-        if self.version < STAGED:
-            return Stages()
-        first_round = {"people": 1}
-        return Stages(first_round)
+        """Return the totals that are added alongside the fit; earlier versions have none."""
+        return Stages()
 
     def known(self, model: Model | None) -> Known:
         """Return the totals of the stages that a committed model has finished; none for the initial model."""
@@ -142,7 +148,8 @@ class Agreed(Repeating):
 
     def is_adding(self, course: Course, known: Known) -> bool:
         """Return whether the round with this course adds a stage."""
-        return bool(self.stages.due(known)) and course.phase != STOPPED
+        can_go_on = course.settled if self.stages.needs_fit(known) else course.phase != STOPPED
+        return bool(self.stages.due(known)) and can_go_on
 
     def written(self, course: Course, crude: Crude, known: Known) -> Float64:
         """Return what all write alike in the round with this course."""
@@ -171,7 +178,7 @@ class Agreed(Repeating):
 
     @property
     def _needed(self) -> tuple[str, ...]:
-        return (self.target.name, *([self.time] if self.time else []))
+        return tuple(name for name in (self.target.name, self.time, self.start) if name)
 
     @cached_property
     def _start(self) -> Course:
@@ -223,7 +230,8 @@ class Agreed(Repeating):
         """Return zeros for what the last round opens beside the table."""
         if not self.is_examined:
             return Examined.nothing("", 0, 0)
-        return Examined.nothing(self.kind, len(self.rows(course)), self.columns)
+        has_ranges = self.kind == LOGISTIC and self.version < STAGED
+        return Examined.nothing(self.kind, len(self.rows(course)), self.columns, has_ranges=has_ranges)
 
     def tests_time(self, course: Course) -> bool:
         """Return whether it is tested that ratios of hazards stay the same: a study opens nine matrices at most."""
@@ -412,11 +420,11 @@ class Agreed(Repeating):
         return float(self.terms.scaling[self.target.name][1]) if self.kind == LINEAR else 1.0
 
     def evaluate(self, model: Model) -> dict[str, float]:
-        """Return by how much the last step moves the coefficients, once that is final: 1 before."""
+        """Return by how much the last step moves the coefficients, once the analysis is complete: 1 before."""
         course, _ = self.read(model)
         if course.phase == STOPPED and not course.matrices:
             return {STEP: 0.0}  # no column is left, and nothing will follow
-        return {STEP: course.moved if course.settled else 1.0}
+        return {STEP: course.moved if course.settled and not self.stages.due(self.known(model)) else 1.0}
 
     def unsettled(self, course: Course) -> str:
         """Return why there is no table yet, or none at all."""

@@ -22,6 +22,27 @@ from fabric_fl.data.threes import Chance, in_threes, nobody_or_three
 _SOME, _MANY = 32, 40  # the bits from which a number for a group holds how many organisations have enough people
 
 
+def size_flags(size: int, least: int) -> tuple[int, int]:
+    """Return whether a group of an organisation has half of `least` people, and whether it has `least`."""
+    return int(size >= (least + 1) // 2), int(size >= least)
+
+
+def are_enough(some: npt.ArrayLike, many: npt.ArrayLike) -> Mask:
+    """Return whether the sums of all organisations' `size_flags` allow a total."""
+    return np.asarray((np.asarray(some) >= 3) | (np.asarray(many) >= 2))
+
+
+def smallest_group(people: npt.NDArray[np.int64], members: npt.NDArray[np.int64], groups: int) -> int:
+    """Return how many people the smallest group has, given the number of each record's person and of its group."""
+    return min(np.count_nonzero(np.bincount(people[members == group])) for group in range(groups))
+
+
+def of_enough_people(table: Table) -> Table:
+    """Return an organisation's records, or none of them if they are of fewer than `least` people."""
+    is_enough = table.by_group().max(initial=-1) + 1 >= table.schema.least
+    return table if is_enough else table.take(np.zeros(len(table), np.bool_))
+
+
 class People:
     """Count the people of an organisation's records.
 
@@ -54,7 +75,7 @@ class People:
             exactly_none: Whether 0 is told only for nobody.
         """
         size = self.count(members)
-        some, many = size >= (self._least + 1) // 2, size >= self._least
+        some, many = size_flags(size, self._least)
         count = (nobody_or_three if exactly_none else in_threes)(size, label, self._chance)
         return count // 3 + (some << _SOME) + (many << _MANY)
 
@@ -89,4 +110,4 @@ class Told:
 
     def enough(self, least: int) -> Mask:
         """Return of which groups sums may tell."""
-        return np.asarray((self.sizes >= 2 * least) & ((self.some >= 3) | (self.many >= 2)))
+        return np.asarray((self.sizes >= 2 * least) & are_enough(self.some, self.many))

@@ -114,9 +114,8 @@ def _of_rounds(study: Rounds, model: Model) -> Calculator:
         joined.setdefault(column.name, {})[level] = other
     weighed = [(slope, term.factors) for term, slope in zip(predictors.terms, fit.slopes.tolist(), strict=True)]
     start = 0.0 if study.common else fit.level
-    notes = (
-        () if study.common else ("The model has an intercept for each organisation; this prediction uses their mean.",)
-    )
+    which = "the one that predicts as many outcomes as occurred in all" if "predicted" in fit.known else "their mean"
+    notes = () if study.common else (f"Each organisation has its own intercept. This calculator uses {which}.",)
     return _of_regression(study, predictors, weighed, start, joined, study.time, notes)
 
 

@@ -54,6 +54,15 @@ def quantile(freedom: float | None = None) -> float:
     return high
 
 
+def wilson(yes: float, people: float) -> tuple[float, float]:
+    """Return the 95% interval of a share (Wilson 1927)."""
+    z = quantile()
+    share, more = yes / people, z * z / people
+    middle = (share + more / 2) / (1 + more)
+    reach = z * math.sqrt(share * (1 - share) / people + more / people / 4) / (1 + more)
+    return max(0.0, middle - reach), min(1.0, middle + reach)
+
+
 def _beta(a: float, b: float, x: float) -> float:
     """Return the regularised incomplete beta function."""
     if x <= 0 or x >= 1:

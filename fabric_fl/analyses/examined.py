@@ -5,7 +5,7 @@ At home each organisation looks at its own records once more, at the final coeff
 - One more step of Newton's method leads to its own estimates. How far they are from the common ones, in standard errors
   and squared, adds up to Cochran's Q.
 - Of a Cox model the score of each column times the time says whether its ratio stays the same.
-- Of a logistic regression it counts yes and no in 50 ranges of risk, of which each has enough people.
+- In version 3 of a logistic regression, it counts yes and no in 50 ranges of risk, of which each has enough people.
 
 References:
     Cochran 1954, The Combination of Estimates from Different Experiments.
@@ -23,7 +23,7 @@ from fabric_fl.analyses.alike import Reader
 from fabric_fl.analyses.columns import Float64, Predictors
 from fabric_fl.analyses.home import Records, added_up, checked, expected
 from fabric_fl.analyses.joining import joined
-from fabric_fl.analyses.likelihood import COX, LINEAR, LOGISTIC, over_time
+from fabric_fl.analyses.likelihood import COX, LINEAR, over_time
 from fabric_fl.analyses.sweep import sweep
 
 RANGES = 50
@@ -41,7 +41,7 @@ class Examined:
         time: Of a Cox model Σ t·(x - x̄) over deaths, where x̄ is the mean of who is at risk.
         first: Σ t·V, where V is the variance of who is at risk.
         second: Σ t²·V.
-        ranges: Of a logistic regression yes and no by range of risk, `[ranges, 2]`.
+        ranges: In version 3 of a logistic regression, yes and no by range of risk, `[ranges, 2]`.
     """
 
     spread: Float64
@@ -53,9 +53,9 @@ class Examined:
     ranges: Float64
 
     @classmethod
-    def nothing(cls, family: str, rows: int, columns: int) -> Examined:
+    def nothing(cls, family: str, rows: int, columns: int, *, has_ranges: bool = False) -> Examined:
         """Return zeros for so many rows and columns."""
-        of_time, risks = columns * (family == COX), RANGES * (family == LOGISTIC)
+        of_time, risks = columns * (family == COX), RANGES * has_ranges
         square = np.zeros((of_time, of_time))
         none = np.zeros(rows)
         return cls(none, none, none, np.zeros(of_time), square, square.copy(), np.zeros((risks, 2)))
@@ -101,10 +101,8 @@ def examined(
     made = replace(nothing, apart=apart, able=able)
     if records.family == COX and measure is not None:
         x = np.concatenate([x for _, x in records.stretches(scale)])
-        time, first, second = over_time(x, records.time, records.answers > 0, x @ beta, measure)
+        time, first, second = over_time(x, records.time, records.answers > 0, x @ beta, measure, records.start)
         return replace(made, time=time, first=first, second=second)
-    if records.family == LOGISTIC:
-        return replace(made, ranges=_risks(records, beta, scale))
     return made
 
 
@@ -130,8 +128,10 @@ def _own_estimates(
     return np.where(able, moved * moved / np.where(able, spreads, 1.0), 0.0), able.astype(np.float64)
 
 
-def _risks(records: Records, beta: Float64, scale: Float64) -> Float64:
+def risk_ranges(records: Records, beta: Float64, scale: Float64) -> Float64:
     """Return yes and no by range of risk; ranges with few people are told with their neighbours."""
+    if not records.tell:
+        return np.zeros((RANGES, 2))
     risk = expected(records, beta, scale).mean
     places = np.clip((risk * RANGES).astype(np.int64), 0, RANGES - 1)
     counts = np.zeros((1, RANGES, 3), np.int64)

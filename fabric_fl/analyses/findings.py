@@ -8,6 +8,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+ALIKE, ALMOST_THE_SAME = 10, 100
+"""From these VIFs on, a results table has a note, and is not shown at all."""
+
 
 @dataclass(frozen=True)
 class Estimate:
@@ -71,6 +74,16 @@ class Comparison:
     is_adjusted: bool = False
     time: Time | None = None
 
+    @property
+    def facts(self) -> dict[str, float]:
+        """Return the main numbers under the names that they have in a report's facts."""
+        facts = {f"standardised {group.level or group.number}": group.estimate.value for group in self.groups}
+        if self.difference is not None:
+            ends = {"difference_low": self.difference.low, "difference_high": self.difference.high}
+            facts["difference"] = self.difference.value
+            facts |= {name: end for name, end in ends.items() if end is not None}
+        return facts | ({} if self.time is None else {"horizon": self.time.value})
+
 
 @dataclass(frozen=True)
 class Subgroups:
@@ -126,7 +139,7 @@ class ColumnFindings:
         name: The column's.
         effects: One for a number or a yes-or-no column, and one for each level but the reference. With an
             interaction, they are at the mean of the other column.
-        p: The Wald test of all its coefficients, including a square; robust if the standard errors are.
+        p: The Wald test of all its coefficients, including a square but not "not known"; robust if the standard errors are.
         holm_p: The same, Holm-corrected for all columns that have one.
         has_square: Whether the model has its square.
         hazards_p: The test of proportional hazards.
@@ -177,7 +190,7 @@ class Curves:
     Attributes:
         times: The start, and the end of each step. The curves are known only at these times.
         curves: The reference level first.
-        is_adjusted: Whether they are adjusted for other columns; otherwise they are Kaplan-Meier curves.
+        is_adjusted: Whether they are adjusted for other columns; if not, those of levels are Kaplan-Meier curves.
         is_pooled: Whether an earlier version pooled all records, so that differences between organisations can
             distort them.
         early: Both risks at the step before the time horizon at which their difference is furthest from what
@@ -251,7 +264,7 @@ class Findings:
         subgroups: The same within the levels of another column.
         joint_p: The joint test of all columns.
         link_p: The link test: if it is small, an association may not be linear.
-        most_alike: The column with the highest VIF, and the one that is most closely correlated with it.
+        most_alike: The column with the highest VIF and the one most closely correlated with it.
         curves: For a time to event.
         prediction: For a logistic regression.
     """
@@ -278,6 +291,11 @@ class Findings:
     def column(self) -> ColumnFindings | None:
         """Return what was found about the column in question."""
         return next((column for column in self.columns if column.name == self.about), None)
+
+    @property
+    def highest_vif(self) -> float:
+        """Return the highest VIF of any column; 1 if none has one."""
+        return max((column.vif or 1.0 for column in self.columns), default=1.0)
 
     @property
     def horizon(self) -> Time | None:

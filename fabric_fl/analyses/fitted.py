@@ -17,6 +17,8 @@ from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.examined import Examined
 from fabric_fl.analyses.home import Checks
 from fabric_fl.analyses.likelihood import COX, LINEAR, normal_likelihood
+from fabric_fl.analyses.prediction import Predictions
+from fabric_fl.analyses.robust import robust_covariance
 from fabric_fl.analyses.stages import Known
 from fabric_fl.analyses.study import Model
 
@@ -34,8 +36,9 @@ class Fit:
         why: By row, why there is no number.
         rank: How many columns have a coefficient.
         log_likelihood: At the coefficients.
-        level: The mean level of the records, beside columns as `Rounds.predictors` has them. Of a Cox model it is that
-            at which the average patient has the ratio 1.
+        level: The intercept for people of any organisation, beside columns as `Rounds.predictors` has them; see
+            `prediction.py`. In earlier versions and linear regressions it is the mean intercept of the records, and in
+            a Cox model that with which the average patient has the ratio 1.
         checks: What the last round opened.
         slopes: Of the columns of numbers, in units of `Predictors.matrix`.
         inverse: A⁻¹, of divided columns.
@@ -103,6 +106,13 @@ def fit_of(study: Agreed, model: Model) -> Fit:
         mean_level = -float(np.sum(course.mean[study.kept(course)] * slopes))
     else:
         mean_level = float(course.good[0]) if study.common else level / course.records
+    known, spread = study.known(model), None if robust else inverse
+    if "predicted" in known and not study.common:
+        mean_level = Predictions(study.kind, course, is_common=False).intercept(known)
+    if robust and "robust squares" in known:
+        spread = robust_covariance(known["robust squares"], inverse, study.kind, course)
+    if spread is not None and study.kind == LINEAR:
+        spread = spread * ((course.records if robust else pearson) / freedom)
     return Fit(
         course=course,
         rows=rows,
@@ -119,8 +129,8 @@ def fit_of(study: Agreed, model: Model) -> Fit:
         examined=more,
         crude=_crude(study, model, course, rows, more, robust=robust),
         matrix=sums_.matrix,
-        spread=None if robust else inverse * (pearson / freedom if study.kind == LINEAR else 1.0),
-        known=study.known(model),
+        spread=spread,
+        known=known,
     )
 
 

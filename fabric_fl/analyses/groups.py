@@ -1,13 +1,13 @@
 """Groups beside each other, as in a journal's Table 1: means, quartiles and shares, and whether they differ.
 
-The first round counts who is in each group and has a value. The second one adds up what tells of enough people, and
-tells in threes how many are in each of 64 cells of a number, which gives quartiles. In the third one each organisation
-reads the ranks of its own records from these cells, and opens their sums.
+The first round counts who is in each group and has a value, and who is in each cell of a number. The second one adds up
+what describes enough people, and counts each group in new cells, which gives quartiles. In the third one, each
+organisation reads the ranks of its own patients from these cells, and adds their sums. Counts of cells are rounded.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 import numpy as np
@@ -16,15 +16,21 @@ import numpy.typing as npt
 from fabric_fl.analyses import sums
 from fabric_fl.analyses.agreed import VERSION
 from fabric_fl.analyses.alike import BITS, Reader, Repeating
-from fabric_fl.analyses.apart import People, Told
+from fabric_fl.analyses.apart import People, Told, of_enough_people
+from fabric_fl.analyses.cells import first_ends, next_ends
 from fabric_fl.analyses.columns import Float64, in_units, levels
 from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.onerecord import one_per_patient
 from fabric_fl.analyses.options import COLUMNS, Options
 from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.study import Model
 from fabric_fl.data.block import Mask
 from fabric_fl.data.schema import CELLS, Column, Number
 from fabric_fl.data.table import Table
+from fabric_fl.data.threes import running
+
+OF_PATIENTS = 3
+"""The version that counts patients instead of records, and whose cells lie where people are (`cells.py`)."""
 
 COUNTING, ADDING, RANKING = range(3)
 """What a round opens."""
@@ -40,6 +46,8 @@ class Found:
         counts: How many of each group have each level, `[groups, values]`; 0 of numbers.
         cells: How many of each number and group are in each cell, in threes, `[numbers, groups, cells]`.
         ranks: Of each number Σ of ranks in each group, and Σ of their squares in all, `[numbers, groups + 1]`.
+        edges: For each number, where its cells begin and where the last one ends, in its unit.
+        are_independent: False if it is known that some patients are in more than one group.
     """
 
     there: Mask
@@ -47,6 +55,8 @@ class Found:
     counts: Float64
     cells: Float64
     ranks: Float64
+    edges: tuple[Float64, ...]
+    are_independent: bool
 
 
 class Groups(Repeating):
@@ -56,7 +66,7 @@ class Groups(Repeating):
     rounds = 3
 
     def _read(self, options: Options) -> None:
-        options.whole("v", VERSION, VERSION, VERSION)
+        self.version = options.whole("v", OF_PATIENTS, VERSION, OF_PATIENTS)
         self._names, self._by = options.names("columns"), options.name("by")
 
     def _prepare(self) -> None:
@@ -77,7 +87,7 @@ class Groups(Repeating):
             for column in self.columns
             for level in ([None] if isinstance(column, Number) else range(levels(column)))
         )
-        self.fields |= {"v": VERSION, "columns": names, "by": by.name}
+        self.fields |= {"v": self.version, "columns": names, "by": by.name}
 
     def check(self) -> None:
         """Accept all that was counted."""
@@ -98,10 +108,15 @@ class Groups(Repeating):
         return self.terms.schema.least
 
     @property
+    def _told(self) -> int:
+        """Return how many groups, and values within them, the first round counts."""
+        return levels(self.by) * (len(self.values) + 1)
+
+    @property
     def _sizes(self) -> tuple[int, int, int]:
         """Return how many totals each round opens."""
         groups, numbers = levels(self.by), len(self.numbers)
-        counted = groups * (len(self.values) + 1)
+        counted = self._told + (numbers * CELLS + 1 if self.version >= OF_PATIENTS else 0)
         return counted, groups * (3 * numbers + len(self.values)) + numbers * groups * CELLS, numbers * (groups + 1)
 
     @property
@@ -136,15 +151,18 @@ class Groups(Repeating):
     def usable(self, table: Table) -> Table:
         """Return the records whose group is known, if there are enough of them."""
         known = table.given(self.by.name)
-        return table.take(known if np.count_nonzero(known) >= self._least else np.zeros_like(known))
+        records = table.take(known if np.count_nonzero(known) >= self._least else np.zeros_like(known))
+        return of_enough_people(records) if self.version >= OF_PATIENTS else records
 
     def totals(self, table: Table, before: Model | None = None) -> sums.Integers:
         """Return what all write alike, and an organisation's own counts, sums or ranks."""
-        alike = self.expected(before)
+        alike, plan = self.expected(before), self.terms.plan
+        if self.version >= OF_PATIENTS:
+            table = one_per_patient(table, self.by.name, None if plan is None else plan.model.get("time"))
         if alike[0] == COUNTING:
             return self.joint(alike, self._count(table))
         there = self._there(alike)
-        own = self._add(table, there) if alike[0] == ADDING else self._rank(table, there, self._cells(alike))
+        own = self._add(table, there, alike) if alike[0] == ADDING else self._rank(table, there, alike)
         return self.joint(alike, sums.steps(own, BITS))
 
     def _people(self, table: Table) -> People:
@@ -169,11 +187,32 @@ class Groups(Repeating):
             label = f"{self.by.name} {number}"
             told.append(people.told(group, label))
             told += [people.told(group & has, f"{label}|{value}") for value, has in self._has(table)]
+        if self.version >= OF_PATIENTS:
+            for column in self.numbers:
+                told += self._in_cells(table, column, first_ends(self.terms, column), table.given(column.name), "all")
+            told.append(int(table.by_group().max(initial=-1) + 1 < len(table)))
         return np.array(told, object)
+
+    def _in_cells(self, table: Table, column: Number, ends: Sequence[int], chosen: Mask, label: str) -> list[int]:
+        """Return rounded counts of some records in the cells with these ends."""
+        counts = np.bincount(np.searchsorted(ends[1:-1], table.values[column.name][chosen]), minlength=CELLS)
+        return running(counts.tolist(), f"{label}|{column.name} cells", self.chance)
+
+    def _ends(self, column: Number, alike: Float64) -> list[int]:
+        """Return the ends of a number's cells in the second round."""
+        start = 1 + self._told + self.numbers.index(column) * CELLS
+        return next_ends(first_ends(self.terms, column), [round(count) for count in alike[start : start + CELLS]])
+
+    def _edges(self, column: Number, alike: Float64) -> Float64:
+        """Return where a number's cells begin and where the last one ends, in its unit, `[CELLS + 1]`."""
+        if self.version < OF_PATIENTS:
+            return np.linspace(float(column.low), float(column.high), CELLS + 1)
+        ends = self._ends(column, alike)
+        return (np.pad(ends, (0, CELLS + 1 - len(ends)), "edge") + 0.5) / 10.0**column.decimals
 
     def _there(self, alike: Float64) -> Mask:
         """Return of which groups and values is told: whatever follows from it is of enough people, too."""
-        counted = alike[1 : 1 + self._sizes[0]].astype(np.int64)
+        counted = alike[1 : 1 + self._told].astype(np.int64)
         told = Told.of(counted.astype(object))
         enough, sizes = (part.reshape(levels(self.by), -1) for part in (told.enough(self._least), told.sizes))
         there = enough[:, 1:] & enough[:, :1]
@@ -201,7 +240,7 @@ class Groups(Repeating):
         share = (in_units(column, table.values[column.name]) - low) / ((high - low) or 1.0)
         return np.clip((share * CELLS).astype(np.int64), 0, CELLS - 1)
 
-    def _add(self, table: Table, there: Mask) -> Float64:
+    def _add(self, table: Table, there: Mask, alike: Float64) -> Float64:
         people, groups, has = self._people(table), self._groups(table), dict(self._has(table))
         moments = np.zeros((len(self.numbers), len(groups), 3))
         cells = np.zeros((len(self.numbers), len(groups), CELLS))
@@ -216,6 +255,10 @@ class Groups(Repeating):
                     continue
                 index, x = self.numbers.index(column), self._scaled(column, table)[chosen]
                 moments[index, number] = len(x), x.sum(), (x * x).sum()
+                if self.version >= OF_PATIENTS:
+                    ends, label = self._ends(column, alike), f"{self.by.name} {number}"
+                    cells[index, number] = self._in_cells(table, column, ends, chosen, label)
+                    continue
                 of_cell = self._of_cell(column, table)
                 for cell in np.unique(of_cell[chosen]).tolist():
                     label = f"{self.by.name} {number}|{column.name} cell {cell}"
@@ -226,18 +269,19 @@ class Groups(Repeating):
         count = len(self.numbers) * levels(self.by) * CELLS
         return alike[len(alike) - count :].reshape(len(self.numbers), levels(self.by), CELLS)
 
-    def _rank(self, table: Table, there: Mask, cells: Float64) -> Float64:
+    def _rank(self, table: Table, there: Mask, alike: Float64) -> Float64:
         """Return the sums of the ranks, from 0 to 1, that an organisation reads for its records from all cells."""
         groups, told = self._groups(table), np.zeros((len(self.numbers), levels(self.by) + 1))
         for place, (column, _) in enumerate(self.values):
             if not isinstance(column, Number):
                 continue
             index, known = self.numbers.index(column), table.given(column.name)
-            whole = np.concatenate([[0.0], np.cumsum(cells[index].sum(axis=0))])
+            whole = np.concatenate([[0.0], np.cumsum(self._cells(alike)[index].sum(axis=0))])
             if not whole[-1]:
                 continue
-            edges = np.linspace(float(column.low), float(column.high), CELLS + 1)
-            ranks = np.interp(in_units(column, table.values[column.name]), edges, whole / whole[-1])
+            ranks = np.interp(
+                in_units(column, table.values[column.name]), self._edges(column, alike), whole / whole[-1]
+            )
             for number, group in enumerate(groups):
                 if there[number, place]:
                     chosen = ranks[group & known]
@@ -255,12 +299,14 @@ class Groups(Repeating):
         moments = reader.take(3 * numbers * groups).reshape(numbers, groups, 3)
         counts = reader.take(groups * len(self.values)).reshape(groups, -1)
         ranks = sums.from_steps(opened[: self._sizes[2]], BITS).reshape(numbers, groups + 1)
-        return Found(self._there(alike), moments, counts, self._cells(alike), ranks)
+        edges = tuple(self._edges(column, alike) for column in self.numbers)
+        are_independent = self.version < OF_PATIENTS or not alike[self._sizes[0]]
+        return Found(self._there(alike), moments, counts, self._cells(alike), ranks, edges, are_independent)
 
     def sizes(self, model: Model) -> Iterator[int]:
         """Yield about how many people each group has, in threes."""
         alike, _ = self.parts_of(model)
-        counted = Told.of(alike[1 : 1 + self._sizes[0]].astype(np.int64).astype(object))
+        counted = Told.of(alike[1 : 1 + self._told].astype(np.int64).astype(object))
         yield from counted.sizes.reshape(levels(self.by), -1)[:, 0].tolist()
 
     def report(self, model: Model) -> Report:

@@ -2,7 +2,6 @@
 
 References:
     DeLong, DeLong and Clarke-Pearson 1988, for the error of an area under the ROC curve.
-    Wilson 1927, for the interval of a share.
 """
 
 from __future__ import annotations
@@ -15,10 +14,11 @@ import numpy as np
 
 from fabric_fl.analyses.agreed import Agreed
 from fabric_fl.analyses.columns import Float64
-from fabric_fl.analyses.distributions import chi_squared_p, quantile
+from fabric_fl.analyses.distributions import chi_squared_p, quantile, wilson
 from fabric_fl.analyses.examined import RANGES
-from fabric_fl.analyses.findings import Tenth
+from fabric_fl.analyses.findings import Estimate, Tenth
 from fabric_fl.analyses.fitted import Fit
+from fabric_fl.analyses.prediction import auc_within
 
 _TENTHS = 10
 
@@ -73,6 +73,14 @@ def time_tests(study: Agreed, fit: Fit) -> Iterator[tuple[str, float, int]]:
         yield name, float(slope @ np.linalg.pinv(variance, hermitian=True) @ slope), len(places)
 
 
+def auc_of(fit: Fit) -> Estimate | None:
+    """Return a logistic regression's AUC: within organisations, or in version 3 by ranges of risk."""
+    if "auc" in fit.known:
+        return auc_within(fit.known)
+    ranged = area(fit.examined.ranges)
+    return None if ranged is None else Estimate(ranged.share, ranged.low, ranged.high)
+
+
 def area(ranges: Float64) -> Area | None:
     """Return the area under the ROC curve of people whose risks are known by range; None where all answer alike."""
     yes, no = ranges[:, 0], ranges[:, 1]
@@ -102,17 +110,9 @@ def calibration(ranges: Float64) -> tuple[Tenth, ...]:
         if run and (run >= total / _TENTHS or is_last):
             here = slice(start, place + 1)
             yes = float(ranges[here, 0].sum())
-            low, high = _wilson(yes, run)
+            low, high = wilson(yes, run)
             tenths.append(Tenth(float(people[here] @ middles[here]) / run, yes / run, low, high, round(run)))
             start, run = place + 1, 0.0
         if is_last:
             break
     return tuple(tenths)
-
-
-def _wilson(yes: float, people: float) -> tuple[float, float]:
-    z = quantile()
-    share, more = yes / people, z * z / people
-    middle = (share + more / 2) / (1 + more)
-    reach = z * math.sqrt(share * (1 - share) / people + more / people / 4) / (1 + more)
-    return max(0.0, middle - reach), min(1.0, middle + reach)

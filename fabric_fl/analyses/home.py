@@ -12,6 +12,7 @@ import math
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import cached_property
 
 import numpy as np
 import numpy.typing as npt
@@ -36,6 +37,7 @@ class Records:
         answers: One each; 0 and 1 for no and yes.
         time: Until the event or the end of observation, or in which was counted.
         common: Whether all organisations have one level, which is then the first column.
+        start: In a Cox model, the time after which each record is at risk; None if all are from time 0.
     """
 
     family: str
@@ -44,6 +46,7 @@ class Records:
     answers: Float64
     time: Float64
     common: bool = False
+    start: Float64 | None = None
 
     @property
     def tell(self) -> bool:
@@ -100,14 +103,20 @@ def expected(records: Records, beta: Float64, scale: Float64) -> Fitted:
     ahead = np.concatenate([x @ beta for _, x in records.stretches(scale)] or [np.zeros(0)])
     y, offset = records.answers, np.log(records.time) if records.family == POISSON else np.zeros(len(ahead))
     level = 0.0 if records.common else own_level(records.family, ahead + offset, y)
-    predicted = ahead + level
-    if records.family == LINEAR:
-        return Fitted(ahead, level, predicted, np.ones(len(y)))
-    if records.family == POISSON:
-        mean = np.exp(predicted + offset)
-        return Fitted(ahead, level, mean, mean)
-    mean = 0.5 * (1 + np.tanh(0.5 * predicted))
-    return Fitted(ahead, level, mean, mean * (1 - mean))
+    return Fitted(ahead, level, *mean_and_weight(records.family, ahead + level + offset))
+
+
+def mean_and_weight(family: str, predicted: Float64) -> tuple[Float64, Float64]:
+    """Return the expected outcomes for these linear predictors, and their derivatives."""
+    if family == LINEAR:
+        return predicted, np.ones(len(predicted))
+    mean = np.exp(predicted) if family == POISSON else expit(predicted)
+    return mean, mean if family == POISSON else mean * (1 - mean)
+
+
+def expit(logits: Float64) -> Float64:
+    """Return the risks that have these logits."""
+    return np.asarray(0.5 * (1 + np.tanh(0.5 * logits)))
 
 
 def own_level(family: str, ahead: Float64, answers: Float64) -> float:
@@ -131,7 +140,7 @@ def own_level(family: str, ahead: Float64, answers: Float64) -> float:
     low, high = -top - _FURTHEST, _FURTHEST - float(ahead.min())
     level = min(max(math.log(total / (count - total)) - float(ahead.mean()), low), high)
     for _ in range(200):  # Newton's method between bounds that close in
-        mean = 0.5 * (1 + np.tanh(0.5 * (level + ahead)))
+        mean = expit(level + ahead)
         more = float((answers - mean).sum())
         low, high = (level, high) if more > 0 else (low, level)
         step = more / max(float((mean * (1 - mean)).sum()), 1e-300)
@@ -157,7 +166,7 @@ def added_up(records: Records, beta: Float64, scale: Float64) -> Opened:
 
 def _partial(records: Records, beta: Float64, scale: Float64) -> Opened:
     x = np.concatenate([x for _, x in records.stretches(scale)])
-    sums = partial(x, records.time, records.answers > 0, x @ beta)
+    sums = partial(x, records.time, records.answers > 0, x @ beta, records.start)
     return Opened(sums.information, sums.slope, sums.log_likelihood)
 
 
@@ -192,6 +201,58 @@ def log_likelihood(records: Records, fitted: Fitted) -> float:
         return -math.fsum(np.logaddexp(0.0, against).tolist())
     constant = math.fsum(math.lgamma(count + 1) for count in y.tolist())
     return math.fsum((y * (fitted.predicted + np.log(records.time)) - fitted.mean).tolist()) - constant
+
+
+@dataclass(frozen=True)
+class OwnFit:
+    """An organisation's records at the final coefficients.
+
+    Attributes:
+        records: At least one.
+        beta: The coefficients of the divided columns that are kept.
+        scale: By what the columns are divided.
+        inverse: A⁻¹.
+    """
+
+    records: Records
+    beta: Float64
+    scale: Float64
+    inverse: Float64
+
+    @cached_property
+    def fitted(self) -> Fitted:
+        """Return what is expected of each record; not in a Cox model."""
+        return expected(self.records, self.beta, self.scale)
+
+    @property
+    def origin(self) -> Float64:
+        """Return the divided columns that `Records.stretches` takes off."""
+        first = self.records.predictors.matrix(self.records.table, slice(0, 1))[0] / self.scale
+        return np.zeros_like(first) if self.records.common else first
+
+    @property
+    def intercept_variance(self) -> float:
+        """Return the variance of the organisation's own intercept at the weighted mean of its columns."""
+        return 0.0 if self.records.common or not self.records.tell else 1 / float(self.fitted.weight.sum())
+
+    @cached_property
+    def _mean(self) -> Float64:
+        return _center(self.records, self.fitted, self.scale)
+
+    def centred(self) -> Iterator[tuple[slice, Float64]]:
+        """Yield the divided columns of some records after the other, less their weighted means."""
+        return ((rows, x - self._mean) for rows, x in self.records.stretches(self.scale))
+
+    def scores(self, directions: Float64) -> Float64:
+        """Return each record's part of the slope g, times `directions`: `[records, directions]`."""
+        records = self.records
+        if not records.tell:
+            return np.zeros((len(records.answers), directions.shape[1]))
+        if records.family == COX:
+            x = np.concatenate([x for _, x in records.stretches(self.scale)])
+            return score_residuals(x, records.time, records.answers > 0, x @ self.beta, records.start) @ directions
+        residuals = records.answers - self.fitted.mean
+        return np.concatenate([x @ directions * residuals[rows, np.newaxis] for rows, x in self.centred()])
 
 
 @dataclass(frozen=True)
@@ -233,9 +294,9 @@ def checked(records: Records, beta: Float64, scale: Float64, inverse: Float64, r
             return nothing
         x = np.concatenate([x for _, x in records.stretches(scale)])
         ahead = x @ beta
-        residuals = score_residuals(x, records.time, records.answers > 0, ahead)
+        residuals = score_residuals(x, records.time, records.answers > 0, ahead, records.start)
         square = (ahead - ahead.mean()) ** 2
-        sums = partial(np.column_stack([x, square]), records.time, records.answers > 0, ahead)
+        sums = partial(np.column_stack([x, square]), records.time, records.answers > 0, ahead, records.start)
         link = np.append(sums.information[-1], sums.slope[-1])
         return Checks(_squares(records.table, residuals @ to_rows), 0.0, 0.0, link)
     fitted = expected(records, beta, scale)

@@ -38,6 +38,7 @@ from fabric_fl.analyses.options import Options
 from fabric_fl.analyses.report import Report, equals_p
 from fabric_fl.analyses.study import Model, too_few
 from fabric_fl.analyses.sweep import sweep
+from fabric_fl.analyses.timeline import events_needed, last_observed
 from fabric_fl.data.schema import CELLS, Column
 from fabric_fl.data.table import Table
 from fabric_fl.data.threes import running
@@ -88,12 +89,8 @@ class LifeCurve:
 
     @property
     def median(self) -> float | None:
-        """Return when half have had an event, on the line between the ends of steps; None where that is not seen."""
-        if not len(self.end) or self.survival[-1] > 0.5:
-            return None
-        shares_, times = np.append(1.0, self.survival), np.append(self.start[:1], self.end)
-        place = int(np.flatnonzero(shares_ <= 0.5)[0])
-        return float(np.interp(0.5, shares_[[place, place - 1]], times[[place, place - 1]]))
+        """Return when half have had an event; None if that is not seen."""
+        return median_time([*self.start[:1], *self.end], [1.0, *self.survival])
 
     def records(self) -> Iterator[dict[str, Any]]:
         """Yield each step with all digits."""
@@ -150,7 +147,7 @@ class LifeTable(Grouped):
         self.time, self.by = time_and_groups(self.terms, *self._names)
         self.design = None if self.by is None else Design(self.terms, [self.by.name], {}, ())
         low, high = self.time.bounds
-        reached = _reached(low, high, None if self.terms.counts is None else self.terms.counts[self.time.name])
+        reached = last_observed(low, high, None if self.terms.counts is None else self.terms.counts[self.time.name])
         self.borders = np.array(list(_borders(low, reached, high)), np.int64)
         self.last = int(np.searchsorted(self.borders[1:-1], reached))
         self.fields |= {"v": VERSION, "time": self.time.name} | ({"by": self.by.name} if self.by else {})
@@ -325,18 +322,6 @@ class LifeTable(Grouped):
             yield f"{told}: by {end}, more than half of those who were still watched had left observation.{shorter}"
 
 
-def _reached(low: int, high: int, counted: Sequence[int] | None) -> int:
-    """Return until which time people were watched.
-
-    Args:
-        low: The earliest time that the schema allows.
-        high: The latest one.
-        counted: How many lack a time, and how many have one in each 64th of it; None where nobody has counted.
-    """
-    cells = [cell for cell, number in enumerate(counted or ()) if cell and number]
-    return low + (high - low) * max(cells, default=CELLS) // CELLS
-
-
 def _borders(low: int, reached: int, high: int) -> Iterator[int]:
     """Yield where the parts of the time begin, and where the last one ends.
 
@@ -348,14 +333,6 @@ def _borders(low: int, reached: int, high: int) -> Iterator[int]:
         parts, reached = CELLS, high
     yield from (low + (reached - low) * part // parts for part in range(parts))
     yield from (reached + (high - reached) * part // max(1, CELLS - parts) for part in range(CELLS - parts + 1))
-
-
-def events_needed(least: int, organisations: int) -> int:
-    """Return how many events a step has to be told of, so that it has `least` of them, whatever the exact counts are.
-
-    An organisation's sum of neighbours is too high by two at most, and only where it tells of three or more.
-    """
-    return min(least + 2 * organisations, 3 * least)
 
 
 def steps_of(told: Sequence[int], least: int, organisations: int) -> list[int]:
@@ -425,9 +402,17 @@ def _line(curve: LifeCurve, times: Sequence[float]) -> tuple[str, ...]:
         zip(curve.end.tolist(), zip(curve.survival.tolist(), curve.watched.tolist(), strict=True), strict=True)
     )
     cells = ("{:.3f} ({:,})".format(*known[time]) if time in known else "" for time in times)
-    return (curve.group or "all", *cells, _median(curve))
+    return (curve.group or "all", *cells, median_text(curve.median))
 
 
-def _median(curve: LifeCurve) -> str:
-    """Return it with three digits, which is as near as steps tell it."""
-    return "not reached" if curve.median is None else f"{float(f'{curve.median:.3g}'):g}"
+def median_time(times: Sequence[float], survival: Sequence[float]) -> float | None:
+    """Return when half have had the event, on the line between two steps; None if a curve from 1 stays above a half."""
+    place = next((place for place, share in enumerate(survival) if share <= 0.5), None)
+    if place is None:
+        return None
+    return float(np.interp(0.5, [survival[place], survival[place - 1]], [times[place], times[place - 1]]))
+
+
+def median_text(median: float | None) -> str:
+    """Return a median with the three digits that steps allow."""
+    return "not reached" if median is None else f"{float(f'{median:.3g}'):g}"

@@ -97,7 +97,9 @@ def generalised(family: str, x: Float64, y: Float64, predicted: Float64, offset:
     return Sums(weighted.T @ x, slopes.sum(axis=0), slopes.T @ slopes, likelihood, constant)
 
 
-def partial(x: Float64, time: Float64, event: npt.NDArray[np.bool_], predicted: Float64) -> Sums:
+def partial(
+    x: Float64, time: Float64, event: npt.NDArray[np.bool_], predicted: Float64, start: Float64 | None = None
+) -> Sums:
     """Return the sums of a Cox model's partial likelihood, in which an organisation's records compare among themselves.
 
     Args:
@@ -105,24 +107,34 @@ def partial(x: Float64, time: Float64, event: npt.NDArray[np.bool_], predicted: 
         time: Until the event, or the end of what is known.
         event: Whether there was one.
         predicted: x times the coefficients so far.
+        start: The time after which each record is at risk; None if all are from the beginning.
     """
     order = np.argsort(-time, kind="stable")
     x, time, event, predicted = x[order], time[order], event[order], predicted[order]
-    sums, _ = _partial(x, time, event, predicted)
-    nothing = _partial(x[:, :0], time, event, np.zeros_like(predicted))[0].log_likelihood
+    start = None if start is None else start[order]
+    sums, _ = _partial(x, time, event, predicted, start)
+    nothing = _partial(x[:, :0], time, event, np.zeros_like(predicted), start)[0].log_likelihood
     return Sums(sums.information, sums.slope, sums.spread, sums.log_likelihood, nothing)
 
 
-def score_residuals(x: Float64, time: Float64, event: npt.NDArray[np.bool_], predicted: Float64) -> Float64:
+def score_residuals(
+    x: Float64, time: Float64, event: npt.NDArray[np.bool_], predicted: Float64, start: Float64 | None = None
+) -> Float64:
     """Return each record's part of a Cox model's slope, `[records, columns]`; the arguments are those of `partial`."""
     order = np.argsort(-time, kind="stable")
     residuals = np.empty_like(x)
-    residuals[order] = _partial(x[order], time[order], event[order], predicted[order])[1]
+    start = None if start is None else start[order]
+    residuals[order] = _partial(x[order], time[order], event[order], predicted[order], start)[1]
     return residuals
 
 
 def over_time(
-    x: Float64, time: Float64, event: npt.NDArray[np.bool_], predicted: Float64, measure: Float64
+    x: Float64,
+    time: Float64,
+    event: npt.NDArray[np.bool_],
+    predicted: Float64,
+    measure: Float64,
+    start: Float64 | None = None,
 ) -> tuple[Float64, Float64, Float64]:
     """Return by how much deaths differ from who is at risk as time goes on: whether ratios of hazards stay the same.
 
@@ -132,6 +144,7 @@ def over_time(
         event: Whether there was one.
         predicted: x times the coefficients.
         measure: t, a number that grows with the time, of each record.
+        start: As for `partial`.
 
     Returns:
         Σ t·(x - x̄) over deaths, `[columns]`; Σ t·V and Σ t²·V, `[columns, columns]`, where x̄ and V are mean and
@@ -140,18 +153,28 @@ def over_time(
     columns = x.shape[1]
     total, first, second = np.zeros(columns), np.zeros((columns, columns)), np.zeros((columns, columns))
     risk = np.exp(predicted - float(predicted.max(initial=0.0)))
-    order = np.argsort(-time, kind="stable")
+    entering = np.zeros(0, np.int64) if start is None else np.argsort(-start, kind="stable")
+    entries, late_x, late_risk = -(time if start is None else start)[entering], x[entering], risk[entering]
+    order, entered = np.argsort(-time, kind="stable"), 0
     x, time, event, risk, measure = x[order], time[order], event[order], risk[order], measure[order]
     weight, sums, squares = 0.0, np.zeros(columns), np.zeros((columns, columns))
     ends = np.append(np.flatnonzero(np.diff(time)) + 1, len(time))
-    for start, end in zip(np.append(0, ends[:-1]).tolist(), ends.tolist(), strict=True):
-        here, weighed = x[start:end], x[start:end] * risk[start:end, np.newaxis]
-        weight, sums, squares = weight + risk[start:end].sum(), sums + weighed.sum(axis=0), squares + weighed.T @ here
-        dead = event[start:end]
-        deaths, t = int(np.count_nonzero(dead)), float(measure[start])
+    for now in map(slice, np.append(0, ends[:-1]).tolist(), ends.tolist()):
+        here, weighed = x[now], x[now] * risk[now, np.newaxis]
+        weight, sums, squares = weight + risk[now].sum(), sums + weighed.sum(axis=0), squares + weighed.T @ here
+        dead = event[now]
+        deaths, t = int(np.count_nonzero(dead)), float(measure[now.start])
         if not deaths:
             continue
-        of_dead = risk[start:end][dead].sum(), weighed[dead].sum(axis=0), weighed[dead].T @ here[dead]
+        if start is not None:  # Take out the records that start only now or later.
+            late = slice(entered, int(np.searchsorted(entries, -time[now.start], side="right")))
+            out, entered = late_x[late] * late_risk[late, np.newaxis], late.stop
+            weight, sums, squares = (
+                weight - late_risk[late].sum(),
+                sums - out.sum(axis=0),
+                squares - out.T @ late_x[late],
+            )
+        of_dead = risk[now][dead].sum(), weighed[dead].sum(axis=0), weighed[dead].T @ here[dead]
         total += t * here[dead].sum(axis=0)
         share = np.arange(deaths) / deaths  # as Efron
         at_risk = weight - share * of_dead[0]
@@ -163,7 +186,9 @@ def over_time(
     return total, first, second
 
 
-def _partial(x: Float64, time: Float64, event: npt.NDArray[np.bool_], predicted: Float64) -> tuple[Sums, Float64]:
+def _partial(
+    x: Float64, time: Float64, event: npt.NDArray[np.bool_], predicted: Float64, start: Float64 | None
+) -> tuple[Sums, Float64]:
     """Return the sums, and each record's part of the slope.
 
     Go through the deaths, the latest first. Of d at one time the l-th counts the others of them 1 - l/d times.
@@ -182,13 +207,19 @@ def _partial(x: Float64, time: Float64, event: npt.NDArray[np.bool_], predicted:
     at_risk = np.cumsum(risk)[last][place] - share * np.add.reduceat(risk[deaths], first)[place]
     sums = np.cumsum(weighed, axis=0)[last][place]
     sums -= share[:, np.newaxis] * np.add.reduceat(weighed[deaths], first, axis=0)[place]
+    entry = np.full(len(x), len(times))  # the latest death that a record has missed because it had not started
+    if start is not None:
+        entry = np.searchsorted(times, -start, side="left")
+        late = np.column_stack([np.bincount(entry, part, len(times) + 1) for part in (risk, *weighed.T)])
+        late = np.cumsum(late, axis=0)[place]
+        at_risk, sums = at_risk - late[:, 0], sums - late[:, 1:]
     means = sums / at_risk[:, np.newaxis]
     # what each record is counted with in all sets at risk to which it belongs
     hazards = np.add.reduceat(1 / at_risk, first)
     tied = np.add.reduceat(share / at_risk, first)
     later = np.cumsum(hazards[::-1])[::-1]  # up to and with a time of death, from the earliest on
     since = np.searchsorted(times, -time, side="left")  # the latest death that a record has lived to see
-    exposure = np.append(later, 0.0)[since]
+    exposure = np.append(later, 0.0)[since] - np.append(later, 0.0)[entry]
     exposure[deaths] -= tied[place]
     weight = risk * exposure
     information = (x * weight[:, np.newaxis]).T @ x - means.T @ means
@@ -197,7 +228,8 @@ def _partial(x: Float64, time: Float64, event: npt.NDArray[np.bool_], predicted:
     # score residuals: each record's part of the slope
     mean_hazards = np.add.reduceat(means / at_risk[:, np.newaxis], first, axis=0)
     mean_tied = np.add.reduceat(share[:, np.newaxis] * means / at_risk[:, np.newaxis], first, axis=0)
-    means_later = np.vstack([np.cumsum(mean_hazards[::-1], axis=0)[::-1], np.zeros(columns)])[since]
+    means_later = np.vstack([np.cumsum(mean_hazards[::-1], axis=0)[::-1], np.zeros(columns)])
+    means_later = means_later[since] if start is None else means_later[since] - means_later[entry]
     means_later[deaths] -= mean_tied[place]
     residual = risk[:, np.newaxis] * means_later - x * weight[:, np.newaxis]
     residual[deaths] += x[deaths] - np.add.reduceat(means, first, axis=0)[place] / ties[place][:, np.newaxis]

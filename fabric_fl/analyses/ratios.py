@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from typing import Any
 
 import numpy as np
@@ -13,10 +14,11 @@ from fabric_fl.analyses.characteristics import characteristics
 from fabric_fl.analyses.columns import Factor, Float64, Predictors, Term, level_name
 from fabric_fl.analyses.contrasts import Row
 from fabric_fl.analyses.distributions import chi_squared_p, f_p, normal_p, quantile, t_p
+from fabric_fl.analyses.findings import ALIKE, ALMOST_THE_SAME, Findings
 from fabric_fl.analyses.fitted import Fit, fit_of
 from fabric_fl.analyses.flow import Flow
 from fabric_fl.analyses.formula import cell, effect, exponential, prediction
-from fabric_fl.analyses.holds import area, between_p, calibration, link_p, time_tests
+from fabric_fl.analyses.holds import auc_of, between_p, link_p, time_tests
 from fabric_fl.analyses.likelihood import COX, LINEAR, LOGISTIC, POISSON
 from fabric_fl.analyses.report import Report, counted, equals_p, measured, p_value, ratio
 from fabric_fl.analyses.results import findings_of
@@ -38,7 +40,12 @@ def ratios(study: Agreed, model: Model) -> Report:
     records = list(_records(study, fit))
     facts = dict(_facts(study, fit))
     flow = study.flow(model, round(course.records))
-    return Report(
+    findings = findings_of(study, fit, facts)
+    if fit.known:
+        facts |= {} if findings.comparison is None else findings.comparison.facts
+        for record, row in zip(records, fit.rows, strict=True):
+            record["withheld"] = _withheld(findings, row)
+    report = Report(
         title=f"{_title(study, fit, flow)}. {flow.sentence}",
         header=("", effect(study.kind, study.target), "95 % interval", "p", *([BETWEEN] if _is_examined(fit) else [])),
         lines=[
@@ -53,10 +60,30 @@ def ratios(study: Agreed, model: Model) -> Report:
         covariance=_covariance(study, fit),
         flow=flow,
         people=tuple(characteristics(study, fit)),
-        calibration=calibration(fit.examined.ranges) if len(fit.examined.ranges) else (),
+        calibration=() if findings.prediction is None else findings.prediction.calibration,
         picture="" if study.penalty else "differences" if study.kind == LINEAR else "ratios",
-        findings=findings_of(study, fit, facts),
+        findings=findings,
     )
+    if not fit.known or findings.most_alike is None or findings.highest_vif < ALIKE or study.penalty:
+        return report
+    names, vif = " and ".join(findings.most_alike), f"VIF {findings.highest_vif:,.0f}"
+    if findings.highest_vif < ALMOST_THE_SAME:
+        return replace(
+            report, notes=(*report.notes, f"{names} are closely related ({vif}), which widens their intervals.")
+        )
+    note = f"There is no table, because {names} contain almost the same information ({vif}). Remove one of them."
+    return replace(report, header=(), lines=(), notes=(note,), picture="")
+
+
+def _withheld(findings: Findings, row: Row) -> str | None:
+    """Return why people are not shown a row's numbers, which programs still get."""
+    column = findings.column
+    if findings.highest_vif >= ALMOST_THE_SAME and findings.joint_p is not None:
+        return "two columns contain almost the same information"
+    if column is None or column.hazards_p is None or column.hazards_p >= _SURE:
+        return None
+    is_of_column = [factor.column.name for factor in row.term.factors] == [column.name]
+    return f"changes over time ({equals_p(column.hazards_p)})" if is_of_column else None
 
 
 def _is_examined(fit: Fit) -> bool:
@@ -132,8 +159,8 @@ def _answers_alike(study: Agreed, fit: Fit, row: Row) -> str | None:
 
 
 def _line(study: Agreed, record: dict[str, Any]) -> tuple[str, ...]:
-    if record["why"] is not None:
-        return record["label"], "-", record["why"], ""
+    if why := record["why"] or record.get("withheld"):
+        return record["label"], "-", why, ""
     if study.kind == LINEAR:
         error = record["standard_error"] or abs(record["coefficient"]) / 10
         cells = [None if record[name] is None else measured(record[name], error) for name in _TOLD[1:]]
@@ -264,9 +291,9 @@ def _held(study: Agreed, fit: Fit) -> Iterator[tuple[str, float]]:
     """Yield how well the model holds over time, and for single people."""
     for name, value, freedom in time_tests(study, fit):
         yield f"time_p {name}".rstrip(), chi_squared_p(value, freedom)
-    known = area(fit.examined.ranges) if len(fit.examined.ranges) else None
-    if known is not None:
-        yield from {"auc": known.share, "auc_low": known.low, "auc_high": known.high}.items()
+    auc = auc_of(fit)
+    if auc is not None and auc.low is not None and auc.high is not None:
+        yield from {"auc": auc.value, "auc_low": auc.low, "auc_high": auc.high}.items()
 
 
 def _notes(study: Agreed, fit: Fit, facts: dict[str, float]) -> Iterator[str]:
@@ -339,7 +366,8 @@ def _holds(study: Agreed, fit: Fit, facts: dict[str, float]) -> Iterator[str]:
         yield "Whether ratios stay the same over time was not tested: the fit has opened all nine matrices."
     if "auc" in facts:
         interval = f"{facts['auc_low']:.3f} to {facts['auc_high']:.3f}"
-        yield f"AUC = {facts['auc']:.3f} (95 % interval {interval}), on the records that the model was fitted to."
+        name = "AUC within organisations" if fit.known else "AUC"
+        yield f"{name} = {facts['auc']:.3f} (95 % interval {interval}), on the records that the model was fitted to."
 
 
 def _formula(study: Agreed, fit: Fit) -> str:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from fabric_fl.analyses.additions import Additions
 from fabric_fl.analyses.curves import Curves
 from fabric_fl.analyses.describe import Description
 from fabric_fl.analyses.described import summed_rows
@@ -20,12 +21,16 @@ from fabric_fl.analyses.holds import tested_columns
 from fabric_fl.analyses.kaplanmeier import names_of
 from fabric_fl.analyses.lifetable import LifeTable
 from fabric_fl.analyses.likelihood import LINEAR
+from fabric_fl.analyses.means import LinearMeans
 from fabric_fl.analyses.ratios import baseline
 from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.rounds import Rounds
+from fabric_fl.analyses.samemix import SameMix
 from fabric_fl.analyses.scorecard import base_and_scale, places
+from fabric_fl.analyses.stages import Known, Stages
 from fabric_fl.analyses.study import Model, Study
 from fabric_fl.analyses.trees import BITS, Trees
+from fabric_fl.analyses.weighted import WeightedCurves
 from fabric_fl.data.schema import Number
 
 GIVEN = ("per", "from", "to")
@@ -91,7 +96,41 @@ def _rounds(study: Rounds, model: Model, report: Report) -> dict[str, Any]:
         "read": len(study.of_table),
         "alone": study.alone.blocks,
         "tested": list(tested_columns(study, fit)),
+        "room": study.fit_room,
+        "stages": _stages(study.stages),
+        "compared": _compared(Additions(study, fit.course), fit.known, report),
     }
+
+
+def _stages(stages: Stages) -> list[list[tuple[str, int]]]:
+    return [list(stage.items()) for stage in stages.stages]
+
+
+def _compared(additions: Additions, known: Known, report: Report) -> dict[str, Any] | None:
+    """Return which totals hold the risks or means that a report has among its facts."""
+    about, risks, mix = additions.about, additions.risks, additions.mix
+    names = [name for name in report.facts if name.startswith("standardised ")]
+    if about is None or not names:
+        return None
+    if mix is not None:
+        return {"names": names, **_steps(mix, known)}
+    if risks is not None:
+        return {"names": names, "sets": risks.sets}
+    means = LinearMeans(additions.study, additions.course)
+    return {"names": names, "forms": [means.form({about.name: setting}).tolist() for setting in about.settings]}
+
+
+def _steps(mix: SameMix, known: Known) -> dict[str, Any]:
+    steps, grid = mix.steps(known), [time.value for time in mix.timeline.times]
+    squares = "adjusted squares" if mix.uses_model else "curve squares"
+    return {"grid": grid, "ends": steps.ends, "horizon": steps.horizon, "squares": squares}
+
+
+def _weighted(study: WeightedCurves, model: Model, _report: Report) -> dict[str, Any]:
+    known = study.known(model)
+    mix = study.mix(known)
+    layout = {"length": study.length, "stages": _stages(study.stages), "groups": mix.compared.groups}
+    return {"how": "weighted", **layout, **_steps(mix, known)}
 
 
 def _survival(study: Survival, _model: Model, _report: Report) -> dict[str, Any]:
@@ -166,6 +205,7 @@ _HOW: Mapping[type[Study], Callable[..., dict[str, Any]]] = {
     Survival: _survival,
     Curves: _curves,
     LifeTable: _life_table,
+    WeightedCurves: _weighted,
     Summary: _summary,
     Description: _description,
     Trees: _trees,

@@ -2,21 +2,35 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
 
 import numpy as np
 
+from fabric_fl.analyses.additions import Additions
 from fabric_fl.analyses.agreed import Agreed
+from fabric_fl.analyses.alike import Reader
 from fabric_fl.analyses.columns import Float64, level_name
+from fabric_fl.analyses.compared import Compared, Means, Setting
 from fabric_fl.analyses.contrasts import Row
 from fabric_fl.analyses.distributions import chi_squared_p
-from fabric_fl.analyses.findings import ColumnFindings, Effect, Estimate, Findings, Prediction
+from fabric_fl.analyses.findings import (
+    ColumnFindings,
+    Comparison,
+    Curves,
+    Effect,
+    Estimate,
+    Findings,
+    Prediction,
+    Subgroups,
+)
 from fabric_fl.analyses.fitted import Fit
-from fabric_fl.analyses.holds import area, between_p, calibration, link_p, time_tests
+from fabric_fl.analyses.holds import auc_of, between_p, calibration, link_p, time_tests
 from fabric_fl.analyses.inference import Coefficients, as_ratio, holm, inflation, with_interval
 from fabric_fl.analyses.likelihood import COX, LINEAR, LOGISTIC, POISSON
+from fabric_fl.analyses.means import LinearMeans
 
 
 def findings_of(study: Agreed, fit: Fit, facts: Mapping[str, float]) -> Findings:
@@ -43,6 +57,9 @@ def findings_of(study: Agreed, fit: Fit, facts: Mapping[str, float]) -> Findings
         joint_p=facts.get("f_p", facts.get("likelihood_ratio_p", results.joint_p())),
         link_p=link_p(fit),
         most_alike=most_alike,
+        comparison=results.comparison(),
+        subgroups=results.subgroups(),
+        curves=results.curves(),
         prediction=results.prediction() if study.kind == LOGISTIC else None,
     )
 
@@ -53,6 +70,7 @@ class _Results:
     def __init__(self, study: Agreed, fit: Fit) -> None:
         self._study, self._fit, self._course = study, fit, fit.course
         self._rows = study.rows(fit.course, by_subgroup=False)
+        self._additions, self._known = Additions(study, fit.course), fit.known
         self._has_coefficient = fit.inverse.diagonal() > 0
         self._in_table = {row.term.key: index for index, row in enumerate(fit.rows) if not row.where}
 
@@ -73,9 +91,9 @@ class _Results:
         return not row.why and not lost.any()
 
     def _forms(self, *columns: str) -> list[Float64]:
-        """Return the forms of the rows that are made of exactly these columns, such as a number and its square."""
+        """Return the forms of the rows that are made of exactly these columns, without "not known"."""
         rows = (row for row in self._rows if {factor.column.name for factor in row.term.factors} == set(columns))
-        return [self._form(row) for row in rows if self._has_estimate(row)]
+        return [self._form(row) for row in rows if self._has_estimate(row) and row.term.factors[0].kind != "missing"]
 
     def overall(self) -> float | None:
         study, course = self._study, self._course
@@ -105,10 +123,11 @@ class _Results:
         tests = {name: test for name in names if (test := self._coefficients.test(self._forms(name)))}
         corrected = holm({name: test.p for name, test in tests.items()})
         hazards = {name: (value, freedom) for name, value, freedom in time_tests(self._study, self._fit)}
+        comparisons = dict(self._comparisons())
         for name in names:
             rows = [row for row in self._rows if {factor.column.name for factor in row.term.factors} == {name}]
             singles = [row for row in rows if len(row.term.factors) == 1]
-            found = ColumnFindings(
+            column = ColumnFindings(
                 name=name,
                 effects=tuple(map(self._effect, singles)),
                 p=tests[name].p if name in tests else None,
@@ -116,12 +135,13 @@ class _Results:
                 has_square=any(self._has_estimate(row) for row in rows if len(row.term.factors) > 1),
                 organisations_p=self._organisations_p(singles),
                 vif=inflations.get(name),
+                comparison=comparisons.get(name),
             )
             if name in hazards and name in tests:
                 (value, freedom), test = hazards[name], tests[name]
                 together = chi_squared_p(value + test.chi_squared, freedom + test.freedom)
-                found = replace(found, hazards_p=chi_squared_p(value, freedom), changes_p=together)
-            yield found
+                column = replace(column, hazards_p=chi_squared_p(value, freedom), changes_p=together)
+            yield column
 
     def _organisations_p(self, rows: Sequence[Row]) -> float | None:
         keys = {row.term.key for row in rows}
@@ -152,9 +172,97 @@ class _Results:
     def _shown(self, coefficient: Estimate) -> Estimate:
         return coefficient if self._study.kind == LINEAR else as_ratio(coefficient)
 
+    @cached_property
+    def _is_compared(self) -> bool:
+        """Return whether the column in question has coefficients, and the totals for its comparison are there."""
+        about, has_totals = self._additions.about, self._study.kind == LINEAR or {"risks", "curves"} & {*self._known}
+        return bool(about and about.column and has_totals and self._forms(about.column.name))
+
+    def _completed(self, comparison: Comparison) -> Comparison:
+        """Return a comparison with what all kinds share. Where it is of all records, it is of all people, too."""
+        is_of_all = self._study.kind != COX and comparison.people == self._course.records and self._known
+        people = round(self._known["people"][0]) if is_of_all else comparison.people
+        return replace(comparison, people=people, is_adjusted=self._additions.has_other_columns)
+
+    @cached_property
+    def _risks(self) -> list[Comparison]:
+        """Return the risks or rates of all people and of each subgroup, as far as organisations have contributed."""
+        risks = self._additions.risks
+        people = [] if risks is None else self._known["risk people"][: risks.sets].tolist()
+        return [
+            self._risks_in(risks.compared, self._means, index, count)
+            for index, count in enumerate(people)
+            if risks and count
+        ]
+
+    @cached_property
+    def _means(self) -> Means:
+        study, kept, risks = self._study, self._study.kept(self._course), self._additions.risks
+        assert risks is not None
+        inverse = None if study.penalty else self._fit.inverse[np.ix_(kept, kept)]
+        return risks.means(self._known, inverse, study.organisations, is_robust=study.is_robust(self._course))
+
+    def _risks_in(self, compared: Compared, means: Means, index: int, people: float) -> Comparison:
+        highest = 1.0 if self._study.kind == LOGISTIC else math.inf
+        return self._completed(means.comparison(compared, index, people, highest=highest))
+
+    def _linear(self, compared: Compared, subgroup: Mapping[str, Setting]) -> Comparison:
+        return self._completed(
+            LinearMeans(self._study, self._course).comparison(self._coefficients, compared, subgroup)
+        )
+
+    def comparison(self) -> Comparison | None:
+        about, mix = self._additions.about, self._additions.mix
+        if about is None or not self._is_compared:
+            return None
+        if mix is not None:
+            at_horizon = mix.comparison(self._known)
+            return at_horizon and self._completed(at_horizon)
+        return self._linear(about, {}) if self._study.kind == LINEAR else next(iter(self._risks), None)
+
+    def _comparisons(self) -> Iterator[tuple[str, Comparison | None]]:
+        """Yield the comparison of the column in question, or else that of each column."""
+        study, totals = self._study, Reader(self._known.get("column risks", np.zeros(0)))
+        if study.about is not None:
+            yield study.about.name, self.comparison()
+        elif study.kind == LINEAR or "column risks" in self._known:
+            weight = np.array([self._course.records * self._additions.unit])
+            for compared in self._additions.all_columns:
+                name, risks = compared.name, totals.take(len(compared.settings))
+                if self._forms(name) and study.kind == LINEAR:
+                    yield name, self._linear(compared, {})
+                elif self._forms(name):
+                    yield name, self._risks_in(compared, Means.of(risks, None, weight, 0), 0, self._course.records)
+
+    def subgroups(self) -> Subgroups | None:
+        about, within, mix = self._study.about, self._additions.within, self._additions.mix
+        if about is None or within is None or within.column is None:
+            return None
+        others = (column.name for column in self._study.design.terms.columns if column != about)
+        tests = {name: test.p for name in others if (test := self._coefficients.test(self._forms(about.name, name)))}
+        name, comparisons, differences_p = within.column.name, list[Comparison](), None
+        if name not in tests:
+            return None
+        if self._is_compared and self._additions.about is not None:
+            if mix is not None:
+                comparisons, differences_p = mix.subgroups(self._known)
+            elif self._study.kind == LINEAR:
+                comparisons = [self._linear(self._additions.about, {name: each}) for each in within.settings]
+                differences_p = tests[name]
+            elif len(self._risks) > 1:
+                comparisons, differences_p = self._risks[1:], self._means.differences_p(1)
+        named = tuple(zip((setting.level for setting in within.settings), comparisons, strict=False))
+        return Subgroups(name, named, holm(tests)[name], differences_p)
+
+    def curves(self) -> Curves | None:
+        mix = self._additions.mix
+        curves = mix.curves(self._known) if mix is not None and self._is_compared else None
+        if curves is None:
+            return None
+        early = curves.early and self._completed(curves.early)
+        return replace(curves, is_adjusted=self._additions.has_other_columns, early=early)
+
     def prediction(self) -> Prediction:
-        ranges = self._fit.examined.ranges
-        auc = area(ranges) if len(ranges) else None
-        if auc is None:
-            return Prediction()
-        return Prediction(auc=Estimate(auc.share, auc.low, auc.high), calibration=calibration(ranges))
+        if "auc" in self._known:
+            return self._additions.predictions.summary(self._known)
+        return Prediction(auc=auc_of(self._fit), calibration=calibration(self._fit.examined.ranges))

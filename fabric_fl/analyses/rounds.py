@@ -9,22 +9,27 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import cached_property
+from typing import Any
 
 import numpy as np
 
 from fabric_fl.analyses import sums
-from fabric_fl.analyses.agreed import Agreed
+from fabric_fl.analyses.additions import Additions, stages_of
+from fabric_fl.analyses.agreed import STAGED, Agreed
 from fabric_fl.analyses.alike import BITS
-from fabric_fl.analyses.apart import People
+from fabric_fl.analyses.apart import People, of_enough_people
 from fabric_fl.analyses.columns import Float64, Predictors, how_many, in_units
 from fabric_fl.analyses.contrasts import Row
 from fabric_fl.analyses.course import AGAIN, CHECKS, COUNTS, FIRST, FIT, Course, Opened
 from fabric_fl.analyses.crude import Crude
-from fabric_fl.analyses.examined import Examined, crude_spread, examined, only
+from fabric_fl.analyses.examined import Examined, crude_spread, examined, only, risk_ranges
 from fabric_fl.analyses.fitted import fit_of
-from fabric_fl.analyses.home import Records, added_up, checked
+from fabric_fl.analyses.home import OwnFit, Records, added_up, checked, expit
 from fabric_fl.analyses.likelihood import COX, LINEAR, POISSON
 from fabric_fl.analyses.report import Report
+from fabric_fl.analyses.risksets import check_periods
+from fabric_fl.analyses.stages import Known, Stages
 from fabric_fl.analyses.study import Model, too_few
 from fabric_fl.data.block import Mask
 from fabric_fl.data.table import Table
@@ -35,7 +40,10 @@ class Rounds(Agreed):
 
     def usable(self, table: Table) -> Table:
         """Return the records that take part: all that have every value, if there are enough of them."""
-        return table.take(self._usable(table))
+        records = table.take(self._usable(table))
+        if self.start is not None:
+            check_periods(records, self.time or "")
+        return records if self.version < STAGED else of_enough_people(records)
 
     @property
     def left_out(self) -> str:
@@ -70,13 +78,22 @@ class Rounds(Agreed):
             own = repeated if course.phase == AGAIN else np.zeros(0, object)
         known = self.known(before)
         if self.is_adding(course, known):
-            staged = self.stages.own(known, self._staged(table).__getitem__)
+            staged = self.stages.own(known, self._staged(table, course, known, repeated) if len(table) else {})
             own = np.concatenate([own, np.zeros(self.fit_room - len(own), object), staged])
         return self.joint(self.written(course, crude, known), own)
 
-    def _staged(self, table: Table) -> dict[str, list[int]]:
-        """Return an organisation's totals for the stage that is due, by their names in `stages`."""
-        return {"people": [int(table.by_group().max(initial=-1)) + 1]}
+    @cached_property
+    def stages(self) -> Stages:
+        """Return the totals that are added alongside the fit."""
+        return stages_of(self) if self.version >= STAGED else Stages()
+
+    def _staged(self, table: Table, course: Course, known: Known, repeated: sums.Integers) -> dict[str, Any]:
+        """Return an organisation's totals for the stage that is due."""
+        records, kept, fit = self._records(table, course if known else None), self.kept(course), None
+        if self.stages.needs_fit(known):
+            inverse, _ = self.errors(course, self.opened(course, repeated), self.rows(course))
+            fit = OwnFit(records, course.good[kept], course.deviation[kept], inverse[np.ix_(kept, kept)])
+        return Additions(self, course).totals(records, known, fit)
 
     def _counts(self, table: Table) -> sums.Integers:
         """Return what the first round opens: who takes part, who does not and why, and whom each column tells apart."""
@@ -125,7 +142,11 @@ class Rounds(Agreed):
         predictors = self.design.terms
         if course is not None:
             predictors, table = self.predictors(course), self.design.joined(table, self.verdicts(course).why)
-        return Records(self.kind, table, predictors, answers, time, self.common)
+        start = None
+        if self.start is not None:  # A record from time 0 is at risk of an event at time 0, too.
+            start = in_units(self.terms.schema.column(self.start), table.values[self.start])
+            start[start <= 0] = -1
+        return Records(self.kind, table, predictors, answers, time, self.common, start)
 
     def _sums(self, table: Table, course: Course, crude: Crude) -> sums.Integers:
         """Return what a round of the fit opens; the first one has the moments of each column, too."""
@@ -180,6 +201,8 @@ class Rounds(Agreed):
             measure = (records.time - center) / scale
         beta, scales = course.good[kept], course.deviation[kept]
         made = examined(records, beta, scales, forms[:, kept], robust=robust, measure=measure)
+        if len(nothing.ranges):
+            made = replace(made, ranges=risk_ranges(records, beta, scales))
         if len(made.time):
             inside, time, first, second = np.ix_(kept, kept), nothing.time, nothing.first, nothing.second.copy()
             time[kept], first[inside], second[inside] = made.time, made.first, made.second
@@ -235,5 +258,5 @@ class Rounds(Agreed):
             column = self.terms.schema.column(self.time or self.target.name)
             time = in_units(column, table.values[column.name]) if self.time else 1.0
             return {self.target.name: np.exp(predicted) * time}
-        yes = 0.5 * (1 + np.tanh(0.5 * predicted))
+        yes = expit(predicted)
         return {"yes": yes, "no": 1 - yes}

@@ -6,7 +6,7 @@ the newest model holds all of them.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping, Sequence
 
 import numpy as np
 import numpy.typing as npt
@@ -24,18 +24,16 @@ class Stages:
 
     Args:
         stages: For each stage, how many numbers each of its totals has. A stage without totals takes no round.
+        later: Further stages, which have to wait until a regression's coefficients are final.
     """
 
-    def __init__(self, *stages: Mapping[str, int]) -> None:
-        self._stages = [stage for stage in stages if stage]
-        sizes = [sum(stage.values()) for stage in self._stages]
+    def __init__(self, *stages: Mapping[str, int], later: Sequence[Mapping[str, int]] = ()) -> None:
+        self.stages, self._later = [stage for stage in (*stages, *later) if stage], later
+        sizes = [sum(stage.values()) for stage in self.stages]
         self.room = max(sizes, default=0)
         """How many totals a round adds at most."""
         self.length = 2 + sum(sizes) if sizes else 0
         """How many numbers all write alike: the stages finished, whether this round adds one, and their totals."""
-
-    def __len__(self) -> int:
-        return len(self._stages)
 
     def known(self, alike: Float64, opened: sums.Integers) -> Known:
         """Return the totals that a committed model holds.
@@ -44,35 +42,42 @@ class Stages:
             alike: Its `length` numbers that all have written alike.
             opened: Its `room` totals.
         """
-        if not self._stages:
+        if not self.stages:
             return {}
-        finished = self._stages[: int(alike[0])]
+        finished = self.stages[: int(alike[0])]
         known = _split(alike[2:], {name: size for stage in finished for name, size in stage.items()})
         if alike[1]:
-            known |= _split(sums.from_steps(opened, BITS), self._stages[len(finished)])
+            known |= _split(sums.from_steps(opened, BITS), self.stages[len(finished)])
         return known
 
     def due(self, known: Known) -> Mapping[str, int]:
         """Return the totals of the first unfinished stage; none if all are finished."""
-        return next((stage for stage in self._stages if not stage.keys() <= known.keys()), {})
+        return next((stage for stage in self.stages if not stage.keys() <= known.keys()), {})
+
+    def needs_fit(self, known: Known) -> bool:
+        """Return whether the stage that is due is one of the later ones."""
+        return self.due(known) in self._later
 
     def alike(self, known: Known, *, is_adding: bool) -> Float64:
         """Return what all write alike in the next round."""
-        if not self._stages:
+        if not self.stages:
             return np.zeros(0)
-        finished = [stage for stage in self._stages if stage.keys() <= known.keys()]
+        finished = [stage for stage in self.stages if stage.keys() <= known.keys()]
         numbers = np.concatenate([[len(finished), is_adding], *(known[name] for stage in finished for name in stage)])
         return np.pad(numbers, (0, self.length - len(numbers)))
 
-    def own(self, known: Known, totals: Callable[[str], npt.ArrayLike]) -> sums.Integers:
+    def own(self, known: Known, totals: Mapping[str, npt.ArrayLike]) -> sums.Integers:
         """Return what an organisation adds to the stage that is due.
 
         Args:
             known: The finished stages.
-            totals: Returns its numbers for a name. If they are fewer than the total has room for, the rest is 0.
+            totals: Its numbers by name. If they are missing or fewer than the total has room for, the rest is 0.
         """
-        parts = [(np.asarray(totals(name), np.float64).reshape(-1), size) for name, size in self.due(known).items()]
-        return sums.steps(np.concatenate([np.pad(part, (0, size - len(part))) for part, size in parts]), BITS)
+        numbers = [np.zeros(0)]
+        for name, size in self.due(known).items():
+            given = np.asarray(totals.get(name, ()), np.float64).reshape(-1)
+            numbers.append(np.pad(given, (0, size - len(given))))
+        return sums.steps(np.concatenate(numbers), BITS)
 
 
 def triangle(matrix: Float64) -> Float64:

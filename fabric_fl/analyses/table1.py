@@ -17,10 +17,10 @@ import numpy as np
 
 from fabric_fl.analyses.columns import Float64, level_name, levels
 from fabric_fl.analyses.distributions import chi_squared_p, f_p
-from fabric_fl.analyses.groups import Found, Groups
+from fabric_fl.analyses.groups import OF_PATIENTS, Found, Groups
 from fabric_fl.analyses.report import Report, measured, p_value
 from fabric_fl.analyses.study import Model, too_few
-from fabric_fl.data.schema import CELLS, Column, Number, YesNo
+from fabric_fl.data.schema import Column, Number, YesNo
 
 _QUARTERS = (0.25, 0.5, 0.75)
 
@@ -36,9 +36,9 @@ def table1(study: Groups, model: Model) -> Report:
     names = [level_name(study.by, level) for level in range(levels(study.by))]
     plan = study.terms.plan
     trial = plan is not None and plan.trial and plan.about == study.by.name
-    records, lines = [], []
+    is_tested, records, lines = summed.are_independent and not trial, [], []
     for column in study.columns:
-        for told, record in _rows(study, summed, column, names, tested=not trial):
+        for told, record in _rows(study, summed, column, names, tested=is_tested):
             lines.append(told)
             records += record
     groups = [f"{study.by.name}: {name} (about {size:,})" for name, size in zip(names, sizes, strict=True)]
@@ -46,18 +46,24 @@ def table1(study: Groups, model: Model) -> Report:
     return Report(
         title=f"{'' if flow.is_recorded else 'About '}{flow.summary}, by {study.by.name}",
         flow=flow,
-        header=("", *groups, *([] if trial else ["p"])),
+        header=("", *groups, *(["p"] if is_tested else [])),
         lines=lines,
         records=records,
         facts={"records": sum(sizes)},
-        notes=(*_notes(study, trial=trial), *flow.notes),
+        notes=(*_notes(study, summed, trial=trial), *flow.notes),
     )
 
 
-def _notes(study: Groups, *, trial: bool) -> Iterator[str]:
-    yield "Numbers: mean (standard deviation), and median (quartiles), which are read from 64 cells. Others: how many."
+def _notes(study: Groups, summed: Found, *, trial: bool) -> Iterator[str]:
+    cells = "rounded counts" if study.version >= OF_PATIENTS else "64 cells"
+    yield f"Numbers: mean (standard deviation), and median (quartiles), which are read from {cells}. Others: how many."
+    if study.version >= OF_PATIENTS and study.terms.schema.group is not None:
+        which = "first period" if study.terms.schema.start else "mean of each number and the first value of the others"
+        yield f"A patient with several records counts once in a group, with the {which}."
     if trial:
-        yield f"There are no tests, because {study.by.name} was given by lot (CONSORT)."
+        yield f"There are no tests, because {study.by.name} was randomised (CONSORT)."
+    elif not summed.are_independent:
+        yield "There are no tests, because some patients are in more than one group."
     else:
         yield "Tests: Welch's, of ranks (Kruskal and Wallis), and of shares Pearson's or, for two by two, Fisher's."
 
@@ -123,7 +129,9 @@ def _of_number(
             made.append(_record(column.name, name))
             continue
         mean, deviation = float(means[group]) * scale + center, float(deviations[group]) * scale
-        quarters = _quarters(column, found.cells[index, group])
+        quarters = _quarters(found.edges[index], found.cells[index, group])
+        if study.version >= OF_PATIENTS:
+            quarters = tuple(round(value, column.decimals) for value in quarters)
         first.append(f"{measured(mean, deviation / 10)} ({measured(deviation, deviation / 10)})")
         low, middle, high = (measured(value, deviation / 10) for value in quarters)
         second.append(f"{middle} ({low} to {high})")
@@ -137,12 +145,11 @@ def _of_number(
     yield (f"{column.name}, median (quartiles)", *second, *([p_value(rank_p)] if tested else [])), []
 
 
-def _quarters(column: Number, cells: Float64) -> tuple[float, ...]:
+def _quarters(edges: Float64, cells: Float64) -> tuple[float, ...]:
     """Return the quartiles of a group whose values are known by cell."""
     if not cells.sum():
         return (math.nan,) * 3
     whole = np.concatenate([[0.0], np.cumsum(cells)]) / cells.sum()
-    edges = np.linspace(float(column.low), float(column.high), CELLS + 1)
     return tuple(float(np.interp(quarter, whole, edges)) for quarter in _QUARTERS)
 
 

@@ -38,6 +38,7 @@ class Plan:
         predicts: Whether the question is how likely the outcome is for a new person.
         design: The analyst's answers to the questions in `DESIGN`.
         looks: How often the analysis will be run at most, as more patients arrive; 0 if that is not planned.
+        at: The time up to which risks are compared, in the unit of the time column; None to let the follow-up decide.
     """
 
     question: str
@@ -52,6 +53,7 @@ class Plan:
     predicts: bool = False
     design: Mapping[str, bool] = field(default_factory=dict)
     looks: int = 0
+    at: float | None = None
 
     @property
     def has_lapsed(self) -> bool:
@@ -64,7 +66,7 @@ class Plan:
         said = {"question": self.question, "model": dict(self.model), "about": self.about, "trial": self.trial}
         said |= {"until": self.until, "message": self.message, "curves": dict(self.curves)}
         said |= {"replaces": self.replaces, "population": self.population and self.population.to_json()}
-        said |= {"predicts": self.predicts, "design": dict(self.design), "looks": self.looks}
+        said |= {"predicts": self.predicts, "design": dict(self.design), "looks": self.looks, "at": self.at}
         return {name: value for name, value in said.items() if value}
 
 
@@ -75,7 +77,7 @@ def plan_of(place: Field) -> Plan:
         Exception: As reading a field raises it; it names the field.
     """
     optional = ("model", "about", "trial", "until", "message", "curves", "replaces", "population")
-    fields = place.mapping(("question",), (*optional, "predicts", "design", "looks"))
+    fields = place.mapping(("question",), (*optional, "predicts", "design", "looks", "at"))
     trial = "trial" in fields and fields["trial"].boolean()
     if trial and "about" not in fields:
         raise fields["trial"].error("say with `about` which column was given by lot")
@@ -93,6 +95,7 @@ def plan_of(place: Field) -> Plan:
         predicts="predicts" in fields and fields["predicts"].boolean(),
         design=_design(fields["design"]) if "design" in fields else {},
         looks=fields["looks"].integer(1, _MOST_LOOKS) if "looks" in fields else 0,
+        at=_horizon(fields["at"]) if "at" in fields else None,
         replaces=fields["replaces"].string(_ID, "the ID of an earlier question") if "replaces" in fields else "",
         population=population_of(fields["population"]) if "population" in fields else None,
     )
@@ -100,6 +103,13 @@ def plan_of(place: Field) -> Plan:
 
 def _design(place: Field) -> dict[str, bool]:
     return {key: answer.boolean() for key, answer in place.mapping((), DESIGN).items()}
+
+
+def _horizon(place: Field) -> float:
+    time = place.number()
+    if not 0 < time < 10**9:
+        raise place.error(f"expected a time after 0 in the unit of the time column, such as 365, found {time}")
+    return int(time) if time == int(time) else float(time)
 
 
 def _curves(place: Field) -> dict[str, Any]:

@@ -279,6 +279,8 @@ class Schema:
         missing: Words that stand for no value in any column.
         least: No count that leaves an organisation is of fewer rows.
         group: Whose records belong together; None where each record is of somebody else.
+        start: The name of the column with the time from which a record is observed (`from` in a file); None if all
+            records are observed from time 0.
     """
 
     columns: tuple[Column, ...]
@@ -286,6 +288,7 @@ class Schema:
     missing: tuple[str, ...] = ()
     least: int = LEAST
     group: Group | None = None
+    start: str | None = None
 
     @property
     def features(self) -> tuple[Column, ...]:
@@ -327,6 +330,8 @@ class Schema:
             fields["least"] = self.least
         if self.group is not None:
             fields["group"] = self.group.to_json()
+        if self.start is not None:
+            fields["from"] = self.start
         return fields
 
 

@@ -46,7 +46,7 @@ def schema_of(root: Field) -> Schema:
     Raises:
         SchemaError: It names file, line and field.
     """
-    fields = root.mapping(("columns", "target"), ("missing", "least", "group"))
+    fields = root.mapping(("columns", "target"), ("missing", "least", "group", "from"))
     columns: list[Column] = []
     headers: dict[str, str] = {}
     if (number := fields["columns"].length) > MOST_COLUMNS:
@@ -68,7 +68,15 @@ def schema_of(root: Field) -> Schema:
         _words(fields, "missing"),
         fields["least"].integer(2, 1_000_000) if "least" in fields else LEAST,
         _group(fields["group"], headers) if "group" in fields else None,
+        _start(fields["from"], columns, target) if "from" in fields else None,
     )
+
+
+def _start(place: Field, columns: list[Column], target: str) -> str:
+    name = place.word(_TEXT, "the name of a column")
+    if name == target or not any(each.name == name and isinstance(each, Number) for each in columns):
+        raise place.error(f"expected the number column with the time from which a row is observed, found {name!r}")
+    return name
 
 
 def _group(place: Field, headers: dict[str, str]) -> Group:

@@ -7,6 +7,7 @@ tells nothing more.
 from __future__ import annotations
 
 import hmac
+import math
 from collections.abc import Callable, Iterable
 
 Chance = Callable[[str], float]
@@ -42,6 +43,18 @@ def running(counts: Iterable[int], label: str, chance: Chance) -> list[int]:
         told.append(3 * ((total + count) // 3 - total // 3))
         total += count
     return told
+
+
+def levels_in_threes(values: Iterable[float], label: str, chance: Chance) -> list[int]:
+    """Return the values of a curve as multiples of three, right on average. Equal values stay equal, and in order.
+
+    Args:
+        values: The exact ones.
+        label: As for `in_threes`.
+        chance: The organisation's own.
+    """
+    offset = chance(label)
+    return [3 * math.floor(value / 3 + offset) for value in values]
 
 
 def chance_of(key: bytes) -> Chance:

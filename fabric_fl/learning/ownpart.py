@@ -150,7 +150,7 @@ def changed_since() -> DataError:
 
 def _columns(study: Study) -> tuple[str, ...]:
     """Return all columns that a study reads, in the schema's order."""
-    read = {*study.columns_read, study.fields.get("time")}
+    read = {*study.columns_read, study.fields.get("time"), *study.required}
     if "columns" not in study.fields or study.kind != "summary" or study.target.name in study.fields["columns"]:
         read.add(study.target.name)
     return tuple(column.name for column in study.terms.schema.columns if column.name in read)

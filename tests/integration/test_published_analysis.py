@@ -126,7 +126,7 @@ def test_a_published_trial_is_repeated_with_the_numbers_that_it_printed(tmp_path
     assert rows["lost: yes", "yes"]["people"] == ""  # 5 and 14 in print: fewer than 20 are not told
     page = (out / "paper.html").read_text()
     assert "Does treating gum disease prevent preterm birth?" in page
-    assert "given by lot (CONSORT)" in page
+    assert "was randomised (CONSORT)" in page
 
 
 def read(file: Path) -> list[dict[str, str]]:

@@ -15,6 +15,7 @@ from studies import counted, run, schema, tables_of, told_in_threes
 from fabric_fl.aggregation import ModelBlob, Tensors, encode
 from fabric_fl.analyses.studies import new_study
 from fabric_fl.blobs import BlobStore
+from fabric_fl.data.plan import Plan
 from fl_chaincode.caller import ROLES, ROLES_ATTRIBUTE, Caller
 from fl_chaincode.memory import MemoryLedger
 from fl_chaincode.records import FINISHED, Head, Model, Task
@@ -38,17 +39,21 @@ def patients(seed: int, count: int = 300) -> pd.DataFrame:
     return pd.DataFrame({"age": age, "days": days, "stage": np.array(["I", "II", "III"])[stage], "diabetes": ill * 1})
 
 
-def study(kind: str, first: bool = False, text: str = SCHEMA, **fields: Any) -> tuple[Any, npt.NDArray[np.float32]]:
+def study(
+    kind: str, first: bool = False, text: str = SCHEMA, about: str = "", **fields: Any
+) -> tuple[Any, npt.NDArray[np.float32]]:
     """Return a study of three organisations and its last model.
 
     Args:
         kind: Of the study.
         first: Whether it is computed as its first tasks were.
         text: The schema.
+        about: The column in question.
         fields: The study's options.
     """
     tables = tables_of([patients(site) for site in range(3)], schema(text))
     terms = counted(tables) if first or kind == "trees" else told_in_threes(tables)
+    terms = replace(terms, plan=Plan("What differs?", about=about)) if about else terms
     if first:
         from fabric_fl.analyses.studies import study_class
 

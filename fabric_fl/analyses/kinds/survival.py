@@ -7,9 +7,10 @@ from dataclasses import replace
 from typing import Any
 
 from fabric_fl._words import capitalised
-from fabric_fl.analyses import lifetable
+from fabric_fl.analyses import lifetable, weighted
 from fabric_fl.analyses.analysis import Context, Headline, Picture
 from fabric_fl.analyses.curves import Curves
+from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.findings import ColumnFindings, Findings
 from fabric_fl.analyses.first import survival as first
 from fabric_fl.analyses.kinds.comparing import Comparing
@@ -30,12 +31,19 @@ class Survival(Comparing):
     def computed_by(cls, fields: Mapping[str, Any] | None) -> type[Study]:
         if fields is not None and fields.get("v") is None:
             return first.Survival
-        return lifetable.LifeTable if fields and fields["v"] == lifetable.VERSION else Curves
+        versions = {lifetable.VERSION: lifetable.LifeTable, weighted.VERSION: weighted.WeightedCurves}
+        return versions.get(fields["v"], Curves) if fields else Curves
 
     @classmethod
     def new_study(cls, kind: str, fields: Mapping[str, Any], terms: Terms) -> Study:
-        if fields.get("v") == lifetable.VERSION or (fields.get("v") is None and fields.get("step") is None):
-            return lifetable.LifeTable(kind, {**fields, "v": lifetable.VERSION}, terms)
+        if fields.get("v") is None and fields.get("step") is None:
+            return weighted.WeightedCurves(kind, {**fields, "v": weighted.VERSION}, terms)
+        if fields.get("v") in (lifetable.VERSION, weighted.VERSION):
+            return cls.computed_by(fields)(kind, fields, terms)
+        if terms.schema.start is not None:
+            raise StudyError(
+                "curves with `step` count each row from time 0, and the schema has `from`", remedy="Remove `step`."
+            )
         return (first.Survival if fields.get("by") is None else Curves)(kind, fields, terms)
 
     @property

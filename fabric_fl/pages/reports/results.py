@@ -95,7 +95,7 @@ def shown(report: Report) -> Shown:
 
 
 def _forest(report: Report, *, ratios: bool) -> Shown:
-    records = {record["label"]: record for record in report.records if record["why"] is None}
+    records = {record["label"]: record for record in report.records if not record["why"] and not record.get("withheld")}
     drawn = [record for label, record in records.items() if label != "intercept" and record["low"] is not None]
 
     def along(value: float) -> float:
@@ -158,12 +158,17 @@ def _curves(report: Report) -> Shown:
     def x(time: float) -> float:
         return round(_LEFT + time * across, 1)
 
+    def band(records: Sequence[dict[str, Any]]) -> str:
+        if report.findings is not None:  # New curves have an interval only at the time horizon.
+            return ""
+        return "M" + "L".join([*corners(records, "high", x), *reversed(list(corners(records, "low", x)))]) + "Z"
+
     lines = tuple(
         Line(
             name,
             f"line-{index % 8}",
             "M" + "L".join(corners(records, "survival", x)),
-            "M" + "L".join([*corners(records, "high", x), *reversed(list(corners(records, "low", x)))]) + "Z",
+            band(records),
             tuple(watched(records, mark) for mark in marks),
         )
         for index, (name, records) in enumerate(groups.items())

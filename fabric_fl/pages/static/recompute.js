@@ -277,13 +277,87 @@ const recompute = (() => {
     Object.assign(facts, { auc: share, auc_low: Math.max(0, share - reach), auc_high: Math.min(1, share + reach) });
   }
 
+  // stages.py: the totals of the finished stages, by name
+  function staged(alike, opened, stages) {
+    const known = {};
+    if (!stages.length) return known;
+    const earlier = reader(alike.slice(-2 - sum(stages.flat().map(([, size]) => size)))), [finished, adding] = earlier.take(2);
+    stages.slice(0, finished + adding).forEach((stage, i) => {
+      const read = i < finished ? earlier : reader(fromSteps(opened));
+      for (const [name, size] of stage) known[name] = read.take(size);
+    });
+    return known;
+  }
+
+  const logit = (share) => Math.log(share / (1 - share)), expit = (x) => 1 / (1 + Math.exp(-x));
+
+  // prediction.py: the intercept with which as many outcomes are predicted as occurred
+  function intercept(predicted, course, kind) {
+    const yes = course.answers || 0.5, centre = Math.log(yes / ((kind === "logistic" ? course.records - course.answers : course.squares) || 0.5));
+    const start = centre - dot(course.mean, course.good.map((x, i) => x / course.deviation[i]));
+    if (kind !== "logistic") return start + Math.log(yes / (predicted[0] || 0.5));
+    const reach = Math.min(Math.max(4 * sum(course.good.map(Math.abs)), 1), 10), last = predicted.length - 1;
+    const logits = predicted.map((n) => logit(Math.min(Math.max(n, 0.25), course.records - 0.25) / course.records));
+    const at = logits.findLastIndex((x) => x <= centre);
+    const place = at < 0 ? 0 : at === last ? last : at + (centre - logits[at]) / (logits[at + 1] - logits[at]);
+    return start + reach * ((2 * place) / last - 1);
+  }
+
+  function areaWithin(facts, [pairs, correct, variance]) {
+    const auc = correct / pairs / 100, reach = (reachOf(null) * Math.sqrt(variance)) / pairs;
+    Object.assign(facts, { auc, auc_low: Math.max(0, auc - reach), auc_high: Math.min(1, auc + reach) });
+  }
+
+  // compared.py: the value in each group, and the difference of two with its interval
+  function comparison(facts, names, values, error, reach) {
+    names.forEach((name, i) => (facts[name] = values[i]));
+    const difference = values[1] - values[0];
+    Object.assign(facts, { difference, difference_low: difference - reach * error, difference_high: difference + reach * error });
+  }
+
+  function fromTotals(facts, names, sums, weight, squares, noise) {
+    const variance = squares && names.length === 2 ? Math.max(0, squares[0][0] + squares[1][1] - 2 * squares[0][1]) + 2 * noise : NaN;
+    comparison(facts, names, sums.map((x) => x / weight), Math.sqrt(variance) / weight, reachOf(null));
+  }
+
+  // risks.py
+  function risks(facts, known, it, course, inverse) {
+    const { names, sets } = it.compared, cells = sets * names.length, kept = range(it.columns).filter((i) => course.why[i] === 0);
+    let squares = known["risk squares"] && reader(known["risk squares"]).triangle(cells);
+    if (!it.robust) {
+      const read = reader(known.gradients), gradients = names.map(() => read.take(kept.length));
+      const inner = kept.map((i) => kept.map((j) => inverse[i][j])), own = reader(known["intercept squares"]).triangle(cells);
+      squares = gradients.map((a, i) => gradients.map((b, j) => dot(a, times(inner, b)) + own[i][j]));
+    }
+    fromTotals(facts, names, known.risks, (known["risk people"][0] * course.squares) / course.records, squares, it.organisations / 12);
+  }
+
+  // samemix.py
+  function atHorizon(facts, known, it) {
+    const { names, ends, horizon, grid, squares } = it.compared, at = ends.indexOf(horizon);
+    const sums = names.map((_, i) => known.curves[i * ends.length + at]);
+    fromTotals(facts, names, sums, known.weight[0], known[squares] && reader(known[squares]).triangle(names.length), 1.5 * it.organisations);
+    facts.horizon = grid[horizon];
+  }
+
+  // robust.py: the variance of a sum of coefficients
+  function robustVariance(form, inverse, squares, units) {
+    const there = range(form.length).filter((i) => inverse[i][i] > 0), root = square(there.length);
+    there.forEach((a, i) => there.slice(0, i + 1).forEach((b, j) => {
+      const rest = inverse[a][b] - dot(root[i].slice(0, j), root[j]);
+      root[i][j] = i === j ? Math.sqrt(rest) : rest / root[j][j];
+    }));
+    const turned = there.map((_, j) => sum(there.map((a, i) => form[a] * root[i][j])));
+    return dot(turned, times(reader(squares).triangle(there.length), turned)) / units;
+  }
+
   function rounds(model, it) {
     const { columns, penalty, kind } = it, linear = kind === "linear", common = Number(it.common);
     const [alike, all] = parts(model, it), numbers = reader(alike), course = {};
     for (const name of SCALARS) course[name] = numbers.one();
     for (const name of ARRAYS) course[name] = numbers.take(columns);
     const fitted = (columns * (columns + 3)) / 2 + 2;
-    const again = { 3: fitted, 4: all.length }[course.phase] ?? 0;
+    const known = staged(alike, all.slice(it.room), it.stages), again = { 3: fitted, 4: it.room }[course.phase] ?? 0;
     const opened = fromSteps(all.map((total, i) => (i < again ? total / BigInt(it.organisations) : total)));
 
     const read = reader(opened), scale = course.deviation;
@@ -329,7 +403,7 @@ const recompute = (() => {
       });
     }
     if (kind !== "cox") {
-      const kept = range(columns).filter((i) => course.why[i] === 0), level = common ? 0 : sumOfLevels / course.records;
+      const kept = range(columns).filter((i) => course.why[i] === 0), level = common ? 0 : known.predicted ? intercept(known.predicted, course, kind) : sumOfLevels / course.records;
       const at = sum(kept.map((i, place) => (course.good[i] / scale[i]) * it.base[place])) + level;
       rows.unshift(row(linear ? at * it.scale + it.center : at, 0, it, t, reach, { bare: true, interval: false }));
     }
@@ -344,7 +418,16 @@ const recompute = (() => {
     } else facts.step = course.moved;
     if (kind === "poisson") facts.dispersion = pearson / freedom;
     if (beside && kind === "cox") overTime(facts, read, it, inverse);
-    if (beside && kind === "logistic") area(facts, range(50).map(() => read.take(2)));
+    if (known.auc) areaWithin(facts, known.auc);
+    else if (beside && kind === "logistic") area(facts, range(50).map(() => read.take(2)));
+    if (it.compared && linear) {
+      const { names, forms: changes } = it.compared, overall = (course.answers / course.records) * it.scale + it.center;
+      const form = changes[1].map((x, i) => x - changes[0][i]), factors = forms.map((line) => dot(form, line) / dot(line, line));
+      const same = forms.findIndex((line, i) => factors[i] && line.every((x, j) => Math.abs(form[j] - factors[i] * x) <= 1e-9 * Math.abs(factors[i] * x)));
+      const units = course.records ** 2 / Math.max(-2 * course.best - course.moved ** 2, 1e-9 * course.records);
+      const variance = it.robust && same < 0 ? robustVariance(form, inverse, known["robust squares"] ?? [], units) : dot(form, times(inverse, form)) * (it.robust ? moved[same] : 1);
+      comparison(facts, names, changes.map((change) => overall + dot(change, course.good)), Math.sqrt(variance * spread), reach);
+    } else if (it.compared) (kind === "cox" ? atHorizon : risks)(facts, known, it, course, inverse);
     if (penalty || it.robust || course.held.includes(1)) return { rows, facts };
     const best = linear ? normalLikelihood(pearson * it.scale ** 2, records) : likelihood + course.moved ** 2 / 2;
     const parameters = rank + (kind === "cox" ? 0 : it.levels) + linear;
@@ -450,6 +533,22 @@ const recompute = (() => {
     return { rows, facts };
   }
 
+  // ---- curves with the same mix of organisations (weighted.py)
+
+  function weighted(model, it) {
+    const known = staged(...parts(model, it), it.stages), { groups, grid, ends } = it, [weight] = known.weight;
+    const squares = reader(known[it.squares]).triangle(groups);
+    const rows = range(groups).flatMap((group) => ends.map((end, step) => {
+      const risk = known.curves[group * ends.length + step] / weight, observed = (at) => known["at risk"][group * grid.length + at];
+      const reach = (reachOf(null) * Math.sqrt(squares[group][group] + 1.5 * it.organisations)) / weight / risk / (1 - risk);
+      const [low, high] = [reach, -reach].map((shift) => 1 - expit(logit(risk) + shift));
+      return { time: grid[end], at_risk: observed(ends[step - 1] ?? 0), watched: observed(end), survival: 1 - risk, low, high };
+    }));
+    const test = reader(known["log-rank"]), more = test.take(groups - 1), { beta: moved, kept } = sweep(test.triangle(groups - 1), more, 0);
+    const value = dot(more, moved), freedom = sum(kept.map(Number));
+    return { rows, facts: { records: known.groups[0], events: known.outcomes[0], log_rank: value, degrees_of_freedom: freedom, log_rank_p: chiSquared(value, freedom) } };
+  }
+
   // ---- means, deviations and correlations (summary.py, described.py)
 
   function summary(model, it) {
@@ -535,7 +634,7 @@ const recompute = (() => {
     return { rows: it.rows.map((place) => ({ adds: place ? (added[place[0]][place[1]] - least[place[0]]) * it.scale : base * it.scale + it.center })), facts };
   }
 
-  const HOW = { regression, rounds, curves, lifetable, summary, trees };
+  const HOW = { regression, rounds, curves, lifetable, weighted, summary, trees };
   const near = (a, b) => Math.abs(a - b) <= 1e-9 * Math.max(Math.abs(a), Math.abs(b)) + 1e-12;
 
   // returns how many numbers were compared, and the names of those that do not follow

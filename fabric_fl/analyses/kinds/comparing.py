@@ -226,7 +226,7 @@ class Comparing(Analysis):
     @property
     def _first_day(self) -> list[str]:
         """Return the columns that bias a time to an event if they got their value during the observation."""
-        return self._not_randomised if self.is_timed else []
+        return self._not_randomised if self.is_timed and self.terms.schema.start is None else []
 
     def questions(self) -> Iterator[Question]:
         if self._first_day:
@@ -240,7 +240,7 @@ class Comparing(Analysis):
             yield design_question(COMPETING_EVENTS, text, "the result says that its risks are too high", "nothing can")
 
     def table_questions(self, table: Table) -> Iterator[Question]:
-        if self.is_timed:
+        if self.is_timed and self.terms.schema.start is None:
             yield from several_rows(table, must_answer=table.has_periods and bool(self.plan.design))
         if self.is_risk:
             yield from no_outcome(table, self.terms, self._not_randomised)

@@ -26,7 +26,7 @@ target: died
 def told(people, high, **fields):
     """Return the study of three organisations, and its last model."""
     tables = tables_of([people[people.index % 3 == site] for site in range(3)], schema(SCHEMA % high))
-    study = new_study("survival", {"organisations": 3, "time": "day", **fields}, told_in_threes(tables))
+    study = new_study("survival", {"organisations": 3, "time": "day", "v": 3, **fields}, told_in_threes(tables))
     return study, run(study, tables)[0]
 
 
@@ -176,11 +176,11 @@ def test_too_few_deaths_have_no_curve():
     assert not report.records
 
 
-def test_only_new_curves_without_a_step_are_life_tables():
+def test_only_curves_of_version_3_are_life_tables():
     study, _ = told(people_after_prison(), 364, by="group")
     again = read_study("survival", study.architecture, study.terms)
     assert type(again) is LifeTable
-    assert again.architecture == study.architecture == '{"by":"group","flow":true,"organisations":3,"time":"day","v":3}'
+    assert again.architecture == study.architecture == '{"by":"group","organisations":3,"time":"day","v":3}'
     for options in ('{"organisations":3,"time":"day"}', '{"by":"group","organisations":3,"time":"day","v":2}'):
         assert type(read_study("survival", options, study.terms)) is not LifeTable
         assert read_study("survival", options, study.terms).architecture == options

@@ -108,7 +108,7 @@ def test_logistic_regression_is_that_of_the_pooled_people_with_a_column_for_each
     design = apart(people, MARRIED, sites)
     pool = statsmodels.GLM(people.affair == "yes", design, statsmodels.families.Binomial()).fit(tol=1e-14)
     fit, facts = fit_of(study, model), study.report(model).facts
-    assert rounds == 6
+    assert rounds == 7
     assert largest(fit.values, pool.params[:5]) < 1e-11
     assert largest(fit.errors, pool.bse[:5]) < 1e-7
     assert facts["aic"] == pytest.approx(pool.aic, rel=1e-11)
@@ -388,7 +388,7 @@ def test_what_only_two_columns_together_separate_gets_no_table():
     text = WARDS.replace("- {name: shock", "- {name: dose, kind: number, low: 0, high: 99}\n- {name: shock")
     study, tables = study_of("logistic", frames, text, columns=["dose", "age"])
     model, rounds = last(study, tables)
-    assert rounds == 11
+    assert rounds == 12
     report = study.report(model)
     assert report.title == "died did not settle in 11 rounds, so there is no table. Leave out dose, or take penalty: 1."
     assert (list(report.lines), list(report.records)) == ([], [])
@@ -485,6 +485,7 @@ def test_options_say_with_which_class_a_task_is_read():
     study, _ = study_of("logistic", wards(), WARDS, columns=["age"], level="common", robust=False)
     assert json.loads(study.architecture) == {
         "columns": ["age"],
+        "flow": True,
         "level": "common",
         "organisations": 3,
         "robust": False,

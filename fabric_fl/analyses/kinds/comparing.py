@@ -123,7 +123,7 @@ class Comparing(Analysis):
             yield "more than 5 in 100 people were excluded"
         others = self._adjusted_for(findings)
         if others and not self.plan.design.get(BEFORE_RANDOMISATION):
-            yield f"the result is adjusted for {names(others)}, which it may have changed"
+            yield f"the result is adjusted for {names(others)}, which may not have been known before randomisation"
 
     def cautions(self, findings: Findings, report: Report, headline: Headline) -> Iterator[str]:
         """Yield the sentences that are added to a result; "" for none."""

@@ -302,40 +302,25 @@ def match(file: Path, task: str, reading: ReadingOptions, profile: Path, out: Ou
     Look at what is a guess. Once everything fits, the next file with the same headers needs no answers.
     """
     from fabric_fl.commandline import command_line
-    from fabric_fl.data import ReadingOptions
     from fabric_fl.desk.choices import Choices
     from fabric_fl.desk.folder import Desk
-    from fabric_fl.desk.looking import look
+    from fabric_fl.desk.matching import look_for
     from hlf.profile import ConnectionProfile
 
     loaded, terms = ConnectionProfile.load(profile), _terms(task, profile)
-    me, crossing = loaded.participant.msp_id, terms.crossing
-    schema = terms.schema if crossing is None else crossing.schema_of(terms.schema, me)
     choices = Choices(Desk(loaded.folder))
-    seen = look(file, schema, reading, choices.known)
+    seen = look_for(terms, file, reading, choices.known, loaded.participant)
     shows = sys.stdout.isatty()  # cells are for their owner's eyes alone
     rows = [
         (
             line.name,
-            line.header or " to ".join(filter(None, (line.since, line.until))) or None,
+            line.header or " to ".join(line.dates) or None,
             f"{line.state}{f': {line.why}' if line.why else ''}",
-            ", ".join(line.shown) if shows else None,
+            ", ".join(line.first) if shows else None,
         )
         for line in seen.lines
     ]
-    asked = [
-        question.sentence or f"{question.header}: which of {', '.join(word.word for word in question.words)}?"
-        for question in seen.questions
-    ]
-    counted = [
-        " ".join((span.why, "Count it:", shlex.join(ReadingOptions(span.columns).arguments()))) for span in seen.spans
-    ]
-    problems = [
-        *asked,
-        *counted,
-        *(f"{misfit.where}: wanted is {misfit.wanted}" for misfit in seen.misfits),
-        *seen.others,
-    ]
+    problems = [*dict.fromkeys(need.sentence for need in seen.needs if need.sentence)]
     options = seen.reading.arguments()
     value = {
         "fits": seen.is_ready,

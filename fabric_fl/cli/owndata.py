@@ -61,7 +61,7 @@ class OwnData:
     @classmethod
     def kept(cls, private: Path, task: str) -> Self | None:
         """Return what was kept for a task; None where nothing was, or it cannot be read."""
-        from fabric_fl.desk.seen import reading_of
+        from fabric_fl.data.options import reading_of
 
         try:
             record = json.loads((private / task / _FILE).read_text(encoding="utf-8"))
@@ -82,7 +82,7 @@ def reading_in(file: Path) -> ReadingOptions:
     Raises:
         FabricFLError: It cannot be read, or holds something else.
     """
-    from fabric_fl.desk.seen import reading_of
+    from fabric_fl.data.options import reading_of
 
     try:
         return reading_of(json.loads(file.read_text(encoding="utf-8")))

@@ -190,12 +190,10 @@ class ColumnPlan:
         name, reader = self.column.name, self._dates or self.numbers
         if reader is None:
             faults = {YesNo.kind: "is neither yes nor no", Group.kind: ROUNDED}
-            return Problem(
-                f"row {row}, {name}: {faults.get(self.column.kind, 'is not one of the levels')}", cell, name, row
-            )
+            return Problem.in_cell(row, name, cell, faults.get(self.column.kind, "is not one of the levels"))
         if (question := reader.question(cell)) is not None:
             return Problem(f"row {row}, {name}: {question.sentence}", cell, name, row, question)
-        return Problem(f"row {row}, {name}: {reader.fault(cell, reading)}", cell, name, row)
+        return Problem.in_cell(row, name, cell, reader.fault(cell, reading))
 
     def questions(self, values: Integers | None) -> Iterator[Question | None]:
         """Yield what the column leaves open although its cells fit.

@@ -87,6 +87,7 @@ _NUMBERED = re.compile(
 )
 DATES = "dates; the time between two of them can be a column: see since and until"
 """Why a column of dates is left out."""
+PERSONAL = "it may identify a person"
 COUNTS = "it counts the records that each row stands for"
 YES_NO, NUMBER, CATEGORY, DATE = KINDS = ("yes-no", "number", "category", "date")
 """What a column can be."""
@@ -110,6 +111,7 @@ class SchemaDraft:
         around: A range around each number's values, rounded outwards to 1, 2 or 5 and zeros.
         codes: Of a column that somebody has called one of yes and no, its two words, where nobody knows which is yes.
         with_unit: The numbers whose unit the file names.
+        headers: By column, its header in the file.
     """
 
     columns: Sequence[Mapping[str, Any]]
@@ -122,6 +124,7 @@ class SchemaDraft:
     around: Mapping[str, tuple[str, str]] = field(default_factory=dict)
     codes: Mapping[str, tuple[tuple[str, int], ...]] = field(default_factory=dict)
     with_unit: Sequence[str] = ()
+    headers: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def questions(self) -> list[str]:
@@ -235,7 +238,10 @@ def draft_schema(
         for name, column in zip(sheet.names, sheet.cells, strict=True)
         if name in drafts and split_ending(column.header)[1]
     ]
-    return SchemaDraft(columns, schema.target, sorted(nothing), left_out, notes, group, quarters, around, codes, named)
+    sources = {fields["name"]: header for header, fields in drafts.items()}
+    return SchemaDraft(
+        columns, schema.target, sorted(nothing), left_out, notes, group, quarters, around, codes, named, sources
+    )
 
 
 def _column(fields: Mapping[str, Any]) -> Column:
@@ -351,14 +357,14 @@ class _Cells:
         if not is_target and is_birthday(self.header) and self._are_dates():
             return DATES
         if not is_target and (is_personal(self.header) or _NUMBERED.fullmatch(heading(self.header))):
-            return "it may tell who somebody is"
+            return PERSONAL
         fields: dict[str, Any] = {"name": self._name}
         if said:
             return fields | {"kind": "yes-no"} | self._meanings(said) | self._flag(is_target)
         if self._counts.keys() <= YES | NO:
             return fields | {"kind": "yes-no"} | self._flag(is_target)
         if not is_target and is_identity(self.header):
-            return "it may tell who somebody is"
+            return PERSONAL
         if self._are_dates():
             return DATES
         numbers = self._numbers(mark, is_told=is_told)
@@ -370,7 +376,7 @@ class _Cells:
         if known is None and len(self._counts) == self._given > LEAST and _follow_each_other(numbers):
             return "it numbers the records"
         if not is_target and min(numbers) >= _LONG and all(number == int(number) for number in numbers):
-            return "it may tell who somebody is"
+            return PERSONAL
         return fields | {"kind": "number"} | self._range(numbers, known) | self._flag(is_target)
 
     def _chosen(

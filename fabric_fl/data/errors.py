@@ -7,6 +7,9 @@ from dataclasses import dataclass, field
 from fabric_fl.data.question import Question
 from fabric_fl.errors import FabricFLError
 
+CELL, MORE_CELLS, MEANING, RANGE = "cell", "more cells", "meaning", "range"
+"""Kinds of problems: a cell does not fit; more cells do not; which word means yes; many values are implausible."""
+
 
 class SchemaError(FabricFLError):
     """The schema says something that cannot be."""
@@ -23,13 +26,19 @@ class TableError(FabricFLError):
 
 
 class OpenQuestionError(TableError):
-    """A table cannot be read until its owner has answered a question."""
+    """A table cannot be read until its owner has answered a question.
+
+    Attributes:
+        question: That question.
+        column: The column that raised it; empty if it is about the whole file.
+    """
 
     code = "FL-DATA-AMBIGUOUS"
 
-    def __init__(self, message: str, question: Question, remedy: str = "") -> None:
+    def __init__(self, message: str, question: Question, remedy: str = "", column: str = "") -> None:
         super().__init__(message, remedy=remedy or f"{question.remedy}.")
         self.question = question
+        self.column = column
 
 
 @dataclass(frozen=True)
@@ -42,6 +51,9 @@ class Problem:
         column: Whose cells these are, by its name in the schema; "" where it is no single column.
         row: Where the cell stands; 0 where it is no single one.
         question: The question whose answer solves it; None if only the file or the schema can be corrected.
+        kind: `CELL`, `MORE_CELLS`, `MEANING` or `RANGE`; empty for any other problem.
+        fault: What is wrong, without the place and the remedy, such as "is not a number".
+        choices: The words whose meaning is open, or the units in which the values would be plausible.
     """
 
     text: str
@@ -49,6 +61,14 @@ class Problem:
     column: str = field(default="", compare=False)
     row: int = field(default=0, compare=False)
     question: Question | None = field(default=None, compare=False)
+    kind: str = field(default="", compare=False)
+    fault: str = field(default="", compare=False)
+    choices: tuple[str, ...] = field(default=(), compare=False, repr=False)
+
+    @classmethod
+    def in_cell(cls, row: int, column: str, cell: str, fault: str) -> Problem:
+        """Return the problem that one cell does not fit."""
+        return cls(f"row {row}, {column}: {fault}", cell, column, row, kind=CELL, fault=fault)
 
     @classmethod
     def asking(cls, question: Question, column: str = "") -> Problem:

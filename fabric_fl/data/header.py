@@ -87,6 +87,11 @@ class HeaderFinder:
         for header, said in options.columns.items():
             for wanted in meanings(said):
                 self._assign(header, wanted)
+        chosen = {wanted for said in options.columns.values() for wanted in meanings(said)}
+        for column in schema.of_files:
+            if {f"{column.name}.{SINCE}", f"{column.name}.{UNTIL}"} <= chosen and column.name not in chosen:
+                for known in self._names.values():  # the owner's two dates count, not a header with the column's name
+                    known.pop((column.name, VALUE), None)
 
     def _know(self, header: str, column: str, role: str, unit: str | None = None) -> None:
         self._names.setdefault(heading(header), {})[column, role] = unit

@@ -22,6 +22,11 @@ def meanings(said: str) -> tuple[str, ...]:
     return tuple(parts) if all(part.endswith(_ENDS) for part in parts) else (said,)
 
 
+def column_of(meaning: str) -> str:
+    """Return the column that a header stands for, or one of whose two dates it stands for."""
+    return meaning.rpartition(".")[0] if meaning.endswith(_ENDS) else meaning
+
+
 def split_pair(text: str, *, at_first: bool = False) -> tuple[str, str]:
     r"""Return both sides of an option's last `=`, or of its first. `\=` is an equals sign within a name.
 
@@ -162,7 +167,7 @@ class ReadingOptions:
             return {name: said for name, said in given.items() if name not in columns}
 
         left = {
-            header: [name for name in meanings(said) if name.partition(".")[0] not in columns]
+            header: [name for name in meanings(said) if column_of(name) not in columns]
             for header, said in self.columns.items()
         }
         return replace(
@@ -176,8 +181,32 @@ class ReadingOptions:
             answers={key: answer for key, answer in self.answers.items() if _about(key) not in columns},
         )
 
+    def renamed(self, names: Mapping[str, str]) -> ReadingOptions:
+        """Return the options for a schema whose columns have other names, given by their present ones."""
+
+        def moved(given: Mapping[str, T]) -> dict[str, T]:
+            return {names.get(name, name): said for name, said in given.items()}
+
+        def key_of(key: str) -> str:
+            return names.get(_about(key), _about(key)) + key.removeprefix(_about(key))
+
+        return replace(
+            self,
+            columns={header: names.get(name, name) for header, name in self.columns.items()},
+            units=moved(self.units),
+            yes=moved(self.yes),
+            no=moved(self.no),
+            levels=moved(self.levels),
+            answers={key_of(key): answer for key, answer in self.answers.items()},
+        )
+
     @staticmethod
     def words(given: Mapping[str, str | Sequence[str]], column: str) -> list[str]:
         """Return what `yes` or `no` names for a column, as words are compared."""
         words = given.get(column, ())
         return [without_zeros(folded(word)) for word in ([words] if isinstance(words, str) else words)]
+
+
+def reading_of(fields: Mapping[str, Any]) -> ReadingOptions:
+    """Return reading options that were written as JSON."""
+    return ReadingOptions(**{**fields, **{name: tuple(fields[name]) for name in ("absent", "missing")}})

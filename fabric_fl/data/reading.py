@@ -23,7 +23,7 @@ from fabric_fl.data.block import Block, Integers, Mask, missing_in
 from fabric_fl.data.categories import OTHER, words_of
 from fabric_fl.data.columnplan import DATES, DECIMAL, FOLLOWED, NOTHING, READINGS, ColumnPlan, Strand
 from fabric_fl.data.dates import ORDERS, YEAR_FIRST
-from fabric_fl.data.errors import OpenQuestionError, Problem, TableError
+from fabric_fl.data.errors import MORE_CELLS, RANGE, OpenQuestionError, Problem, TableError
 from fabric_fl.data.filekinds import refuse_other_kinds
 from fabric_fl.data.findings import Findings
 from fabric_fl.data.header import Header, HeaderFinder, distinct_names, units_row, with_two_header_rows, with_units
@@ -631,7 +631,7 @@ class _Reading:
                 if len(answers) == 1:
                     strand = plan.strands[answers[0]]
                     if strand.unclear and self._is_open(plan, answers[0]):
-                        raise _ambiguous(f"row {strand.unclear[0]}, {plan.column.name}", question)
+                        raise _ambiguous(plan.column.name, question, strand.unclear[0])
                     continue
                 one, other = (plan.strands[answer] for answer in answers)
                 if _are_equal(one, other):
@@ -694,7 +694,7 @@ class _Reading:
                 misfits.append(problem)
                 more -= 1
         if more:
-            misfits.append(Problem(f"{column.name}: {more} more such cells", column=column.name))
+            misfits.append(Problem(f"{column.name}: {more} more such cells", column=column.name, kind=MORE_CELLS))
         if self._each_by_itself and strand.misfits <= min(strand.given + strand.outside, FOLLOWED):
             self._unfit.update(number for rows in strand.unfit_rows for number in rows.tolist())
             doubts += [problem.text for problem in misfits]
@@ -734,8 +734,11 @@ class _Reading:
         remedy = "correct the unit in the file" if plan.named else f"--unit {column.name}={' or '.join(fitting[:1])}"
         hint = f"; as {' or '.join(fitting)} they would be: {remedy}" if fitting else ""
         which = f" (rows {where})" if strand.given else ""
-        text = f"{column.name}: {strand.outside} of {count} values are {within}{which}{hint}"
-        self._findings.problems.append(Problem(text, column=column.name))
+        fault = f"{strand.outside} of {count} values are {within}{which}"
+        units = () if plan.named else tuple(fitting)
+        self._findings.problems.append(
+            Problem(f"{column.name}: {fault}{hint}", column=column.name, kind=RANGE, fault=fault, choices=units)
+        )
 
 
 def _typed_reader(layout: Layout, width: int) -> TypedReader | None:
@@ -758,14 +761,15 @@ def _takes_any_word(schema: Schema) -> bool:
     return any(isinstance(column, Category) and "*" in words_of(column) for column in schema.columns)
 
 
-def _ambiguous(where: str, question: str) -> TableError:
+def _ambiguous(column: str, question: str, row: int = 0) -> TableError:
+    where = f"row {row}, {column}" if row else column
     open_, answers = {
         DECIMAL: ("is the decimal mark a point or a comma?", "point or comma"),
         DATES: ("is the day or the month first?", " or ".join(ORDERS)),
     }[question]
     remedy = f"Say which: --{question} {answers}."
     asked = Question(f"{where}: {open_}", "", _ANSWERS[question], question)
-    return OpenQuestionError(f"{where}: {open_} Both are plausible", asked, remedy)
+    return OpenQuestionError(f"{where}: {open_} Both are plausible", asked, remedy, column)
 
 
 def _are_equal(one: Strand, other: Strand) -> bool:

@@ -15,7 +15,7 @@ import numpy as np
 
 from fabric_fl.data.block import Integers, missing_in
 from fabric_fl.data.categories import OTHER, is_code
-from fabric_fl.data.errors import Problem
+from fabric_fl.data.errors import MEANING, Problem
 
 _SHORT = re.compile(r"-?[0-9]{1,2}")
 """Such a code tells nothing of anybody, and may stand in a log."""
@@ -117,6 +117,8 @@ class Meanings:
             f"{self.name}: {before}{named}: {question} Say {' or '.join(answers)}",
             "" if are_short else ", ".join(words),
             self.name,
+            kind=MEANING,
+            choices=tuple(words),
         )
 
     def _option(self, option: str, word: str = "WORD") -> str:

@@ -22,10 +22,10 @@ from pathlib import Path
 from typing import Any
 
 from fabric_fl.data import ReadingOptions
+from fabric_fl.data.options import reading_of
 from fabric_fl.desk.exports import Export
 from fabric_fl.desk.folder import Desk
 from fabric_fl.desk.people import APPROVER, CERTIFICATE, Actor, House, open_private
-from fabric_fl.desk.seen import reading_of
 from fabric_fl.desk.statement import Basis, Statement
 from fabric_fl.errors import FabricFLError
 from hlf.machine import system

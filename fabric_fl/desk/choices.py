@@ -10,32 +10,13 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 from fabric_fl.data import ReadingOptions
-from fabric_fl.data.options import meanings
+from fabric_fl.data.looking import Known
+from fabric_fl.data.options import column_of, meanings, reading_of
 from fabric_fl.desk.folder import Desk
 from fabric_fl.desk.people import Actor
-from fabric_fl.desk.seen import reading_of
 from hlf.machine.wholefile import PRIVATE, write_whole
 
 _KNOWN, _NOTHING = "match.json", "nothing.json"
-
-
-@dataclass(frozen=True)
-class Known:
-    """How an earlier table had a column, whose name in the schema is the key; `NAME.since` or `NAME.until` for a date.
-
-    Attributes:
-        header: What stood above it.
-        yes: Words that meant yes there.
-        no: Words that meant no.
-        unit: In which its numbers were; "" for the schema's own.
-        levels: What its words meant.
-    """
-
-    header: str
-    yes: Sequence[str] = ()
-    no: Sequence[str] = ()
-    unit: str = ""
-    levels: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -98,8 +79,8 @@ class Choices:
             for header, said in reading.columns.items()
             for name in meanings(said)
         }
-        replaced = {_column_of(name) for name in new}  # a time is either a column or counted between dates
-        old = {name: known for name, known in self.known.items() if _column_of(name) not in replaced}
+        replaced = {column_of(name) for name in new}  # a time is either a column or counted between dates
+        old = {name: known for name, known in self.known.items() if column_of(name) not in replaced}
         _write(self._desk.root / _KNOWN, {name: asdict(known) for name, known in (old | new).items()})
         self.remember_nothing(reading)
 
@@ -116,10 +97,6 @@ class Choices:
 
     def _file(self, task: str) -> Path:
         return self._desk.parts / f"{re.sub('[^a-z0-9-]', '_', task)}.match"
-
-
-def _column_of(meaning: str) -> str:
-    return re.sub(r"\.(since|until)$", "", meaning)
 
 
 def _words(given: Mapping[str, str | Sequence[str]], name: str) -> list[str]:

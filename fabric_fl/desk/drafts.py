@@ -10,14 +10,14 @@ import json
 import secrets
 import shutil
 from contextlib import suppress
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
 from fabric_fl.desk.folder import Desk
 from fabric_fl.desk.people import Actor
 from fabric_fl.errors import FabricFLError
-from fabric_fl.questions.questions import Said
+from fabric_fl.questions.said import Said
 from hlf.machine.wholefile import PRIVATE, write_whole
 
 _DRAFT, TASK, SCHEMA = "draft.json", "task.yaml", "schema.yaml"
@@ -133,8 +133,4 @@ class Drafts:
 
 
 def _read(fields: dict[str, Any]) -> Draft:
-    said = fields["said"]
-    ranges = {name: (str(low), str(high)) for name, (low, high) in said["ranges"].items()}
-    lists = {"used": None if said["used"] is None else tuple(said["used"]), "missing": tuple(said.get("missing", ()))}
-    draft = Draft(**fields | {"said": Said(**said | {"ranges": ranges} | lists)})
-    return replace(draft, asked=tuple(draft.asked))
+    return Draft(**fields | {"said": Said.from_json(fields["said"]), "asked": tuple(fields["asked"])})

@@ -180,7 +180,7 @@ class House:
         Raises:
             PeopleError: The name is empty or taken, or there is no such role.
         """
-        name = _checked_name(name)
+        name = checked_name(name)
         invited, word = _with_link(Colleague(secrets.token_hex(8), name, _checked_roles(roles)), Actor.of(by))
         with self._changing() as people:
             if name.casefold() in (other.name.casefold() for other in people.values()):
@@ -347,7 +347,12 @@ def _digest(word: str) -> str:
     return hashlib.sha256(word.encode()).hexdigest()
 
 
-def _checked_name(name: str) -> str:
+def checked_name(name: str) -> str:
+    """Return a colleague's name with single spaces.
+
+    Raises:
+        PeopleError: It is empty, too long, or not printable.
+    """
     name = " ".join(name.split())
     if not name or len(name) > _LONGEST_NAME or not name.isprintable():
         raise PeopleError("a colleague needs a name", remedy=f"Write one of up to {_LONGEST_NAME} letters.")

@@ -39,6 +39,7 @@ from fabric_fl.pages.proof import proof_routes
 from fabric_fl.pages.rendering import STATIC
 from fabric_fl.pages.service import Service, status_of
 from fabric_fl.pages.site import Pages
+from fabric_fl.pages.start import start_routes
 
 
 def create_app(
@@ -78,6 +79,7 @@ def create_app(
 
     routes = [
         home_route(service, pages, organisation, desk),
+        *([] if desk is None or profile is None else start_routes(service, pages, rules, desk)),
         *login_routes(people, pages, rules),
         *people_routes(people, pages, rules, profile),
         *creation_routes(service, pages, organisation),

@@ -12,14 +12,15 @@ from starlette.routing import Route
 
 from fabric_fl.aggregation import encode
 from fabric_fl.data import TableError
+from fabric_fl.data.look import FITS, Look
+from fabric_fl.data.looking import look
+from fabric_fl.data.replies import replied_to
 from fabric_fl.desk.apart import apart
 from fabric_fl.desk.checks import Check, Checks
 from fabric_fl.desk.choices import Choice, Choices
 from fabric_fl.desk.files import BroughtFile, FileRefused, Files
 from fabric_fl.desk.folder import Desk
-from fabric_fl.desk.looking import look
 from fabric_fl.desk.people import APPROVER, DATA_MANAGER
-from fabric_fl.desk.seen import FITS, Seen
 from fabric_fl.errors import FabricFLError
 from fabric_fl.explain.checked import SIGNED, checked_by_others, sign_check
 from fabric_fl.learning import TrainingTask
@@ -28,7 +29,6 @@ from fabric_fl.ledger.mirror import mirrored_ledger
 from fabric_fl.pages import reports
 from fabric_fl.pages.door import posted
 from fabric_fl.pages.organisation import Organisation
-from fabric_fl.pages.part import said
 from fabric_fl.pages.rendering import StillPage
 from fabric_fl.pages.reports.records import needed
 from fabric_fl.pages.roles import for_role, held, require_signing
@@ -59,7 +59,7 @@ class CheckPage(StillPage):
     """Whether the reader is a data manager."""
     approves: bool
     """Whether the reader is an approver."""
-    seen: Seen | None
+    seen: Look | None
     """How the table is understood; None without a table."""
     file: BroughtFile | None
     """The table."""
@@ -67,10 +67,6 @@ class CheckPage(StillPage):
     """Whether the reader has just saved answers about the table."""
     told: str = SIGNED
     """What the other organisations learn from a signed check."""
-    shown: str = ""
-    """Always empty: no plan has to be confirmed here."""
-    begin: str = "check_begin.html"
-    """The template of the form's buttons."""
 
 
 def check_routes(service: Service, pages: Pages, organisation: Organisation, desk: Desk) -> list[Route]:
@@ -84,7 +80,7 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, des
             task, model = Task.from_json(record), ledger.model(name, reports.number_to_use(reading, record))
             return task, model, checked_by_others(task, model.digest, ledger.validations(name))
 
-    def show(request: Request, table: Seen | None = None, problem: FabricFLError | None = None) -> Response:
+    def show(request: Request, table: Look | None = None, problem: FabricFLError | None = None) -> Response:
         name, may = request.path_params["task"], held(request)
         task, model, others = model_of(name)
         check = checks.of(name)
@@ -104,7 +100,7 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, des
         )
         return pages.show(request, shown, 200 if problem is None else 422)
 
-    def looked(name: str) -> tuple[Task, Model, BroughtFile | None, Seen | None]:
+    def looked(name: str) -> tuple[Task, Model, BroughtFile | None, Look | None]:
         """Return how the table is understood that somebody has brought; None where none was."""
         task, model, _ = model_of(name)
         choice = choices.of(_matching(name))
@@ -175,14 +171,14 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, des
         """Take what somebody has said of the table, and check the model if nothing is open."""
         name, who, form = request.path_params["task"], logged_in(request), await posted(request)
         before = choices.of(_matching(name))
-        choices.keep(_matching(name), Choice(before.file, said(form, before.said)))
-        if "begin" not in form:
-            return RedirectResponse(f"/tasks/{name}/check?again", 303)
         try:
-            await run_in_threadpool(partial(compare, name, who.name, sure=True))
+            if (table := (await run_in_threadpool(looked, name))[-1]) is not None:
+                choices.keep(_matching(name), Choice(before.file, replied_to(table, before.said, form)))
+            if "begin" in form:
+                await run_in_threadpool(partial(compare, name, who.name, sure=True))
         except TableError as error:
             return await refused(request, error)
-        left = "?again" if choices.of(_matching(name)).file else ""
+        left = "?again" if choices.of(_matching(name)).file and "hx-request" not in request.headers else ""
         return RedirectResponse(f"/tasks/{name}/check{left}", 303)
 
     def sign(request: Request) -> Response:

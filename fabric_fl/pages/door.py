@@ -214,7 +214,7 @@ def host_name(host: str) -> str:
 
 def form(body: bytes) -> Mapping[str, str]:
     """Return a form's fields; of one that is given twice, the last."""
-    return dict(parse_qsl(body.decode("utf-8", "replace"), keep_blank_values=True, max_num_fields=1000))
+    return dict(parse_qsl(body.decode("utf-8", "replace"), keep_blank_values=True, max_num_fields=10_000))
 
 
 async def posted(request: Request) -> Mapping[str, str]:

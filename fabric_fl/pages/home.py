@@ -2,29 +2,32 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
 
 from starlette.requests import Request
-from starlette.responses import HTMLResponse, Response
+from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 
-from fabric_fl.countingtask import counting_ids, is_beside
 from fabric_fl.desk import approvals
 from fabric_fl.desk.approvals import Approvals, Decision
 from fabric_fl.desk.drafts import Draft, Drafts
 from fabric_fl.desk.folder import Desk
 from fabric_fl.desk.people import ADMINISTRATOR, APPROVER, ASKER, Actor, House
 from fabric_fl.explain.headline import Headline
+from fabric_fl.explain.nextstep import Step
 from fabric_fl.explain.outcome import terms_of
-from fabric_fl.ledger.mirror import Reading
+from fabric_fl.ledger.mirror import Reading, mirrored_ledger
 from fabric_fl.pages import reports
 from fabric_fl.pages.organisation import Organisation
-from fabric_fl.pages.reports.records import find, find_record, needed_record
+from fabric_fl.pages.rendering import Page
+from fabric_fl.pages.reports.overview import RunningTask
+from fabric_fl.pages.reports.records import find_record, needed_record
 from fabric_fl.pages.roles import held
 from fabric_fl.pages.service import Service
 from fabric_fl.pages.site import Pages, person
-from fl_chaincode.records import RUNNING, Head, Task
+from fabric_fl.question import Question, follows_result
+from fl_chaincode.records import RUNNING, Head, Participant, Task
 
 _LOOKED_AT = 12
 """So many of the newest tasks are searched for an answer."""
@@ -44,35 +47,81 @@ class Asked:
     answer: Headline | None = None
 
 
+@dataclass(frozen=True, kw_only=True)
+class HomePage(Page):
+    """The field for a table, what waits for the reader, what is running, and the latest result."""
+
+    template = "home.html"
+
+    troubles: Sequence[str]
+    """The first problems of the network."""
+    is_right: bool
+    """Whether the network works."""
+    can_ask: bool
+    """Whether the reader is an analyst."""
+    drafts: Sequence[Draft]
+    """The questions that the reader has begun and not sent."""
+    can_start: bool
+    """Whether the reader is an administrator who has not let anyone in or decided about approvals yet."""
+    mine: Sequence[Step]
+    """The organisation's next steps, the required ones first."""
+    questions: Mapping[str, str]
+    """By task, the question that these steps are about."""
+    to_approve: Sequence[approvals.Asked]
+    """The requests that the reader can decide."""
+    refusals: Sequence[Decision]
+    """The reader's requests that were declined."""
+    running: Sequence[tuple[RunningTask, str]]
+    """The newest running tasks, each with its question."""
+    newest: Asked | None
+    """The latest result."""
+    notices: Sequence[Mapping[str, str]]
+    """For approvers, the recent changes to people and their roles."""
+    ending: Actor | None
+    """For approvers, who proposes to make approvals optional."""
+
+
 def home_route(service: Service, pages: Pages, organisation: Organisation, desk: Desk | None) -> Route:
-    """Return the address of the first page."""
+    """Return the address of the first page. It leads the administrator of a new organisation to the first start."""
+    me = service.caller.msp_id
 
     def show(request: Request) -> Response:
-        who = person(request)
+        who, roles = person(request), held(request)
+        approver = desk if APPROVER in roles else None
+        is_administered = desk is not None and ADMINISTRATOR in roles and (desk.profile / "participant.json").exists()
+        can_start = desk is not None and is_administered and House(desk).is_new
         with service.reading() as reading:
+            if is_administered and organisation.signs and _is_beginning(reading, me, has_people=not can_start):
+                return RedirectResponse("/start", 303)
             it = reports.overview(reading, service.caller, service.following, service.findings)
-            mine = [step for step in reports.steps(reading, service.caller) if service.caller.msp_id in step.who]
+            mine = [step for step in reports.steps(reading, service.caller) if me in step.who]
             mine = [step for step in mine if step.must or step.task or step.buttons]  # a first task is drafted above
             questions = {step.task: _question(reading, step.task) for step in mine if step.task}
-            values = {
-                "names": reports.names(reading),
-                "counts_for": lambda task: reports.counts_for(reading, task),
-                "it": it,
-                "troubles": [finding for finding in it.findings if finding.problem],
-                "mine": sorted(mine, key=lambda step: not step.must),
-                "questions": {task: question for task, question in questions.items() if question != task},
-                "running": [(task, _question(reading, task.id)) for task in it.tasks if _asks(reading, task.id)][:3],
-                "newest": _newest(reading, pages),
-                "asks": desk is not None and ASKER in held(request),
-                "signs": organisation.signs,
-                "to_approve": _waiting(desk, reading) if desk is not None and APPROVER in held(request) else [],
-                "refusals": [] if desk is None or who is None else _refusals(desk, reading, it, who.actor),
-                **_about_people(desk, held(request)),
-                "drafts": [] if desk is None or who is None else _open(desk, who.actor),
-            }
-            return HTMLResponse(pages.render("home.html", request, values))
+            page = HomePage(
+                troubles=[f"{finding.what}: {finding.problem}" for finding in it.findings if finding.problem][:2],
+                is_right=it.right,
+                can_ask=desk is not None and ASKER in roles,
+                drafts=[] if desk is None or who is None else _open(desk, who.actor),
+                can_start=can_start,
+                mine=sorted(mine, key=lambda step: not step.must),
+                questions={task: question for task, question in questions.items() if question != task},
+                to_approve=_waiting(approver, reading) if approver else [],
+                refusals=[] if desk is None or who is None else _refusals(desk, reading, it, who.actor),
+                running=[(task, _question(reading, task.id)) for task in it.tasks if _asks(reading, task.id)][:3],
+                newest=_newest(reading, pages),
+                notices=House(approver).notices() if approver else [],
+                ending=Approvals(approver).ending_proposed_by() if approver else None,
+            )
+        return pages.show(request, page)
 
     return Route("/", show)
+
+
+def _is_beginning(reading: Reading, me: str, *, has_people: bool) -> bool:
+    """Return whether an organisation has no name yet, or has neither people nor a part in any task."""
+    if find_record(reading, Participant, me) is None:
+        return True
+    return not has_people and not any(me in (task.sponsor, *task.trainers) for task in mirrored_ledger(reading).tasks())
 
 
 def _open(desk: Desk, who: Actor) -> list[Draft]:
@@ -94,29 +143,16 @@ def _refusals(desk: Desk, reading: Reading, it: reports.Overview, who: Actor) ->
     return [no for no in latest if no.asked.involves(who) and no.who != who.name]
 
 
-def _about_people(desk: Desk | None, roles: frozenset[str]) -> dict[str, Any]:
-    """Return what approvers should know about changes of people and rules, and whether the first rule is open."""
-    values: dict[str, Any] = {"notices": [], "ending": None, "is_first_start": False}
-    if desk is None:
-        return values
-    if APPROVER in roles:
-        values |= {"notices": House(desk).notices(), "ending": Approvals(desk).ending_proposed_by()}
-    if ADMINISTRATOR in roles and House(desk).is_new and (desk.profile / "participant.json").exists():
-        values["is_first_start"] = not approvals.needed(desk.profile)
-    return values
-
-
 def _asks(reading: Reading, task: str) -> bool:
     """Return whether a task answers a question, and does not follow the one that does."""
-    return not is_beside(needed_record(reading, Task, task))
+    return not follows_result(needed_record(reading, Task, task))
 
 
 def _question(reading: Reading, task: str) -> str:
     """Return what a task asks, also while its data is counted; its name where nobody wrote it down."""
-    record = next((known for name in (task, *counting_ids(task)) if (known := find(reading, Task, name))), {})
-    terms = terms_of(record.get("data"))
-    named = reports.counts_for(reading, task) or task
-    return named if terms is None or terms.plan is None else terms.plan.question
+    question = Question.of(mirrored_ledger(reading), task)
+    terms = terms_of(question.current.data) if question.exists else None
+    return question.name if terms is None or terms.plan is None else terms.plan.question
 
 
 def _newest(reading: Reading, pages: Pages) -> Asked | None:

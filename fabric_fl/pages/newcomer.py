@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import tempfile
 from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 from urllib.parse import parse_qs
@@ -21,7 +22,7 @@ from starlette.staticfiles import StaticFiles
 from fabric_fl.desk.files import MOST_BYTES
 from fabric_fl.errors import FabricFLError
 from fabric_fl.pages.door import HEADERS
-from fabric_fl.pages.rendering import STATIC, environment
+from fabric_fl.pages.rendering import STATIC, StillPage, environment
 
 _LARGEST = 1 << 25
 """Bytes of an invitation at most, with its model."""
@@ -94,6 +95,20 @@ class Joining(Protocol):
         ...
 
 
+@dataclass(frozen=True, kw_only=True)
+class NewcomerPage(StillPage):
+    """The steps from an invitation to the membership."""
+
+    template = "newcomer.html"
+
+    it: Joining
+    """How far the organisation is."""
+    page: str
+    """This page's address."""
+    problem: str
+    """What went wrong, and what to do; empty if nothing did."""
+
+
 def create_join_app(joining: Joining, word: str) -> Starlette:
     """Return the page, at `/join/WORD`."""
     page = f"/join/{word}"
@@ -101,7 +116,8 @@ def create_join_app(joining: Joining, word: str) -> Starlette:
 
     def show(problem: FabricFLError | None = None) -> Response:
         told = "" if problem is None else f"{problem.message}. {problem.remedy}"
-        html = templates.get_template("newcomer.html").render(it=joining, page=page, problem=told or joining.problem)
+        shown = NewcomerPage(it=joining, page=page, problem=told or joining.problem)
+        html = templates.get_template(shown.template).render(shown.values())
         return HTMLResponse(html, 200 if problem is None else 422, HEADERS)
 
     async def fields(request: Request) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""`/tasks/TASK/part`: do we have what the question needs, and where? Then the organisation takes part by itself."""
+"""`/tasks/TASK/part`: a data manager matches a table to a question, and the organisation then takes part."""
 
 from __future__ import annotations
 
@@ -11,46 +11,45 @@ from typing import Any
 
 from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
-from starlette.responses import HTMLResponse, RedirectResponse, Response
+from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 
-from fabric_fl.countingtask import counting_ids
 from fabric_fl.data import ReadingOptions, TableError, Terms
-from fabric_fl.data.options import and_also
+from fabric_fl.data.look import Line, Look
+from fabric_fl.data.plan import Plan
+from fabric_fl.data.replies import replied_to
 from fabric_fl.desk.apart import apart, seconds_for
-from fabric_fl.desk.approvals import Answer, Approvals, Consent
+from fabric_fl.desk.approvals import Answer, Approvals, Asked, Consent, Decision
 from fabric_fl.desk.approvals import needed as approval_needed
 from fabric_fl.desk.asking import Examined, Part, ask, examine, has_holdout, require_open
 from fabric_fl.desk.choices import Choice, Choices
 from fabric_fl.desk.drafts import Drafts
 from fabric_fl.desk.files import BroughtFile, FileRefused, Files
 from fabric_fl.desk.folder import Desk
-from fabric_fl.desk.looking import look
+from fabric_fl.desk.matching import look_for, own_schema
 from fabric_fl.desk.parts import DONE, NEEDS, WAITS, Keeper, PartError, Parts, State
-from fabric_fl.desk.people import DATA_MANAGER, Actor, House
-from fabric_fl.desk.seen import Seen
+from fabric_fl.desk.people import APPROVER, DATA_MANAGER, Actor, House
 from fabric_fl.desk.statement import Basis
 from fabric_fl.errors import FabricFLError
 from fabric_fl.explain.duties import ARRAYS, LOG, NOTHING, PROGRAM, TABLE, brought, holds_out, run_command
 from fabric_fl.explain.leaving import REFUSED, TAKEN_BACK
 from fabric_fl.explain.outcome import terms_of
+from fabric_fl.explain.planned import planned
 from fabric_fl.ledger import FLLedger
-from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.mirror import mirrored_ledger
 from fabric_fl.ledger.waiting import missing
 from fabric_fl.pages import reports
 from fabric_fl.pages.door import posted
 from fabric_fl.pages.organisation import Organisation
-from fabric_fl.pages.rendering import Remembered
-from fabric_fl.pages.reports.records import find, needed
+from fabric_fl.pages.rendering import Page, Remembered
 from fabric_fl.pages.roles import for_role, require_signing
 from fabric_fl.pages.service import Service
 from fabric_fl.pages.site import Pages, logged_in
-from fl_chaincode.records import Head, Task
+from fabric_fl.question import Question
+from fl_chaincode.records import Task
 from hlf.profile import ParticipantFile
 
-_FILE, _COLUMNS, _APPROVAL, _RUNS = "Your file", "Your columns", "Approval", "It runs by itself"
-_ABSENT = "-"
-"""Chosen for a column that the table does not have."""
+_FILE, _COLUMNS, _APPROVAL, _RUNS = "Your file", "Your columns", "Approval", "Running"
 _HOLDOUT = 0.2
 _STARTS = 3
 """A participation that was started this often counts as failed, even if it left no message."""
@@ -177,20 +176,103 @@ def _examined(task: Task, part: Part) -> Examined:
 
 
 @dataclass(frozen=True)
-class Asked:
-    """What a task asks of this organisation.
+class Invitation:
+    """What a question asks of this organisation.
 
     Attributes:
-        record: The task's, or that of the one in which its data is counted first.
-        terms: What its columns mean; None where it has none.
-        brings: A table, arrays, a log, nothing, or a program of its own.
-        head: Where the task stands.
+        task: The task that gives the result, or that of the initial counts until the other is created.
+        terms: What its columns mean; None if it has none.
+        brings: A table, arrays, a log, nothing, or a program of the organisation's own.
     """
 
-    record: Mapping[str, Any]
+    task: Task
     terms: Terms | None
     brings: str
-    head: Mapping[str, Any]
+
+
+@dataclass(frozen=True)
+class Approval:
+    """How far the approval of a question is, if the organisation needs one.
+
+    Attributes:
+        request: What an approver was asked; None until then.
+        approvers: The colleagues who can approve it.
+        is_outdated: Whether the request was about the initial counts, and the model needs its own.
+        is_lacking: Whether the request is not approved.
+        refusal: The latest decision if it declines the request or withdraws the approval.
+    """
+
+    request: Asked | None
+    approvers: Sequence[str]
+    is_outdated: bool
+    is_lacking: bool
+    refusal: Decision | None
+
+
+@dataclass(frozen=True, kw_only=True)
+class PartPage(Page):
+    """What a question needs, where the organisation's table has it, and how far its participation is."""
+
+    template = "part.html"
+
+    task: str
+    """The question's ID."""
+    question: str
+    """The question in words; empty if the task has no columns."""
+    report: reports.TaskReport
+    """How the current task is doing."""
+    plan: Plan | None
+    """The creator's message, the last day and the patients; None if the task has no plan."""
+    sentences: Sequence[str]
+    """The plan in sentences."""
+    contact: str
+    """Whom to contact at the creator."""
+    wanted: Sequence[Line]
+    """The columns that the organisation's table needs."""
+    is_linked: bool
+    """Whether the analysis links the records of several organisations."""
+    is_counting: bool
+    """Whether the current task collects the initial counts."""
+    is_invited: bool
+    """Whether the question asks this organisation."""
+    is_missing: bool
+    """Whether the others still wait for it to join."""
+    has_ended: bool
+    """Whether the question needs no more data."""
+    brings: str
+    """What the organisation brings: a table, arrays, a log, nothing, or a program."""
+    command: str
+    """The command that takes part, if the pages cannot sign."""
+    steps: Sequence[str]
+    """The steps of taking part."""
+    step: str
+    """The one that is open."""
+    state: State | None
+    """How the participation is; None before it is begun."""
+    approval: Approval | None
+    """How far the approval is; None if none is needed."""
+    is_approved: bool
+    """Whether an approval is in force."""
+    file: BroughtFile | None
+    """The table; None until one is chosen."""
+    problem: FabricFLError | None
+    """Why it cannot be read."""
+    seen: Look | None
+    """How it is understood."""
+    shown: str
+    """Identifies that understanding, so that nothing starts with one that the data manager has not seen."""
+    warnings: Sequence[str]
+    """What the organisation should know before it joins."""
+    obstacle: FabricFLError | None
+    """What would stop its participation later."""
+    look_again: bool
+    """Whether the data manager has just saved answers."""
+    is_changed: bool
+    """Whether the data manager tried to start with changes that the page had not shown yet."""
+    refused: str = REFUSED
+    """What declining means."""
+    taken_back: str = TAKEN_BACK
+    """What withdrawing means."""
 
 
 def part_routes(service: Service, pages: Pages, organisation: Organisation, taking: Participating) -> list[Route]:
@@ -198,27 +280,23 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
     me = service.caller.msp_id
     looked = Remembered(16)
 
-    def asked(reading: Reading, task: str) -> Asked:
-        first, *others = [task, *counting_ids(task)]
-        record = next((found for name in (first, *others) if (found := find(reading, Task, name))), None)
-        record = record or needed(reading, Task, first)
-        head = needed(reading, Head, record["id"])
-        return Asked(record, terms_of(record.get("data")), brought(record, me), head)
+    def invitation(task: str) -> Invitation:
+        with service.reading() as reading:
+            record = Question(mirrored_ledger(reading), task).current
+        return Invitation(record, terms_of(record.data), brought(record.to_json(), me))
 
-    async def seen(question: Asked, choice: Choice) -> tuple[BroughtFile | None, Seen | None, FabricFLError | None]:
-        """Return the table that was brought, how it is understood, or why it cannot be."""
+    async def seen(invited: Invitation, choice: Choice) -> tuple[BroughtFile | None, Look | None, FabricFLError | None]:
+        """Return the table that was chosen, how it is understood, or why it cannot be."""
         if not choice.file:
             return None, None, None
         try:
             file = taking.files.find(choice.file)
-            if question.brings != TABLE or question.terms is None:
+            if invited.brings != TABLE or invited.terms is None:
                 return file, None, None
-            terms, known = question.terms, taking.choices.known
-            schema = terms.schema if terms.crossing is None else terms.crossing.schema_of(terms.schema, me)
-            key = (file.id, question.record["data"], repr(choice.said), repr(known))
-            seconds = seconds_for(file.size)
+            arguments = (invited.terms, file.path, choice.said, dict(taking.choices.known), taking.settings)
+            key = (repr(arguments), service.news.number)  # other analyses may have begun since
             table = await looked.get(
-                key, lambda: apart(look, file.path, schema, choice.said, dict(known), seconds=seconds)
+                key, lambda: apart(look_for, *arguments, invited.task, seconds=seconds_for(file.size))
             )
         except FileRefused as error:
             return None, None, error
@@ -227,99 +305,101 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
         return file, table, None
 
     async def rehearsed(
-        question: Asked, file: BroughtFile | None, table: Seen | None
+        invited: Invitation, file: BroughtFile | None, table: Look | None
     ) -> tuple[tuple[str, ...], FabricFLError | None]:
         """Return what to know before joining with a table that is matched, or what would stop it later."""
         if file is None or table is None or not table.is_ready:
             return (), None
-        task = Task.from_json(question.record)
-        key = (file.id, task.id, repr(table.reading), service.news.number)  # other analyses may have begun since
+        key = (file.id, invited.task.id, repr(table.reading), service.news.number)
         try:
-            return await looked.get(key, lambda: taking.rehearse(task, file, table.reading)), None
+            return await looked.get(key, lambda: taking.rehearse(invited.task, file, table.reading)), None
         except TableError as error:
             return (), file.named(error)
 
     async def show(request: Request) -> Response:
         task = request.path_params["task"]
+        invited = invitation(task)
+        record, terms = invited.task, invited.terms
         with service.reading() as reading:
-            question, names = asked(reading, task), reports.names(reading)
-            status = reports.task_report(reading, service.caller, question.record["id"])
-            is_missing = me in missing(mirrored_ledger(reading, service.caller).status(question.record["id"]))
-            has_ended = reports.has_ended(reading, task)
+            report = reports.task_report(reading, service.caller, record.id)
+            is_missing = me in missing(mirrored_ledger(reading, service.caller).status(record.id))
+            has_ended, contact = reports.has_ended(reading, task), reports.member(reading, record.sponsor).contact
         choice, state = taking.choices.of(task), taking.parts.state(task)
-        file, table, problem = (None, None, None) if state is not None or has_ended else await seen(question, choice)
-        warnings, obstacle = await rehearsed(question, file, table)
-        values = {
-            "names": names,
-            "live": state is not None,
-            "task": task,
-            "question": reports.question(question.terms) if question.terms else "",
-            "it": status,
-            "is_counting": question.record["id"] != task,
-            "asks": me in question.record["trainers"] or me in question.record["validators"],
-            "brings": question.brings,
-            "command": run_command(question.record, me),
-            "signs": organisation.signs,
-            "is_missing": is_missing,
-            "refused": REFUSED,
-            "taken_back": TAKEN_BACK,
-            "state": state,
-            **(approval := _approval(taking, task, Task.from_json(question.record))),
-            **_steps(state, table, question.brings, is_approved=approval["is_asked"], lacks=approval["lacks"]),
-            "file": file,
-            "seen": table,
-            "shown": "" if table is None else shown(table),
-            "problem": problem,
-            "warnings": warnings,
-            "obstacle": obstacle,
-            "has_ended": has_ended,
-            "look_again": "again" in request.query_params,
-        }
-        return HTMLResponse(await run_in_threadpool(pages.render, "part.html", request, values))
+        file, table, problem = (None, None, None) if state is not None or has_ended else await seen(invited, choice)
+        warnings, obstacle = await rehearsed(invited, file, table)
+        approval = _approval(taking, task, record)
+        steps = [_FILE, *[_COLUMNS] * (invited.brings == TABLE), *[_APPROVAL] * (approval is not None), _RUNS]
+        page = PartPage(
+            live=state is not None,
+            task=task,
+            question=reports.question(terms) if terms else "",
+            report=report,
+            plan=terms.plan if terms else None,
+            sentences=planned(record),
+            contact=contact,
+            wanted=[*map(Line, own_schema(terms, me).of_files)] if terms and invited.brings == TABLE else [],
+            is_linked=terms is not None and terms.crossing is not None,
+            is_counting=record.id != task,
+            is_invited=me in record.trainers or me in record.validators,
+            is_missing=is_missing,
+            has_ended=has_ended,
+            brings=invited.brings,
+            command=run_command(record.to_json(), me),
+            steps=steps,
+            step=_step(state, table, approval),
+            state=state,
+            approval=approval,
+            is_approved=taking.approvals.stands(task) is not None,
+            file=file,
+            problem=problem,
+            seen=table,
+            shown="" if table is None else shown(table),
+            warnings=warnings,
+            obstacle=obstacle,
+            look_again="again" in request.query_params,
+            is_changed=request.query_params.get("again") == "changed",
+        )
+        return await run_in_threadpool(pages.show, request, page)
 
     async def bring(request: Request) -> Response:
-        """Take a table that was just brought in the place of an earlier one."""
+        """Put a table that has just arrived in the place of an earlier one."""
         task, form = request.path_params["task"], await posted(request)
         old, new, who = taking.choices.of(task), form.get("file", ""), logged_in(request).actor
         if new:
             taking.files.of(who, new)  # or it is rejected
-        with service.reading() as reading:
-            question = asked(reading, task)
-        table = (await seen(question, Choice(new, old.said)))[1]
-        # most likely the same table, in which somebody has corrected a cell
+        invited = invitation(task)
+        table = (await seen(invited, Choice(new, old.said)))[1]
+        # most likely the same table, in which a cell was corrected
         is_same = not new or (table is not None and old.said.columns.keys() <= {*table.headers})
         said = old.said if is_same else ReadingOptions(missing=taking.choices.nothing)
-        if new and question.terms is not None:
-            said = said.for_another_table(question.terms.schema)
+        if new and invited.terms is not None:
+            said = said.for_another_table(invited.terms.schema)
         taking.choices.keep(task, Choice(new, said, old.hands if is_same else ()))
         if old.file and old.file != new and not taking.parts.need(old.file):
             taking.files.delete(old.file)
         return RedirectResponse(request.url.path.removesuffix("/file"), 303)
 
-    async def say(request: Request) -> Response:
-        """Take what somebody has said of the table, and begin if that is how it was shown and nothing is open."""
+    async def save(request: Request) -> Response:
+        """Store the replies about a table. Begin if that is asked for, nothing is open, and the page showed it so."""
         task, form = request.path_params["task"], await posted(request)
-        with service.reading() as reading:
-            question = asked(reading, task)
-        before = taking.choices.of(task)
-        choice = Choice(
-            before.file, said(form, before.said), (*dict.fromkeys((*before.hands, logged_in(request).actor)),)
-        )
-        file, table, problem = await seen(question, choice)
+        invited, before, who = invitation(task), taking.choices.of(task), logged_in(request).actor
+        said = replied_to((await seen(invited, before))[1] or Look(), before.said, form)
+        choice = Choice(before.file, said, (*dict.fromkeys((*before.hands, who)),))
+        file, table, problem = await seen(invited, choice)
         taking.choices.keep(task, choice)
-        is_shown = table is None or form.get("shown") == shown(table)
-        needs_file = question.brings not in (NOTHING, PROGRAM)
-        is_ready = (table is None or table.is_ready) and (file is not None or not needs_file)
-        begins = "begin" in form and problem is None and is_shown and is_ready
-        if not begins or (await rehearsed(question, file, table))[1] is not None:
-            return RedirectResponse(f"{request.url.path}?again", 303)
-        await run_in_threadpool(begin, request, task, question, file, table)
+        needs_file = invited.brings not in (NOTHING, PROGRAM)
+        is_ready = problem is None and (table is None or table.is_ready) and (file is not None or not needs_file)
+        if "begin" not in form or not is_ready or (await rehearsed(invited, file, table))[1] is not None:
+            return RedirectResponse(request.url.path + "?again" * ("hx-request" not in request.headers), 303)
+        if table is not None and form.get("shown") != shown(table):
+            return RedirectResponse(f"{request.url.path}?again=changed", 303)
+        await run_in_threadpool(begin, task, invited, file, table, who)
         return RedirectResponse(request.url.path, 303)
 
-    def begin(request: Request, task: str, question: Asked, file: BroughtFile | None, table: Seen | None) -> None:
+    def begin(task: str, invited: Invitation, file: BroughtFile | None, table: Look | None, who: Actor) -> None:
         require_signing(organisation)
-        part = taking.part(question.record, question.brings, file, table.reading if table else ReadingOptions())
-        taking.begin(organisation.connected.ledger, task, part, file, logged_in(request).actor)
+        part = taking.part(invited.task.to_json(), invited.brings, file, table.reading if table else ReadingOptions())
+        taking.begin(organisation.connected.ledger, task, part, file, who)
         if table is not None:
             taking.choices.remember(table.reading)
 
@@ -340,102 +420,35 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
     page = "/tasks/{task}/part"
     return [
         Route(page, for_role(DATA_MANAGER, show), methods=["GET"]),
-        Route(page, for_role(DATA_MANAGER, say), methods=["POST"]),
+        Route(page, for_role(DATA_MANAGER, save), methods=["POST"]),
         Route(f"{page}/file", for_role(DATA_MANAGER, bring), methods=["POST"]),
         Route(f"{page}/end", for_role(DATA_MANAGER, end), methods=["POST"]),
         Route(f"{page}/refuse", for_role(DATA_MANAGER, refuse), methods=["POST"]),
     ]
 
 
-def _approval(taking: Participating, task: str, record: Task) -> dict[str, Any]:
-    """Return what an approver was asked, who can approve it, and the latest decision if it was a refusal."""
-    consent = taking.consent(task)
-    is_asked = taking.needs_approval or consent.answer is Answer.NO
-    asked = taking.approvals.asked(task) if is_asked else None
-    is_outdated = asked is not None and asked.basis.plan != Basis.of(record).plan
-    return {
-        "asked": asked,
-        "is_asked": is_asked,
-        "is_outdated": is_outdated,
-        "approved": taking.approvals.stands(task) is not None,
-        "lacks": asked is not None and (is_outdated or not consent.allows),
-        "no": taking.approvals.refusal(task) if asked and taking.approvals.is_decided(asked) else None,
-        "approvers": [] if asked is None else taking.approvals.approvers(asked),
-    }
+def _approval(taking: Participating, task: str, record: Task) -> Approval | None:
+    """Return how far the approval of a question is; None if the organisation needs none."""
+    consent, approvals = taking.consent(task), taking.approvals
+    if not taking.needs_approval and consent.answer is not Answer.NO:
+        return None
+    asked = approvals.asked(task)
+    if asked is None:
+        approvers = [each.name for each in House(taking.desk).colleagues() if APPROVER in each.roles]
+        return Approval(None, approvers, is_outdated=False, is_lacking=False, refusal=None)
+    is_outdated = asked.basis.plan != Basis.of(record).plan
+    refusal = approvals.refusal(task) if approvals.is_decided(asked) else None
+    return Approval(asked, approvals.approvers(asked), is_outdated, is_outdated or not consent.allows, refusal)
 
 
-def _steps(state: State | None, table: Seen | None, brings: str, *, is_approved: bool, lacks: bool) -> dict[str, Any]:
-    """Return the steps of taking part, and which of them is open. Nothing runs while an approval lacks."""
-    steps = [_FILE, *[_COLUMNS] * (brings == TABLE), *[_APPROVAL] * is_approved, _RUNS]
-    last = state.last if state is not None and state.name == NEEDS else None
-    is_refused = last is not None and last.code.startswith("FL-APPROVAL-")
-    is_open = is_refused or (lacks and state is not None and state.name != DONE)
-    step = _APPROVAL if is_open and is_approved else _RUNS if state else _COLUMNS if table else _FILE
-    return {"steps": steps, "step": step}
+def _step(state: State | None, table: Look | None, approval: Approval | None) -> str:
+    """Return the step that is open. Nothing runs while an approval is lacking."""
+    if state is None:
+        return _COLUMNS if table else _FILE
+    is_stopped = state.name == NEEDS and state.last is not None and state.last.code.startswith("FL-APPROVAL-")
+    return _APPROVAL if approval and (is_stopped or (approval.is_lacking and state.name != DONE)) else _RUNS
 
 
-def said(form: Mapping[str, str], before: ReadingOptions) -> ReadingOptions:
-    """Return what a form says of how a table is to be read.
-
-    Args:
-        form: Fields such as `column.age`, whose value is a header of the table.
-        before: What was said earlier, and holds where the form does not ask again.
-    """
-    given: dict[str, dict[str, str]] = {}
-    for field, value in form.items():
-        kind, dot, name = field.partition(".")
-        if dot and value:
-            given.setdefault(kind, {})[name] = value
-    chosen, spans = given.get("column", {}), given.get("span", {})
-    for name, dates in spans.items():  # pressed: it is counted, and no column has it
-        chosen.pop(name, None)
-        given.setdefault("since", {})[name], given.setdefault("until", {})[name] = _texts(dates, 2)
-    columns = {header: name for name, header in chosen.items() if header != _ABSENT}
-    for role in ("since", "until"):
-        for name, header in given.get(role, {}).items():
-            if name not in chosen:
-                columns[header] = and_also(columns.get(header, ""), f"{name}.{role}")
-    yes = _lists(before.yes) | {name: [word] for name, word in given.get("yes", {}).items()}
-    no = _lists(before.no)
-    levels, missing = {name: dict(meant) for name, meant in before.levels.items()}, [*before.missing]
-    for text in given.get("means", {}).values():
-        name, word, answer = _texts(text, 3)  # of a column, and what it means there; "" where it means nothing
-        if not answer:
-            missing.append(word)
-        elif answer in ("yes", "no"):
-            (yes if answer == "yes" else no).setdefault(name, []).append(word)
-        else:
-            levels.setdefault(name, {})[word] = answer
-    answers = {**before.answers, **given.get("answer", {})}
-    return ReadingOptions(
-        columns,
-        given.get("unit", {}),
-        tuple(name for name, header in chosen.items() if header == _ABSENT),
-        tuple(word for word in dict.fromkeys(missing) if word not in given.get("value", {}).values()),
-        form.get("decimal") or before.decimal,
-        form.get("dates") or before.dates,
-        before.encoding,
-        form.get("sheet") or before.sheet,
-        yes,
-        no,
-        levels=levels,
-        answers={key: answer for key, answer in answers.items() if key not in given.get("change", {})},
-    )
-
-
-def _lists(given: Mapping[str, str | Sequence[str]]) -> dict[str, list[str]]:
-    return {name: [words] if isinstance(words, str) else [*words] for name, words in given.items()}
-
-
-def _texts(text: str, count: int) -> list[str]:
-    """Return the texts that a field of this page has as JSON."""
-    with suppress(ValueError, TypeError):
-        texts = [*map(str, json.loads(text))]
-        if len(texts) == count:
-            return texts
-    raise FabricFLError("this form is not one of this page", code="FL-PAGE", remedy="Load the page anew.")
-
-
-def shown(table: Seen) -> str:
+def shown(table: Look) -> str:
     """Return by what a form knows how the table was understood when it was shown."""
     return json.dumps([sorted(table.reading.arguments()), table.complete])

@@ -42,8 +42,8 @@ def test_a_draft_has_kind_unit_decimals_and_a_range_that_is_no_value_of_the_file
     assert columns["Severity"]["levels"] == ["high", "low", {"name": "other", "aliases": ["*"]}]
     assert columns["Raucher"] == {"name": "Raucher", "kind": "yes-no", "if_missing": "flag"}
     assert draft.left_out == {
-        "Pat.-Nr.": "it may tell who somebody is",
-        "Name": "it may tell who somebody is",
+        "Pat.-Nr.": "it may identify a person",
+        "Name": "it may identify a person",
         "Remark": "free text, or too many different words",
         "Admitted": "dates; the time between two of them can be a column: see since and until",
     }
@@ -219,7 +219,7 @@ def test_the_command_writes_two_files_and_overwrites_none(table):
     names = [word for name in ("City Hospital", "Clinic 2", "Clinic 3") for word in ("--trainer", name)]
     drafted = draft(table, "--target", "died", *names)
     assert drafted.exit_code == 0, drafted.stderr
-    assert "Left out: Name: it may tell who somebody is." in drafted.stdout
+    assert "Left out: Name: it may identify a person." in drafted.stdout
     task = table.with_name("task.yaml").read_text()
     assert task.startswith(
         "id: died\ndata: schema.yaml\ntrainers: [City Hospital, Clinic 2, Clinic 3]\nmasking: {groups: 1}"
@@ -234,7 +234,7 @@ def test_who_has_several_records_is_proposed_as_the_group(tmp_path):
     lines = [f"{n % 30},M{n % 7},{20 + n % 30},{'yes' if n % 3 else 'no'}" for n in range(90)]
     (tmp_path / "visits.csv").write_text("\n".join(["Pat.-Nr.,machine id,age,sick", *lines]))
     draft = draft_schema(tmp_path / "visits.csv", "sick")
-    assert (draft.group, draft.left_out) == ("Pat.-Nr.", {"machine id": "it may tell who somebody is"})
+    assert (draft.group, draft.left_out) == ("Pat.-Nr.", {"machine id": "it may identify a person"})
     (tmp_path / "schema.yaml").write_text(draft.to_yaml())
     schema = read_schema(tmp_path / "schema.yaml")
     assert (schema.group.name, [column.name for column in schema.columns]) == ("Pat.-Nr.", ["age", "sick"])

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from scenes import consortium
 from served_pages import ATTRIBUTES, ServedPages
 
-from fabric_fl.data import ReadingOptions
+from fabric_fl.data import ReadingOptions, Terms
 from fabric_fl.desk.choices import Choices
 from fabric_fl.desk.drafts import Drafts
 from fabric_fl.desk.folder import Desk
@@ -66,6 +66,12 @@ class Person:
         fields = {name.replace("__", ":"): value for name, value in fields.items()} | {"form_token": self._token()}
         return self._pages.post(path, urllib.parse.urlencode(fields), Cookie=self._cookie)
 
+    def answer(self, path, **fields):
+        """Send these fields, then name the patients and give harmless answers about the study's design."""
+        self.post(path, patients="Ward 3", **fields)
+        asked = map(html.unescape, re.findall(r'name="(design\.[^"]+)"', self.get(path).text))
+        self.post(path, **{name: "no" if "else end" in name else "yes" for name in asked})
+
     def _token(self):
         return re.search(r'name="form_token" value="([^"]+)"', self.get("/todo").text)[1]
 
@@ -99,22 +105,22 @@ def text(answer):
     return " ".join(html.unescape(re.sub(r"<[^>]+>", " ", answer.text)).split())
 
 
-def test_the_page_shows_the_question_and_three_records(doctor, question):
+def test_the_page_shows_the_question_and_a_summary_of_each_column(doctor, question):
     shown = text(doctor.get(question))
 
     assert "ward.csv 150 records" in shown
-    assert "Was therapy given by lot (randomised)?" in shown
-    assert "23.07 23.38 23.69" in shown
+    assert "Was therapy randomised?" in shown
+    assert "23.07 to 69.26 mm" in shown
     assert "880017" not in shown
 
 
 def test_the_plan_has_no_record_and_nothing_is_on_the_ledger_before_it_is_sent(pages, doctor, question):
-    doctor.post(question, kind="soon", trial="no")
+    doctor.answer(question, kind="soon", trial="no")
     shown = text(doctor.get(f"{question}/plan"))
     (file,) = (pages.folder / "desk" / "drafts").glob("*/task.yaml")
     leaves = read_task_file(file).spec["data"]
 
-    assert "Riverside Hospital asks: Does therapy change how soon relapse comes?" in shown
+    assert "Riverside Hospital asks: Does therapy affect the time to relapse?" in shown
     assert "It begins when all three have joined" in shown
     assert "days, from Enrolled to Last seen)" in shown
     assert "Send the question" in shown
@@ -125,7 +131,7 @@ def test_the_plan_has_no_record_and_nothing_is_on_the_ledger_before_it_is_sent(p
 
 
 def test_what_the_contract_would_refuse_is_said_before(doctor, question):
-    doctor.post(question, kind="soon", trial="no")
+    doctor.answer(question, kind="soon", trial="no")
     doctor.post(f"{question}/plan", ask__Org2MSP="1")
     shown = text(doctor.get(f"{question}/plan"))
 
@@ -169,19 +175,53 @@ def test_what_only_people_know_is_asked_before_anybody_has_chosen_columns(doctor
     address = question.headers["Location"]
     asked = doctor.get(address).text
 
-    assert "Your column status has 1 and 2. Which one means yes?" in asked
-    assert "is the day first?" in asked
-    assert 'name="columns"' not in asked  # or the answer would say that none is chosen
-    doctor.post(address, yes__status="2")
+    assert "What comes first in the dates of your table?" in asked
     doctor.post(address, dates="day-first")
+    assert "“status” has 1 and 2. Which one means yes?" in doctor.get(address).text
+    assert doctor.get(f"{address}/plan").headers["Location"] == f"{address}?missing"
+    assert "2 answers are missing. “status” has 1 and 2." in text(doctor.get(f"{address}?missing"))
+    doctor.answer(address, yes__status="2", trial="yes")
+    assert "Does therapy affect the time to the event “status”?" in text(doctor.get(f"{address}/plan"))
+
+
+def test_a_corrected_file_keeps_the_answers_and_another_table_does_not(pages, doctor):
+    address = doctor.post("/ask", file=doctor.put(table()).json["id"]).headers["Location"]
     doctor.post(address, trial="yes")
-    assert "Does therapy change how soon the event “status” comes?" in text(doctor.get(f"{address}/plan"))
+    drafts, before = Drafts(Desk(pages.folder)), len(pages.taking.files.all())
+
+    doctor.post(f"{address}/file", file=doctor.put(table().replace("23.07", "23.08")).json["id"])
+    assert drafts.find(address.rpartition("/")[2]).said.trial == "yes"
+    doctor.post(f"{address}/file", file=doctor.put(table().replace("Therapy", "Drug")).json["id"])
+    assert drafts.find(address.rpartition("/")[2]).said.trial == ""
+    assert len(pages.taking.files.all()) == before
+
+
+def test_only_its_creator_corrects_a_question_and_the_plan_names_it(organisation, tmp_path):
+    ledger = consortium().ledger
+    with ServedPages(ledger, tmp_path, organisation, signs=True, desk=Desk(tmp_path)) as pages:
+        doctor = Person(pages, organisation.client)
+        address = doctor.post("/ask", file=doctor.put(table()).json["id"]).headers["Location"]
+        doctor.answer(address, trial="yes")
+        doctor.post(f"{address}/plan", ask__Org2MSP="1", ask__Org3MSP="1", send="1")
+
+        assert "Correct the question Does therapy affect" in text(doctor.get("/ask?replaces=therapy-relapse"))
+        address = doctor.post("/ask?replaces=therapy-relapse", file=doctor.put(table()).json["id"]).headers["Location"]
+        doctor.answer(address)
+        assert doctor.get(f"{address}/plan").status == 200
+        plan = Terms.from_text(read_task_file(tmp_path / "desk/drafts" / address[5:] / "task.yaml").spec["data"]).plan
+        assert (plan.replaces, plan.trial, plan.population.name) == ("therapy-relapse", True, "Ward 3")
+
+    other, folder = Organization.create("org2", "Org2MSP", client_attributes=ATTRIBUTES), tmp_path / "other"
+    folder.mkdir()
+    with ServedPages(ledger, folder, other, signs=True, desk=Desk(folder)) as pages:
+        refused = pages.get("/ask?replaces=therapy-relapse", Cookie=pages.cookie(pages.log_in().token))
+        assert "the organisation that asked a question can correct it" in refused.text
 
 
 def test_a_word_for_no_value_is_asked_once(pages, doctor):
     lines = [f"{number % 7},{30 + number},{number % 3},{'yn'[number % 2]}" for number in range(60)]
     file = "\n".join(["nodes,age,stage,relapse", "n/k,50,1,y", "99,51,2,n", *lines])
-    open_, answered = "“n/k” is not a number: row 2 It means not known", "“n/k” means not known. It is a value"
+    open_, answered = "“n/k” in “nodes” is not a number. It is in row 2.", "“n/k” counts as missing. Change"
 
     question = doctor.post("/ask", file=doctor.put(file).json["id"]).headers["Location"]
     assert open_ in text(doctor.get(question))
@@ -191,8 +231,8 @@ def test_a_word_for_no_value_is_asked_once(pages, doctor):
 
     following = doctor.post("/ask", file=doctor.put(file).json["id"]).headers["Location"]
     assert answered in text(doctor.get(following))
-    assert "“99” means" not in text(doctor.get(following))  # in another table it may be a value
-    doctor.post(following, **{"value__n/k": "1"})
+    assert "“99” counts" not in text(doctor.get(following))  # in another table it may be a value
+    doctor.post(following, undo="missing.n/k")
     assert open_ in text(doctor.get(following))
 
 
@@ -207,7 +247,7 @@ class Organisation:
 
 
 def test_a_page_goes_on_with_what_was_sent_before_it_was_ended(pages, doctor, question):
-    doctor.post(question, kind="soon", trial="no")
+    doctor.answer(question, kind="soon", trial="no")
     doctor.get(f"{question}/plan")
     drafts, organisation = Drafts(Desk(pages.folder)), Organisation()
     draft = drafts.find(question.rpartition("/")[2])
@@ -233,6 +273,6 @@ def test_the_analyst_answers_what_the_table_leaves_open_and_chooses_the_unit_of_
     assert "--answer" not in page
     assert doctor.get(f"{question}/plan").status == 303
 
-    doctor.post(question, answer__platelets__999="missing", unit__age="months", low__age="0", high__age="120")
+    doctor.answer(question, answer__platelets__999="missing", unit__age="months", low__age="0", high__age="120")
     assert "999 in platelets counts as missing" in doctor.get(question).text
     assert "0 to 200 months" in doctor.get(f"{question}/plan").text

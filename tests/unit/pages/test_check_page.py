@@ -65,11 +65,10 @@ def test_a_table_with_other_headers_and_codes_is_matched_first(pages):
     ours = patients(9).rename(columns={"age": "Alter", "stage": "Stadium", "diabetes": "Status"})
     ours["Status"] += 1
     said = bring(manager, ours)
-    assert "which one?" in said
-    assert "Check the model" in said
+    assert "Which of your columns is" in said
     matched = {"column.age": "Alter", "column.stage": "Stadium", "column.diabetes": "Status"}
     said = follow(manager, manager.send("/tasks/risk/check", begin="yes", **matched))
-    assert "Your column Status has 1 and 2. Which one means diabetes?" in said
+    assert "“Status” has 1 and 2. Which one means diabetes?" in said
     said = follow(manager, manager.send("/tasks/risk/check", begin="yes", **matched, **{"yes.diabetes": "2"}))
     assert "Of 100 pairs of your patients the model ranks" in said
     assert f"{int(patients(9).diabetes.sum())} of them with the answer yes" in said

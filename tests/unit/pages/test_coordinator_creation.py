@@ -140,7 +140,7 @@ def test_the_form_takes_a_table_and_proposes_its_columns(pages):
     assert drafted(pages, PATIENTS).json == {"headers": ["Name", "Alter", "died"]}
     draft = drafted(pages, PATIENTS, "died").json
     assert "{name: Alter, kind: number, unit: years, low: 0, high: 120, decimals: 0}" in draft["schema"]
-    assert draft["left_out"] == ["Name: it may tell who somebody is"]
+    assert draft["left_out"] == ["Name: it may identify a person"]
     refused = drafted(pages, "<html>", "died")
     assert (refused.status, refused.json["message"][:22]) == (422, "the file is a web page")
     masks = {"masks": "asked", "groups": "1", "min_updates": "3", "scoring": "standing"}

@@ -31,8 +31,8 @@ def home(scenario, folder, msp_id):
 def test_before_the_first_question_there_is_one_thing_to_do(tmp_path):
     text = home(Consortium(), tmp_path, ORG1)
 
-    assert "Drop a table here, or choose one" in text
-    assert "For you to decide Nothing waits for you." in text
+    assert "Drop a table here, or choose a file" in text
+    assert "Waiting for you You have nothing to do." in text
 
 
 def test_who_is_asked_reads_the_question(tmp_path):

@@ -15,7 +15,6 @@ from scenes import consortium
 from served_pages import ATTRIBUTES, ServedPages
 
 from fabric_fl.cli.owndata import reading_in
-from fabric_fl.data import ReadingOptions
 from fabric_fl.desk.approvals import ON_PAPER, ApprovalMissing
 from fabric_fl.desk.folder import Desk
 from fabric_fl.desk.parts import NEEDS, WAITS
@@ -23,7 +22,6 @@ from fabric_fl.explain.leaving import REFUSED, TAKEN_BACK
 from fabric_fl.jobs.job import only_job
 from fabric_fl.jobs.lastword import last_word
 from fabric_fl.ledger.mirror import mirrored_ledger
-from fabric_fl.pages import part
 from fl_chaincode.records import Decline
 from hlf.devnet.identity import Organization
 
@@ -72,14 +70,11 @@ class Visitor:
 
     def fields(self, **changes):
         """Return what the page's form would send, with some fields changed."""
-        fields = dict(re.findall(r'<input type="hidden" name="(\w+)" value="([^"]*)">', self.page))
+        fields = dict(re.findall(r'<input type="hidden" name="(shown)" value="([^"]*)">', self.page))
         for name, options in re.findall(r'<select name="([^"]+)"[^>]*>(.*?)</select>', self.page, re.DOTALL):
-            listed = re.findall(r'<option(?: value="([^"]*)")?( selected)?>([^<]*)</option>', options)
-            chosen = next((each for each in listed if each[1]), listed[0])
-            has_value = f'value="{chosen[0]}"' in options
-            fields[name] = html.unescape(chosen[0] if has_value and (chosen[0] or not chosen[1]) else chosen[2])
-        fields["shown"] = html.unescape(fields.get("shown", ""))
-        return fields | changes
+            listed = re.findall(r'<option value="([^"]*)"( selected)?>', options)
+            fields[name] = next((each for each in listed if each[1]), listed[0])[0]
+        return {name: html.unescape(value) for name, value in fields.items()} | changes
 
 
 def records(pages, kind):
@@ -89,13 +84,15 @@ def records(pages, kind):
 
 def test_somebody_matches_an_own_table_and_takes_part(pages):
     visitor = Visitor(pages)
-    assert "Drop your table here" in visitor.read()
+    text = visitor.read()
+    assert "Your table needs these columns" in text
+    assert "sex female or male" in text
 
     text = visitor.drop(patients())
-    assert "Liste.csv 80 records." in text
-    assert "Not chosen yet: Fallnr , RR syst. , Status ." in text
-    assert text.count("which one?") == 2
-    assert "Geschlecht, 40 cells, first in row 4 w female, male" in text
+    assert "Liste.csv 80 records, 6 columns" in text
+    assert "4 still open Which of your columns is “systolic_pressure”?" in text
+    assert "What does “w” in “Geschlecht” mean? It is in 40 rows, first in row 4." in text
+    assert 'name="begin"' not in visitor.page
 
     means = {
         "means.1": json.dumps(["age", "entf.", ""]),
@@ -104,17 +101,14 @@ def test_somebody_matches_an_own_table_and_takes_part(pages):
         "column.died": "Status",
     }
     text = visitor.post(PAGE, **visitor.fields(begin="yes", **means))
-    assert "Something is still open below: a question about Status." in text
-    assert "Your column Status has 1 and 2. Which one means death?" in text
-    assert "1 60 people" in text
-    assert "2 20 people" in text
+    assert "“Status” has 1 and 2. Which one means death? 1 60 people 2 20 people" in text
 
     text = visitor.post(PAGE, **visitor.fields(begin="yes", **{"yes.died": "2"}))
-    assert "This is how your table is understood now." in text  # nothing begins before somebody has seen that
+    assert "Nothing has started yet." in text  # the data manager has not seen how the table is read now
     assert pages.taking.parts.wish("stroke") is None
 
     text = visitor.post(PAGE, **visitor.fields(begin="yes"))
-    assert "It begins now." in text
+    assert "Your organisation is joining now." in text
     wish = pages.taking.parts.wish("stroke")
     assert wish.person == "user.org1"
     options = " ".join(wish.words)
@@ -128,36 +122,22 @@ def test_somebody_matches_an_own_table_and_takes_part(pages):
     assert "80 records" in text  # nothing that was said is lost
 
 
-def test_one_press_counts_an_age_between_two_dates():
-    form = {"column.age": "born", "column.sex": "Geschlecht", "span.age": '["born", "surgery"]'}
-
-    assert part.said(form, ReadingOptions()).columns == {
-        "Geschlecht": "sex",
-        "born": "age.since",
-        "surgery": "age.until",
-    }
-    form |= {"since.time": "surgery", "until.time": "seen"}
-    both = part.said(form, ReadingOptions())
-    assert both.columns["surgery"] == "time.since,age.until"
-    assert "--column surgery=time.since --column surgery=age.until" in " ".join(both.arguments())
-
-
 def test_the_two_ways_out_say_what_comes_of_them(tmp_path):
     organisation = Organization.create("org2", ORG2, client_attributes=ATTRIBUTES)
     with ServedPages(consortium().ledger, tmp_path, organisation, desk=Desk(tmp_path), signs=True) as pages:
         visitor, taking = Visitor(pages), pages.taking
-        assert f"We do not take part {REFUSED} Tell the others" in visitor.read()
+        assert f"Decline this question {REFUSED} Decline" in visitor.read()
         text = visitor.post(f"{PAGE}/refuse")
         assert REFUSED in text
-        assert "Tell the others" not in text
+        assert "Decline this question" not in text
         assert [decline.participant for decline in records(pages, Decline)] == [ORG2]
 
         visitor.drop(patients())  # and still it can
         file = taking.choices.of("stroke").file
         taking.parts.begin("stroke", ["--data", "x"], file=file)
         text = visitor.read()
-        assert "Stop for now You can go on later, where it was." in text
-        assert f"Take our part back for good {TAKEN_BACK} Our copy of the table is deleted." in text
+        assert "Pause You can resume later." in text
+        assert f"Withdraw from this question {TAKEN_BACK} This copy of your table is deleted." in text
         visitor.post(f"{PAGE}/end")
         assert [kept.id for kept in taking.files.all()] == [file]
         taking.parts.begin("stroke", ["--data", "x"], file=file)
@@ -177,12 +157,10 @@ def test_the_next_table_needs_no_answers(pages):
     (pages.taking.desk.parts / "stroke.match").unlink()  # as for a new question
     text = visitor.drop(patients())
 
-    assert "which one?" not in text
-    assert "Which one means" not in text
-    assert text.count(" fits ") == 5
-    assert "“entf.” means not known. It is a value" in text
-    text = visitor.post(PAGE, **visitor.fields(**{"value.1": "entf."}))
-    assert "not all cells fit: see below" in text
+    assert "Your table fits. 79 of 80 records are complete." in text
+    assert "“entf.” counts as missing. Change" in text
+    text = visitor.post(PAGE, **visitor.fields(undo="missing.entf."))
+    assert "“entf.” in “Alter” is not a number." in text
 
 
 def test_who_corrects_a_cell_and_brings_the_file_again_answers_nothing_twice(tmp_path):
@@ -198,19 +176,15 @@ def test_who_corrects_a_cell_and_brings_the_file_again_answers_nothing_twice(tmp
         }
         visitor.post(PAGE, **visitor.fields(**answers))
         text = visitor.post(PAGE, **visitor.fields(**{"yes.died": "2"}))
-        assert "What does not fit" in text
-        assert "entf." in text
+        assert "1 still open “entf.” in “Alter” is not a number. It is in row 13." in text
 
-        assert "Drop your table here" in visitor.post(f"{PAGE}/file")  # Take another table
         text = visitor.drop(patients().replace(b"entf.", b"61"), name="Liste-neu.csv")
 
         assert "80 of 80 records are complete." in text
-        assert "Which one means" not in text
-        assert "What does not fit" not in text
 
         text = visitor.drop(patients("Ausgang"), name="andere.csv")  # another table is another matter
 
-        assert "w female, male" in text
+        assert "What does “w” in “Geschlecht” mean?" in text
 
 
 def test_what_is_no_table_is_said_with_its_own_name(pages):
@@ -252,7 +226,7 @@ def test_where_somebody_approves_the_page_asks_before_anything_runs(tmp_path):
         }
         visitor.post(PAGE, **visitor.fields(**answers))
         text = visitor.post(PAGE, **visitor.fields(**{"yes.died": "2"}))
-        assert "Ask for the approval" in text
+        assert "Request approval" in text
 
         visitor.post(PAGE, **visitor.fields(begin="yes"))
 
@@ -262,34 +236,28 @@ def test_where_somebody_approves_the_page_asks_before_anything_runs(tmp_path):
         assert "In sex, w means female." in asked.statement.match
         assert "Liste.csv" in visitor.read("/tasks/stroke/approval")
         assert asked.statement.title in visitor.read("/")
-        assert 'href="/tasks/stroke/approval">Read it, and decide' in visitor.page
+        assert 'href="/tasks/stroke/approval">Review the request' in visitor.page
         private, parts = pages.taking.settings.private, pages.taking.parts
         text = visitor.read()  # before any process has said so
-        assert "This waits for an approval" in text
-        assert "It begins now" not in text
+        assert "Waiting for approval" in text
+        assert "joining now" not in text
         with pytest.raises(ApprovalMissing), only_job(private, "stroke"), last_word(private, "stroke"):
             raise ApprovalMissing("nobody has approved it")  # as `participant run` says
-        assert "This waits for an approval" in visitor.read()
+        assert "Waiting for approval" in visitor.read()
         assert parts.state("stroke").name == NEEDS
 
         pages.taking.approvals.refuse("stroke", asked.digest, "Dr Data", ON_PAPER, "The ethics vote is missing")
 
-        assert "Dr Data has refused: The ethics vote is missing" in visitor.read()
-        assert "Dr Data has refused it: The ethics vote is missing" in visitor.read("/")
-        assert "Read it, and decide" not in visitor.page
+        assert "Dr Data has declined: The ethics vote is missing" in visitor.read()
+        assert "Dr Data has declined it: The ethics vote is missing" in visitor.read("/")
+        assert "Review the request" not in visitor.page
 
         pages.taking.approvals.approve("stroke", asked.digest, "Dr Data", ON_PAPER)
 
         assert parts.state("stroke").name == WAITS  # so the page starts it again
-        assert "It begins now." in visitor.read()
+        assert "Your organisation is joining now." in visitor.read()
 
         visitor.post("/tasks/stroke/approval/take-back", why="A patient has objected.")
 
         assert parts.wish("stroke") is None
         assert pages.taking.files.all() == []
-
-
-def test_a_form_adds_and_changes_answers_about_a_table():
-    before = ReadingOptions(answers={"hidden-rows": "exclude", "repeated-rows": "include"})
-    said = part.said({"answer.size:99.9": "missing", "change.hidden-rows": "1"}, before)
-    assert said.answers == {"repeated-rows": "include", "size:99.9": "missing"}

@@ -1,4 +1,4 @@
-"""How somebody sees his own table before it takes part."""
+"""How a table is understood in the terms of a schema, and how its owner's replies change that."""
 
 from __future__ import annotations
 
@@ -7,11 +7,12 @@ import zipfile
 import pytest
 
 from fabric_fl.data import ReadingOptions, TableError
+from fabric_fl.data.looking import Known, look
+from fabric_fl.data.replies import replied, replied_to
 from fabric_fl.data.schema import Category, Level, Number, Schema, YesNo
 from fabric_fl.desk.apart import apart
-from fabric_fl.desk.choices import Choices, Known
+from fabric_fl.desk.choices import Choices
 from fabric_fl.desk.folder import Desk
-from fabric_fl.desk.looking import look
 
 SCHEMA = Schema(
     (
@@ -36,25 +37,54 @@ def rows(count=30):
         yield f"{100 + number};{1 + number % 9}.2.1950;{20 + number % 8}.5.2010;70;{'female'};{1 + number % 3 // 2}"
 
 
+def reply(need, text):
+    """Return the form in which the option with this text is chosen."""
+    return {need.field: next(option.value for option in need.options if option.text == text)}
+
+
 def test_the_question_of_1_and_2_tells_how_many_have_each_and_how_long_they_were_seen(tmp_path):
     seen = look(written(tmp_path, *rows()), SCHEMA, ReadingOptions(columns={"status": "death"}))
 
-    (question,) = seen.questions
-    assert (question.option, question.column, question.header) == ("yes", "death", "status")
+    (need,) = seen.needs
+    assert (need.field, need.text) == ("yes.death", "“status” has 1 and 2. Which one means death?")
     # 1, 1, 2 and so on: the tenth 2 of 100 to 129 is 129, and the middle of 102, 105, … is 115.5
-    assert [(word.word, word.about) for word in question.words] == [
+    assert [(option.value, option.hint) for option in need.options] == [
         ("1", "20 people, half of them followed for less than 114 days."),
         ("2", "10 people, half of them followed for less than 116 days."),
     ]
     assert not seen.is_ready
 
 
+def test_three_codes_of_a_yes_or_no_are_asked_about_one_by_one(tmp_path):
+    file = written(tmp_path, *(f"{40 + each};{(1, 2, 9)[each % 3]}" for each in range(60)), header="age;death")
+    form = {}
+    for need, meaning in zip(look(file, AGE, ReadingOptions()).needs, ("no", "yes", "Treat as missing"), strict=True):
+        form |= reply(need, meaning)
+
+    seen = look(file, AGE, replied(ReadingOptions(), form))
+
+    assert (seen.is_ready, seen.lines[1].summary) == (True, "yes: 20, no: 20, missing: 20")
+
+
+def test_a_header_that_explains_its_codes_needs_no_answer_and_the_owner_can_overrule_it(tmp_path):
+    schema = Schema((SCHEMA.column("sex"), YesNo("death")), "death")
+    cells = (f"{1 + each % 2};{1 + each % 3 // 2};a;b" for each in range(30))
+    file = written(tmp_path, *cells, header="sex (1 = male, 2 = female);death (1 = nein, 2 = ja);ward;room")
+
+    seen = look(file, schema, ReadingOptions())
+    assert [line.summary for line in seen.lines] == ["female: 15, male: 15", "yes: 10, no: 20"]
+    assert seen.replies["words.death"] == "In “death (1 = nein, 2 = ja)”, “2” means yes, “1” means no"
+
+    undone = replied_to(seen, ReadingOptions(), {"undo": "words.death"})
+    assert [need.field for need in look(file, schema, undone).needs] == ["yes.death"]
+
+
 def test_a_span_between_two_dates_is_shown_as_counted(tmp_path):
     seen = look(written(tmp_path, *rows()), SCHEMA, ReadingOptions(columns={"status": "death"}))
 
     age = next(line for line in seen.lines if line.name == "age")
-    assert (age.since, age.until, age.state) == ("born", "surgery", "fits")
-    assert age.shown == ("60 years", "60 years", "60 years")
+    assert (age.dates, age.state) == (("born", "surgery"), "fits")
+    assert age.first == ["60 years", "60 years", "60 years"]
 
 
 AGE = Schema((Number("age", low="0", high="120", unit="years"), YesNo("death")), "death")
@@ -65,12 +95,52 @@ def test_dates_instead_of_an_age_are_counted_with_one_press(tmp_path):
     status = ReadingOptions(columns={"status": "death"}, yes={"death": ["2"]})
     seen = look(file, AGE, ReadingOptions(columns={**status.columns, "born": "age"}, yes=status.yes))
 
-    (span,) = seen.spans
-    assert span.why == "30 cells of born are dates, and the question wants age in years."
-    assert (span.since, span.until, seen.misfits, seen.is_ready) == ("born", "surgery", [], False)
-    dates = {"born": "age.since", "surgery": "age.until"}
-    counted = look(file, AGE, ReadingOptions(columns={**status.columns, **dates}, yes=status.yes))
-    assert (counted.spans, counted.is_ready, counted.lines[0].shown[0]) == ([], True, "60 years")
+    (need,) = seen.needs
+    assert need.text == "Should “age” be counted from “born” to “surgery”?"
+    assert need.sentence.endswith("Count it: --column born=age.since --column surgery=age.until")
+    counted = look(file, AGE, replied(seen.reading, reply(need, "Yes, count the years")))
+    assert (counted.is_ready, counted.lines[0].first[0]) == (True, "60 years")
+
+
+def test_two_dates_can_be_chosen_for_a_time_that_the_creator_has_as_a_number(tmp_path):
+    schema = Schema((SCHEMA.column("time"), YesNo("death")), "death")
+    file = written(tmp_path, *["20.5.2010;30.5.2010;7;ja"] * 30, header="first;last;time;death")
+    seen = look(file, schema, ReadingOptions())
+    (dates,) = (option for option in seen.sources(seen.lines[0]) if option.text == "from first to last")
+
+    said = replied_to(seen, ReadingOptions(), {"column.time": dates.value, "column.death": "death"})
+
+    assert look(file, schema, said).lines[0].summary == "10 to 10 days, median 10"
+
+
+def test_a_form_of_an_earlier_version_is_still_read():
+    form = {"column.age": "born", "column.sex": "Geschlecht", "span.age": '["born", "surgery"]'}
+    both = replied(ReadingOptions(), form | {"since.time": "surgery", "until.time": "seen", "column.time": ""})
+    assert both.columns == {
+        "Geschlecht": "sex",
+        "born": "age.since",
+        "surgery": "time.since,age.until",
+        "seen": "time.until",
+    }
+
+    before = ReadingOptions(missing=("n/k", "?"), answers={"hidden-rows": "exclude", "repeated-rows": "include"})
+    form = {
+        "answer.size:99.9": "missing",
+        "change.hidden-rows": "1",
+        "value.1": "?",
+        "means.1": '["sex", "w", "female"]',
+    }
+    said = replied(before, form)
+    assert said.answers == {"repeated-rows": "include", "size:99.9": "missing"}
+    assert (said.missing, said.levels) == (("n/k",), {"sex": {"w": "female"}})
+
+
+def test_the_replies_about_a_column_do_not_follow_it_to_another_header():
+    before = ReadingOptions({"status": "death", "days": "time"}, {"time": "weeks"}, yes={"death": ["2"]})
+
+    moved = replied(before, {"column.death": "outcome", "column.time": "days"})
+
+    assert (moved.columns, moved.yes, moved.units) == ({"days": "time", "outcome": "death"}, {}, {"time": "weeks"})
 
 
 def test_one_date_ends_an_age_and_begins_a_time(tmp_path):
@@ -81,7 +151,7 @@ def test_one_date_ends_an_age_and_begins_a_time(tmp_path):
     said = {"b": "age.since", "s": "age.until,time.since", "e": "time.until"}
     seen = look(file, Schema((time, *AGE.columns), "death"), ReadingOptions(columns=said))
 
-    assert [line.shown[0] for line in seen.lines] == ["365 days", "60 years", "yes"]
+    assert [line.first[0] for line in seen.lines] == ["365 days", "60 years", "yes"]
     assert seen.is_ready
 
 
@@ -94,9 +164,8 @@ def test_the_hint_of_1_and_2_holds_for_a_time_between_two_dates(tmp_path):
     file = written(tmp_path, *days, header="surgery;seen;status")
     seen = look(file, Schema((time, YesNo("death")), "death"), ReadingOptions(columns={"status": "death"}))
 
-    (question,) = seen.questions
-    assert question.text == "has 1 and 2. Which one means death?"
-    assert [word.about for word in question.words] == [
+    (need,) = seen.needs
+    assert [option.hint for option in need.options] == [
         "20 people, half of them followed for less than 731 days. Probably this one.",
         "20 people, half of them followed for less than 915 days.",
     ]
@@ -113,12 +182,11 @@ def test_words_that_do_not_fit_stand_in_one_line_and_can_be_given_a_meaning(tmp_
     file = written(tmp_path, *(row.replace("female", "w") for row in rows()))
     said = ReadingOptions(columns={"status": "death"}, yes={"death": ["2"]})
 
-    (misfit,) = look(file, SCHEMA, said).misfits
-    assert (misfit.where, misfit.says, misfit.wanted) == ("sex, 30 cells, first in row 2", "w", "female, male")
-    assert misfit.answers == ("female", "male")
+    (need,) = look(file, SCHEMA, said).needs
+    assert (need.text, need.why) == ("What does “w” in “sex” mean?", "It is in 30 rows, first in row 2.")
+    assert need.sentence == "sex, 30 cells, first in row 2: expected female or male"
 
-    meant = ReadingOptions(columns=said.columns, yes=said.yes, levels={"sex": {"w": "female"}})
-    seen = look(file, SCHEMA, meant)
+    seen = look(file, SCHEMA, replied(said, reply(need, "female")))
     assert seen.is_ready
     assert seen.complete == 30
 
@@ -127,9 +195,9 @@ def test_cells_with_the_same_word_for_no_value_are_counted(tmp_path):
     file = written(tmp_path, *(row.replace(";70;", ";n.a.;") if "1.2." in row else row for row in rows()))
     seen = look(file, SCHEMA, ReadingOptions(columns={"status": "death"}, yes={"death": ["2"]}, units={"weight": "kg"}))
 
-    assert [misfit.where for misfit in seen.misfits] == ["weight, 4 cells, first in row 2"]
-    assert seen.still_open == "weight, 4 cells, first in row 2"
-    assert next(line.why for line in seen.lines if line.name == "weight") == "not all cells fit: see below"
+    (need,) = seen.needs
+    assert need.text == "“n.a.” in “weight” is not a number."
+    assert need.why.startswith("It is in 4 rows, first in row 2.")
     assert "death: 2 means yes, and 1 means no" in seen.notes
 
 
@@ -177,8 +245,8 @@ def test_the_dates_between_which_a_time_was_counted_are_remembered(tmp_path):
 
     time, age, *_ = look(file, SCHEMA, ReadingOptions(), choices.known).lines
 
-    assert (time.since, time.until, time.shown[0]) == ("OP", "Kontakt", "10 days")
-    assert (age.since, age.until) == ("geb.", "OP")
+    assert (time.dates, time.first[0]) == (("OP", "Kontakt"), "10 days")
+    assert age.dates == ("geb.", "OP")
 
 
 def follow_up(folder, header):
@@ -191,12 +259,12 @@ TIMED = Schema((Number("time", low="0", high="6000", unit="days", usual=("400", 
 def test_months_are_converted_if_the_header_names_them_and_asked_about_if_it_does_not(tmp_path):
     named = look(follow_up(tmp_path, "Suivi (mois)"), TIMED, ReadingOptions(columns={"Suivi (mois)": "time"}))
     assert named.is_ready
-    assert named.lines[0].shown[0] == "304 days"  # 10 months of 30.4 days
+    assert named.lines[0].first[0] == "304 days"  # 10 months of 30.4 days
 
     unnamed = look(follow_up(tmp_path, "time"), TIMED, ReadingOptions())
-    (question,) = unnamed.questions
-    assert (question.option, question.column, question.words[0].word) == ("unit", "time", "months")
-    assert "--" not in question.asked
+    (need,) = unnamed.needs
+    assert (need.field, need.options[0].value) == ("unit.time", "months")
+    assert "--" not in need.text
     assert not unnamed.is_ready
 
     answered = look(follow_up(tmp_path, "time"), TIMED, ReadingOptions(units={"time": "months"}))
@@ -206,6 +274,6 @@ def test_months_are_converted_if_the_header_names_them_and_asked_about_if_it_doe
 
 def test_the_unit_of_an_earlier_table_hides_no_atypical_values(tmp_path):
     table = follow_up(tmp_path, "time")
-    assert look(table, TIMED, ReadingOptions(), {"time": Known("time", unit="days")}).questions
+    assert look(table, TIMED, ReadingOptions(), {"time": Known("time", unit="days")}).needs
     (note,) = look(table, TIMED, ReadingOptions(), {"time": Known("time", unit="weeks")}).notes
     assert note.endswith("far below the usual 400 to 1500 days. Check that they are really in weeks")

@@ -6,7 +6,6 @@ import os
 import re
 import shlex
 import sys
-from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -32,12 +31,12 @@ _MASKED = 3  # trainers, or each would know the other's part of a sum
 @click.option("--part", is_flag=True, help="Draft only your organisation's columns, for a linked analysis.")
 @click.option(
     "--ask",
-    type=click.Choice(["soon", "along", "next", "who"]),
+    type=click.Choice(["soon", "often", "along", "next", "who"]),
     help="Draft a question as the web interface does: does --about affect the time to the target; what is associated "
     "with it; how likely is it for a new case; who are these people.",
 )
-@click.option("--about", default="", metavar="COLUMN", help="With --ask soon: the column that is asked about.")
-@click.option("--trial", is_flag=True, help="With --ask soon: that column was assigned at random.")
+@click.option("--about", default="", metavar="COLUMN", help="With --ask soon or often: the column that is asked about.")
+@click.option("--trial", is_flag=True, help="With --ask soon or often: that column was assigned at random.")
 @click.option(
     "--population",
     metavar="NAME",
@@ -110,7 +109,7 @@ def draft(
         _draft_question(file, ask, target or "", about, options, trainers, profile, out, trial=trial)
         return
     if about or trial:
-        raise click.UsageError("--about and --trial belong to --ask soon.")
+        raise click.UsageError("--about and --trial belong to --ask soon and --ask often.")
     schema = draft_schema(file, target or _asked_target(file, options), options)
     chosen = chosen_population(population, file, schema.to_yaml(), options, profile, is_question=False)
     task = _task(schema.target, trainers or _asked_trainers(profile), chosen)
@@ -136,22 +135,15 @@ def _draft_question(
     trial: bool,
 ) -> None:
     """Write the files of a question, which are those that the pages write, and say what it could show."""
-    from fabric_fl.questions.questions import Said, task_file, understand
+    from fabric_fl.questions.questions import task_file, understand
+    from fabric_fl.questions.said import Said
 
-    yes = {name: options.words(options.yes, name)[0] for name in options.yes}
-    said = Said(kind, target, about, yes=yes, trial="yes" if trial else "no", missing=options.missing)
-    asked = understand(
-        file, replace(said, sheet=options.sheet or "", decimal=options.decimal or "", answers=options.answers)
-    )
+    said = Said(kind, target, about, trial="yes" if trial else "no", reading=options)
+    asked = understand(file, said, keeps_reading=False)
     if not asked.schema:
-        why = [*asked.problems, *(f"{question.text} {question.remedy}." for question in asked.questions)]
-        if asked.codes is not None:
-            words = " or ".join(word for word, _ in asked.codes.words)
-            why.append(
-                f"Which one means yes in {asked.codes.name}? Say it: --yes {shlex.quote(asked.codes.name)}={words}"
-            )
+        why = dict.fromkeys(f"{need.sentence}." if need.sentence else f"{need.text} {need.why}" for need in asked.open)
         raise FabricFLError(
-            f"this cannot be asked yet: {' '.join(why) or 'a date may have the day or the month first'}",
+            f"this cannot be asked yet: {' '.join(why)}",
             code="FL-DATA-QUESTION",
             remedy="Answer that, and run the command again.",
         )
@@ -160,10 +152,10 @@ def _draft_question(
     for name, content in written.items():
         with file.with_name(name).open("x", encoding="utf-8") as new:
             new.write(content)
-    lines = [asked.question, *(f"{note}." for note in asked.notes)]
-    if asked.shows:
-        sizes = ", ".join(f"{words} with {sites} like this" for sites, _, words in asked.shows)
-        lines.append(f"The smallest difference {asked.between} that would be detected with 80% power: {sizes}.")
+    unused = [f"Not used: {each.label}." for each in asked.columns if not each.is_used]
+    lines = [asked.question, *unused, *(f"{note}." for note in asked.look.notes)]
+    if asked.detectable:
+        lines.append(f"What it can detect, with 80% power: {asked.detectable}")
     folder = () if "FABRIC_FL_PROFILE" in os.environ else ("--profile", str(profile or "FOLDER"))
     create = shlex.join(("fabric-fl", "task", "create", str(file.with_name("task.yaml")), *folder))
     lines.append(f"Read both files with the others, then: {create}")

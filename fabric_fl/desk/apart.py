@@ -22,7 +22,7 @@ T = TypeVar("T")
 SECONDS = 120.0
 BYTES = 3 << 30
 """Of memory, beside what the program takes itself."""
-_MODULES = ["fabric_fl.desk.asking", "fabric_fl.desk.matching", "fabric_fl.questions.understanding"]
+_MODULES = ["fabric_fl.desk.asking", "fabric_fl.desk.matching", "fabric_fl.questions.questions"]
 _BYTES_A_SECOND = 2 << 20
 _TURNS = threading.BoundedSemaphore(2)
 """Tables that are read at once. Others wait, because each may take `BYTES`."""

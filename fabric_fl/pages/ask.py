@@ -42,9 +42,9 @@ from fabric_fl.pages.service import CopyMissing, Service
 from fabric_fl.pages.site import Pages, logged_in
 from fabric_fl.question import Question, name_of
 from fabric_fl.questions.patients import History
+from fabric_fl.questions.questions import Understood, task_file, understand
 from fabric_fl.questions.said import Said
 from fabric_fl.questions.taskfile import TaskDraft, read_task_file
-from fabric_fl.questions.understanding import Understood, task_file, understand
 from fl_chaincode.groups import LEAST
 from fl_chaincode.records import ACTIVE, Task
 

@@ -1,207 +1,62 @@
-"""A question about a table, as people ask it: four sentences with blanks, and the task file that follows from one.
+"""A question about a table, as people ask it, and the task file that follows from it.
 
-The program guesses what it can, and shows it: which column is the outcome, what codes mean, what is plausible anywhere.
-What only people know, it asks. What a page does here with a dropped table, `fabric-fl task draft` and an editor do too.
+The program guesses what it can and asks for the rest. The web interface and `fabric-fl task draft --ask` both use it.
 """
 
 from __future__ import annotations
 
-import math
 import re
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import islice
 from pathlib import Path
 from typing import Any
 
-import numpy as np
-
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.reach import smallest
-from fabric_fl.analyses.studies import new_study
-from fabric_fl.curvestask import KIND as CURVES
-from fabric_fl.data import ReadingOptions, SchemaError, Table, Terms, examine
-from fabric_fl.data.codes import Code, codes_of
-from fabric_fl.data.drafting import DATE, DATES, YES_NO, SchemaDraft, count_records, draft_schema, flow
-from fabric_fl.data.errors import OpenQuestionError, Problem, TableError
-from fabric_fl.data.question import Question, without_options
-from fabric_fl.data.reading import Examination
-from fabric_fl.data.schema import SPANS, Category, Column, Number, Schema, YesNo
-from fabric_fl.data.schemafile import UNANSWERED, schema_of
+from fabric_fl.analyses.kinds.regressions import SAME_LENGTH_QUESTION
+from fabric_fl.analyses.studies import analysis_of, new_study
+from fabric_fl.data import ReadingOptions, Table, Terms
+from fabric_fl.data.drafting import CATEGORY, DATE, NUMBER, YES_NO, flow
+from fabric_fl.data.look import Line, Look, Need, Option
+from fabric_fl.data.looking import look_and_read
+from fabric_fl.data.plan import Plan
+from fabric_fl.data.population import Population
+from fabric_fl.data.schema import SPANS, Number, Schema
+from fabric_fl.data.schemafile import UNANSWERED
 from fabric_fl.data.spoken import spoken
-from fabric_fl.data.suspicious import typical_range
-from fabric_fl.data.words import NOTHING, heading, is_birthday
-from fabric_fl.ledger.names import capitalised, listed
-from hlf.machine.strictyaml import loads
+from fabric_fl.ledger.names import capitalised
+from fabric_fl.question import CURVES
+from fabric_fl.questions.columns import OUTCOMES, TREATMENTS, Columns, LeftOut, guessed, has_word, parsed
+from fabric_fl.questions.detectable import detectable, too_many_columns
+from fabric_fl.questions.patients import History, patients
+from fabric_fl.questions.said import ALONG, COMPARING, KINDS, NEXT, OFTEN, SOON, WHO, Said, wording
 
-SOON, ALONG, NEXT, WHO = KINDS = ("soon", "along", "next", "who")
-"""Does A change how soon B comes? · What goes along with B? · How likely is B for the next one? · Who are these?"""
-TIME = "time until then"
-"""What the time between two dates is called."""
-AGE = "age"
-"""What the years since somebody was born are called."""
 MOST_COLUMNS = 100
 """Of a question that people can still read."""
-SITES = (1, 3, 5)
-"""For so many organisations like this one it is said what a question can show."""
-
-_OUTCOMES = """
-death dead died deceased mortality relapse recurrence event status outcome censored cens failure infection complication
-readmitted readmission survived survival cured response default churn breakdown verstorben tod rezidiv décès relapsed
-recurred progression progressed stroke infarction infected censrec fstat stat arrest churned defaulted failed
-"""
-_TREATED = """
-therapy chemotherapy chemo radiotherapy treatment treated treat rx arm drug intervention surgery exposed therapie
-behandlung traitement
-"""
-_TIMES = """
-time days weeks months years followup follow survival duration futime tte pfs dfs zeit tage monate durée lenfol rectime
-survtime followed tenure
-"""
-_MOST_COUNTED = 10  # where most numbers of a column are no larger, they count events
-_YES = "means_yes"
-"""Stands in the draft's note on two codes, about which the question itself asks."""
-_ASKS = "Answer with"
-"""Is in the draft's notes that are questions, which reading the table raises again."""
-_MOST_ODD = 5  # words of a column that do not fit are shown
+_ADJUSTED = 8  # other columns up to which a comparison starts with all of them
+_MOST_COUNTED = 10  # if most numbers of a column are no larger, they count events
+_REMARKS = "remark remarks comment comments note notes bemerkung bemerkungen kommentar commentaire remarque"
+_OUTCOME_NEEDED = {SOON: "a yes-or-no outcome, a follow-up time and one more column", WHO: "a table"}
+_TRIAL = (Option("yes", "Yes, this was a trial"), Option("no", "No"), Option("unknown", "I do not know"))
 
 
 @dataclass(frozen=True)
-class Said:
-    """What somebody has said of the question and the table; "" where the program is to guess.
+class Offered:
+    """A column that the question can use.
 
     Attributes:
-        kind: Which of `KINDS`.
-        target: The column with the outcome.
-        about: The column that is asked about.
-        used: The columns of the question; None for all that can be used.
-        yes: By column, the word that means yes.
-        ranges: By column, what is plausible anywhere.
-        since: The header of the date from which the time is counted.
-        until: The header of the date until which it is.
-        time: The column with the time until the outcome, where no two dates tell it.
-        born: The header of the date since which the age is counted; "-" where no age is.
-        aged: The header of the date at which it is.
-        kinds: By column, what it is: yes-no, number, category or date.
-        missing: Words that mean in this table that a value is not known.
-        dates: Whether the day or the month comes first.
-        trial: yes, no or unknown: whether the column that is asked about was given by lot.
-        trees: Whether trees predict, which find curves and products by themselves.
-        units: By column, the unit of its numbers, if the table does not name it.
-        sheet: Which sheet of a workbook is read.
-        decimal: The decimal mark.
-        answers: Answers to the other questions about the table, by key.
+        line: How it was read.
+        label: What it is called in the question and the result.
+        is_used: Whether the question uses it.
+        is_fixed: Whether the kind of question decides that.
+        units: The units among which the analyst can choose; none if the table names the unit.
     """
 
-    kind: str = ""
-    target: str = ""
-    about: str = ""
-    used: tuple[str, ...] | None = None
-    yes: Mapping[str, str] = field(default_factory=dict)
-    ranges: Mapping[str, tuple[str, str]] = field(default_factory=dict)
-    since: str = ""
-    until: str = ""
-    dates: str = ""
-    trial: str = ""
-    trees: bool = False
-    time: str = ""
-    born: str = ""
-    aged: str = ""
-    kinds: Mapping[str, str] = field(default_factory=dict)
-    missing: tuple[str, ...] = ()
-    units: Mapping[str, str] = field(default_factory=dict)
-    sheet: str = ""
-    decimal: str = ""
-    answers: Mapping[str, str] = field(default_factory=dict)
-
-    @property
-    def reading(self) -> ReadingOptions:
-        """Return how the table is read."""
-        yes = {name: word for name, word in self.yes.items() if self.kinds.get(name, YES_NO) == YES_NO}
-        return ReadingOptions(
-            yes=yes,
-            dates=self.dates or None,
-            missing=self.missing,
-            units=self.units,
-            sheet=self.sheet or None,
-            decimal=self.decimal or None,
-            answers=self.answers,
-        )
-
-
-@dataclass(frozen=True)
-class Odd:
-    """Cells of a column that are not of its kind.
-
-    Attributes:
-        says: What stands in them; "" where it is not one word.
-        why: Why it does not fit, and where it stands.
-    """
-
-    says: str
-    why: str
-
-
-@dataclass(frozen=True)
-class Seen:
-    """One column as it was understood.
-
-    Attributes:
-        what: It in words: "121 yes, 129 no".
-        first: Its values in the first three records, as understood.
-        low: The lowest value that is plausible anywhere; "" of what is no number.
-        high: The highest.
-        is_asked: Whether nobody knows this range, so that it was proposed from the table.
-        left_out: Why it cannot be used; "" where it can.
-        since: From which date it is counted, if it is the time between two.
-        kind: What it is: yes-no, number, category or date; "" where nobody can choose.
-        odd: Cells that are not of this kind.
-        until: The date until which an age can be counted from this one.
-        units: The units among which its owner can choose; none if the table names the unit.
-    """
-
-    name: str
-    what: str = ""
-    first: tuple[str, ...] = ()
-    low: str = ""
-    high: str = ""
-    unit: str = ""
-    is_asked: bool = False
-    left_out: str = ""
-    since: str = ""
-    kind: str = ""
-    odd: tuple[Odd, ...] = ()
-    until: str = ""
-    units: tuple[str, ...] = ()
-
-    @property
-    def is_age(self) -> bool:
-        """Return whether it is counted in years since somebody was born."""
-        return bool(self.since) and self.unit == "years"
-
-
-@dataclass(frozen=True)
-class Codes:
-    """Two words of a column of which one means yes, and nobody but people knows which.
-
-    Attributes:
-        codes: Each with what the table tells of who has it.
-    """
-
-    name: str
-    codes: tuple[Code, ...]
-
-    @property
-    def words(self) -> tuple[tuple[str, int], ...]:
-        """Return each word with how many records have it."""
-        return tuple((code.word, code.count) for code in self.codes)
-
-    @property
-    def means(self) -> str:
-        """Return what one of them means; "yes" where the column's name does not say it."""
-        event = spoken(self.name)
-        return "yes" if event.startswith("the event") else event
+    line: Line
+    label: str
+    is_used: bool
+    is_fixed: bool
+    units: tuple[str, ...]
 
 
 @dataclass(frozen=True)
@@ -209,529 +64,263 @@ class Understood:
     """A table and a question about it, as far as they are understood.
 
     Attributes:
-        said: With what was guessed.
-        records: How many there are.
-        width: How many columns the table has.
-        columns: As they stand in the table, with those that were left out, and what is counted between two dates.
-        dates: Headers of columns with dates.
-        fits: Which of the four sentences can be asked.
-        targets: Columns that can be the outcome.
-        abouts: Columns that can be asked about.
-        times: Columns that can have the time until the outcome, where no two dates tell it.
-        time: The one that has it; "" for none.
-        codes: What only people know.
-        asks_order: Whether the day comes first is to be said.
-        problems: What keeps the question from being asked, in sentences.
-        notes: What else the table's owner should know.
-        schema: The file of the columns that everybody brings; "" while something is open.
+        said: With the program's guesses.
+        look: The columns that the question uses, as they were read.
+        columns: All that it can use.
+        left_out: The other columns of the table.
+        fits: The kinds of question that can be asked about this outcome.
+        times: The columns that can hold the time until the outcome.
+        needs: What only the analyst can say, also what is answered and can be changed.
+        schema: The schema's file; empty while something is open. It and what follows name columns by their labels.
+        reading: How the analyst's table is read with that schema.
         model: The kind of model that answers, and its options.
-        curves: Options of the survival study that follows it; none where none does.
-        shows: By number of organisations like this one, the smallest difference that would be seen, in words.
-        between: Whose difference that is: "by therapy".
-        questions: What else the table leaves open.
+        plan: The plan, as far as it follows from the question.
+        detectable: The smallest difference that would be detected, in sentences; empty if it is unknown.
+        advice: A warning that the question has too many columns; empty if it does not.
     """
 
     said: Said
-    records: int = 0
-    width: int = 0
-    columns: tuple[Seen, ...] = ()
-    dates: tuple[str, ...] = ()
-    fits: tuple[str, ...] = ()
-    targets: tuple[str, ...] = ()
-    abouts: tuple[str, ...] = ()
-    times: tuple[str, ...] = ()
-    time: str = ""
-    codes: Codes | None = None
-    asks_order: bool = False
-    problems: tuple[str, ...] = ()
-    notes: tuple[str, ...] = ()
+    look: Look
+    columns: tuple[Offered, ...]
+    left_out: tuple[LeftOut, ...]
+    fits: tuple[str, ...]
+    times: tuple[str, ...]
+    needs: tuple[Need, ...]
     schema: str = ""
+    reading: ReadingOptions = field(default_factory=ReadingOptions)
     model: Mapping[str, Any] = field(default_factory=dict)
-    curves: Mapping[str, Any] = field(default_factory=dict)
-    shows: tuple[tuple[int, float, str], ...] = ()
-    between: str = ""
-    questions: tuple[Question, ...] = ()
+    plan: Plan = field(default_factory=lambda: Plan(""))
+    detectable: str = ""
+    advice: str = ""
 
     @property
-    def question(self) -> str:
-        """Return the question in words."""
-        return sentence(self.said)
+    def open(self) -> list[Need]:
+        """What keeps the question from being sent."""
+        return [need for need in self.needs if not need.chosen]
 
     @property
-    def about(self) -> str:
-        """Return what is asked about, as it stands in a sentence."""
-        return spoken(self.said.about)
-
-    @property
-    def used(self) -> tuple[str, ...]:
-        """Return the columns that everybody brings."""
-        return self.said.used or ()
-
-    @property
-    def read(self) -> int:
-        """Return how many columns of the table the question needs; 0 before anybody knows."""
-        said = self.said
-        counted = {AGE: (said.born, said.aged), self.time: (said.since, said.until)}
-        spans = {column.name for column in self.columns if column.since}
-        return len({header for name in self.used for header in (counted[name] if name in spans else (name,))})
+    def dates(self) -> tuple[str, ...]:
+        """The headers of the columns with dates."""
+        return tuple(column.header for column in self.left_out if column.kind == DATE)
 
     @property
     def called(self) -> Mapping[str, str]:
-        """Return what each column is called in a sentence; as it is written where two would be called the same."""
-        names = {column.name: spoken(column.name) for column in self.columns}
-        counts = Counter(names.values())
-        return {name: text if counts[text] == 1 else name for name, text in names.items()}
+        """What each column is called in a sentence; its label as it is written if two would be called the same."""
+        labels = {column.line.name: column.label for column in self.columns}
+        counts = Counter(map(spoken, labels.values()))
+        return {name: spoken(label) if counts[spoken(label)] == 1 else label for name, label in labels.items()}
+
+    @property
+    def question(self) -> str:
+        """The question in words."""
+        said, called = self.said, self.called
+        return self.wording(said.kind).format(about=called.get(said.about), target=called[said.target])
+
+    def wording(self, kind: str) -> str:
+        """Return a kind of question about this outcome, with the blanks `{about}` and `{target}`."""
+        target = next(column.line.column for column in self.columns if column.line.name == self.said.target)
+        return wording(kind, is_number=isinstance(target, Number))
 
 
-def sentence(said: Said) -> str:
-    """Return a question in words."""
-    about, target = spoken(said.about), spoken(said.target)
-    return {
-        SOON: f"Does {about} change how soon {target} comes?",
-        ALONG: f"What goes along with {target}?",
-        NEXT: f"How likely is {target} for the next one?",
-        WHO: "Who are these people?",
-    }[said.kind]
+def understand(path: Path, said: Said, history: History | None = None, *, keeps_reading: bool = True) -> Understood:
+    """Return a table and a question about it as they are understood, with guesses for what is not said yet.
 
-
-def understand(path: Path, said: Said) -> Understood:
-    """Return a table as it is understood, with guesses for what nobody has said yet.
+    Args:
+        path: The table.
+        said: What the analyst has said.
+        history: What is known of earlier questions; None if the analyst is not asked who the patients are.
+        keeps_reading: Whether the caller keeps `Understood.reading` and can ask the analyst. If not, the schema alone
+            must read the table, and columns with values that do not fit are left out.
 
     Raises:
         TableError: It is not a table, or nothing can be asked about it.
     """
-    options, notes = said.reading, []
-    try:
-        draft = draft_schema(path, said.target or None, options, said.kinds)
-    except TableError as error:
-        if said.kinds.get(said.target, "") == "":
-            raise
-        notes = [f"{said.target} stays what it was: {error.message}"]  # or nobody could choose another kind for it
-        said = replace(said, kinds={name: kind for name, kind in said.kinds.items() if name != said.target})
-        options = said.reading
-        draft = draft_schema(path, said.target, options, said.kinds)
-    if not draft.columns:
-        why = "; ".join(f"{header}: {why}" for header, why in list(draft.left_out.items())[:5])
-        remedy = "Bring a table with a line for each record, and names above the columns."
-        raise TableError(f"nothing can be asked about this table: {why}", code="FL-DATA-TARGET", remedy=remedy)
-    if not said.target:
-        said = replace(said, target=_guessed([str(column["name"]) for column in _by_kind(draft)], _OUTCOMES))
-        draft = draft_schema(path, said.target, options, said.kinds)
-    return _Understanding(path, said, replace(draft, notes=[*notes, *draft.notes]), options).run()
+    return _Understanding(path, Columns(path, said, keeps_reading=keeps_reading), history).run()
 
 
 class _Understanding:
-    """Guess what is left open, read the table by it, and say what came out."""
+    """Guess the question, look at the table in its terms, and plan the analysis."""
 
-    def __init__(self, path: Path, said: Said, draft: SchemaDraft, options: ReadingOptions) -> None:
+    def __init__(self, path: Path, columns: Columns, history: History | None) -> None:
         self._path = path
-        self._draft = draft
-        self._options = replace(options, units={})
-        self._questions: list[Question] = []  # about columns that cannot be used until they are answered
-        self._target = draft.target
-        self._dates = [header for header, why in draft.left_out.items() if why == DATES]
-        self._said = replace(said, target=draft.target)
-        self._wrong: list[str] = []
-        self._span_name = ""
-        self._columns = {str(column["name"]): self._answered(column) for column in draft.columns}
-        self._odd: dict[str, tuple[Odd, ...]] = {}
-        self._aside: dict[str, dict[str, Any]] = {}
+        self._columns = columns
+        self._history = history
+        self._said = columns.said
+        self._others = [name for name in columns.fields if name not in (self._said.target, self._said.time)]
 
     def run(self) -> Understood:
-        self._age()
-        time = self._time()
-        told = Understood(
-            self._said,
-            records=count_records(self._path, self._options),
-            width=len(self._draft.columns) + len(self._draft.left_out) + (self._draft.group is not None),
-            dates=tuple(self._dates),
-            targets=tuple(name for name in self._columns if name != time),
-            notes=tuple(without_options(note) for note in self._draft.notes if _YES not in note and _ASKS not in note),
+        columns = self._columns
+        whole, table = self._look([*columns.fields])
+        unfit = {need.column for need in whole.needs if not need.field.startswith("answer.")}
+        said = self._said = self._guessed(set() if columns.keeps_reading else unfit)
+        used = said.used or ()
+        look, table = self._look(used) if 1 < len(used) < len(columns.fields) else (whole, table)
+        lines = {line.name: line for line in (*whole.lines, *look.lines)}
+        fixed = {said.target, said.about, said.time}
+        table_needs = look.needs if len(used) > 1 else ()
+        understood = Understood(
+            said,
+            look,
+            tuple(
+                Offered(lines[name], columns.labels[name], name in used, name in fixed, columns.units(name))
+                for name in columns.fields
+            ),
+            tuple(columns.left_out()),
+            tuple(filter(self._fits, KINDS)),
+            tuple(columns.times),
+            (*table_needs, *(need for need in columns.needs if need.column in used)),
         )
-        codes = self._codes()
-        left_out = [self._left_out(header) for header in self._draft.left_out]
-        try:
-            whole, examined = self._examined()
-        except TableError as error:
-            asked: tuple[Question, ...] = (error.question,) if isinstance(error, OpenQuestionError) else ()
-            why: tuple[str, ...] = () if asked else (f"{capitalised(error.message)}.",)
-            asks = any(question.option == "dates" for question in asked)
-            told = replace(told, asks_order=asks, questions=() if asks else asked)
-            return replace(told, problems=why, codes=codes, columns=(*self._unread(), *left_out))
-        told = replace(told, questions=tuple(self._questions))
-        if time in self._aside:
-            time = ""
-        if examined.table is None or examined.problems:
-            texts = [problem for problem in examined.problems if problem.column != self._target]
-            why = tuple(f"{without_options(each.told(True))}." for each in texts[:5] if each.question is None)
-            if len(texts) < len(examined.problems):
-                self._odd[self._target] = _odd_cells(examined.problems)
-                why = (f"Some cells of {self._target} do not fit: see below.", *why)
-            return replace(told, problems=why, codes=codes, columns=(*self._unread(), *left_out))
-        table = examined.table
-        said = self._guess(table, time)
-        aside, unused = self._unread(self._aside), self._columns.keys() - {*(said.used or ())}
-        asked = tuple(each for each in examined.questions if each.key.rpartition(":")[0] not in unused)
-        told = replace(
-            told,
-            said=said,
-            columns=(*(self._seen(column, table) for column in whole.columns), *aside, *left_out),
-            fits=tuple(kind for kind in KINDS if self._fits(kind, table, time)),
-            abouts=tuple(name for name in self._columns if name not in (self._target, time)),
-            targets=tuple(name for name in self._columns if name != time),
-            times=() if time and time == self._span_name else tuple(self._times()),
-            time=time,
-            codes=None if said.kind == WHO else self._codes(table, time),
-            notes=(*told.notes, *map(without_options, examined.notes)),
-            questions=(*asked, *told.questions),
-            records=len(table),
-        )
-        if asked:
-            return told
-        problems = (*self._wrong, *self._problems(said, table, time))
-        if problems or told.codes is not None or (said.kind == SOON and not said.trial):
-            return replace(told, problems=problems)
-        self._add_usual(table)
-        model = self._model(said, whole, time)
-        shows, between = self._shows(said, table, time)
-        schema = self._written(said.used or ())
-        curves = self._curves(said, time, schema) if said.kind == SOON else {}
-        return replace(told, schema=schema, model=model, curves=curves, shows=shows, between=between)
+        read = None if understood.needs else table
+        understood = replace(understood, needs=(*understood.needs, *self._needs(understood, read)))
+        if read is None or any(not need.field or need.field == "time" for need in understood.open):
+            return understood
+        return self._planned(understood, read)
 
-    def _examined(self) -> tuple[Schema, Examination]:
-        """Read the table, without the columns of which cells do not fit: these are told beside them.
+    def _look(self, names: Sequence[str]) -> tuple[Look, Table | None]:
+        return look_and_read(self._path, self._columns.schema(names), self._columns.reading(names))
 
-        Raises:
-            TableError: It leaves open how it is to be read.
-        """
-        for name in self._draft.codes.keys() - {self._target}:  # until somebody has said which means yes
-            self._aside[name] = self._columns.pop(name)
-        while True:
-            whole = schema_of(loads(self._written(tuple(self._columns)), "the table", SchemaError))
-            units = {
-                name: unit
-                for name, unit in self._said.units.items()
-                if name in self._columns and unit in self._units(name)
-            }
-            examined = examine(self._path, whole, replace(self._options, units=units))
-            asked = (problem.question for problem in examined.problems)
-            self._questions += [each for each in dict.fromkeys(asked) if each and each not in self._questions]
-            odd = {problem.column for problem in examined.problems}
-            if not odd or not odd <= self._columns.keys() - {self._target} or len(odd) > len(self._columns) - 2:
-                return whole, examined
-            for name in odd:
-                self._odd[name] = _odd_cells(problem for problem in examined.problems if problem.column == name)
-                self._aside[name] = self._columns.pop(name)
-
-    def _left_out(self, header: str) -> Seen:
-        """Return a column that is not used as it is, and what else it could be."""
-        why = self._draft.left_out[header]
-        kind = DATE if header in self._dates else self._said.kinds.get(header, "")
-        others = [date for date in self._dates if date not in (header, self._said.born)]
-        until = self._said.since if self._said.since in others else next(iter(others), "")
-        can_age = header in self._dates and AGE not in {name.lower() for name in self._columns}
-        is_open = why not in _FINAL
-        return Seen(
-            header,
-            left_out=self._why(header),
-            kind=kind or ("-" if is_open else ""),
-            until=until if can_age else "",
+    def _guessed(self, unfit: set[str]) -> Said:
+        """Return what was said, with the likeliest kind of question and the columns that it uses."""
+        said, others = self._said, self._others
+        groups = [name for name in others if self._columns.fields[name]["kind"] != NUMBER]
+        treatments = [name for name in groups if has_word(name, TREATMENTS)]
+        is_likely = {SOON: bool(said.time), OFTEN: bool(treatments)}
+        likely = (kind for kind in KINDS if self._fits(kind) and is_likely.get(kind, True))
+        kind, about = said.kind if said.kind in KINDS else next(likely), ""
+        if kind in COMPARING and others:
+            two = [name for name in others if self._columns.has_two_values(name)]
+            about = said.about if said.about in others else guessed(treatments or two or others, TREATMENTS, OUTCOMES)
+        used = [name for name in others if name not in unfit and not has_word(name, _REMARKS)]
+        if said.used is not None:
+            used = [name for name in others if name in said.used]
+        elif len(used) > (_ADJUSTED + 1 if about else MOST_COLUMNS) and self._columns.keeps_reading:
+            used = []
+        needed = {*used, said.target, about, said.time if kind == SOON else ""}
+        return replace(
+            said, kind=kind, about=about, used=tuple(name for name in self._columns.fields if name in needed)
         )
 
-    def _why(self, header: str) -> str:
-        """Return why a column is left out; of dates what becomes of them."""
-        if header not in self._dates:
-            return self._draft.left_out[header]
-        spans = [
-            *[f"the {TIME}"] * (header in (self._said.since, self._said.until)),
-            *[f"the {AGE}"] * (header in (self._said.born, self._said.aged)),
-        ]
-        return f"gives {listed(spans)}" if spans else "not used"
-
-    def _answered(self, column: Mapping[str, Any]) -> dict[str, Any]:
-        """Return a column's fields with its unit and a range."""
-        name, fields = str(column["name"]), dict(column)
-        if fields["kind"] != "number":
-            return fields
-        unit = self._said.units.get(name, "")
-        if "units" not in fields and unit in self._units(name) and unit != fields.get("unit"):
-            fields |= {"unit": unit, "low": UNANSWERED, "high": UNANSWERED}
-        low, high = self._range(name)
-        around = self._draft.around.get(name, ("", ""))
-        for end, given, proposed in (("low", low, around[0]), ("high", high, around[1])):
-            if given or fields[end] == UNANSWERED:
-                fields[end] = _number(given or proposed)
-        return fields
-
-    def _units(self, name: str) -> tuple[str, ...]:
-        """Return the units among which the analyst chooses for a number whose unit the table does not name."""
-        fields = next((each for each in self._draft.columns if each["name"] == name), {})
-        if fields.get("kind") != "number" or name in self._draft.with_unit:
-            return ()
-        if "units" in fields:
-            return (fields["unit"], *fields["units"])
-        is_time = name == self._said.time or bool({*_TIMES.split()} & {*heading(name).split()})
-        return SPANS[::-1] if fields.get("unit") in SPANS or ("unit" not in fields and is_time) else ()
-
-    def _add_usual(self, table: Table) -> None:
-        """Give each number its typical values, with which the other organisations compare theirs."""
-        for column in table.schema.columns:
-            typical = typical_range(column, table.values[column.name]) if isinstance(column, Number) else None
-            if isinstance(column, Number) and typical is not None:
-                low, high = max(typical[0], float(column.low)), min(typical[1], float(column.high))
-                if low < high:
-                    self._columns[column.name]["usual"] = [_number(str(low)), _number(str(high))]
-
-    def _range(self, name: str) -> tuple[str, str]:
-        """Return what somebody has said to be plausible in a column; "" where that is no range."""
-        low, high = self._said.ranges.get(name, ("", ""))
-        try:
-            if low and high and _number(low) >= _number(high):
-                self._wrong.append(f"{name}: {low} to {high} is no range. Write the lowest plausible value first.")
-                return "", ""
-        except TableError as error:
-            self._wrong.append(f"{name}: {error.message}. {error.remedy}")
-            return "", ""
-        return low, high
-
-    def _age(self) -> None:
-        """Count the age in years, where the table has a date of birth instead."""
-        born, aged = self._said.born, self._said.aged
-        if not born and AGE not in {name.lower() for name in self._columns}:
-            born = next((date for date in self._dates if is_birthday(date)), "")
-        others = [date for date in self._dates if date != born]
-        if born not in self._dates or not others:
-            self._said = replace(self._said, born=born if born == "-" else "", aged="")
-            return
-        aged = aged if aged in others else self._said.since if self._said.since in others else others[0]
-        self._said = replace(self._said, born=born, aged=aged)
-        self._columns[AGE] = _span(AGE, born, aged, self._range(AGE), "years", "120")
-
-    def _time(self) -> str:
-        """Return the column with the time until the outcome, which may be that between two dates; "" for none."""
-        dates = [date for date in self._dates if date != self._said.born]
-        if len(dates) > 1:
-            since = self._said.since if self._said.since in dates else dates[0]
-            until = self._said.until if self._said.until in dates else dates[-1]
-            if until == since:
-                until = next(date for date in reversed(dates) if date != since)
-            if not self._said.since and self._is_later(since, until):
-                since, until = until, since
-            self._said = replace(self._said, since=since, until=until)
-            name = TIME if TIME not in self._columns else f"{TIME}, in days"
-            self._columns[name] = _span(name, since, until, self._range(name))
-            self._span_name = name
-            return name
-        if self._said.time in self._times() and self._said.time != self._target:
-            return self._said.time
-        known = set(_TIMES.split())
-        for name, column in self._columns.items():
-            unit = str(column.get("unit", ""))
-            words = set(heading(name).split())
-            is_span = column["kind"] == "number" and unit in ("", *SPANS) and "age" not in words
-            if is_span and name != self._target and known & words:
-                return name
-        return ""
-
-    def _times(self) -> list[str]:
-        """Return the columns that can say how long it took."""
-        return [
-            name
-            for name, column in self._columns.items()
-            if column["kind"] == "number" and name != AGE and float(column["low"]) >= 0 and name != self._target
-        ]
-
-    def _is_later(self, since: str, until: str) -> bool:
-        """Return whether the first of two dates is the later one in most records."""
-        counts = []
-        for first, last in ((since, until), (until, since)):
-            fields = [_span(TIME, first, last), self._columns[self._target]]
-            text = _yaml(replace(self._draft, columns=fields, group=None))
-            try:
-                table = examine(self._path, schema_of(loads(text, "the table", SchemaError)), self._options).table
-            except TableError:
-                return False
-            counts.append(0 if table is None else int(table.given(TIME).sum()))
-        return counts[0] < counts[1]
-
-    def _codes(self, table: Table | None = None, time: str = "") -> Codes | None:
-        """Return two codes, and what the table tells of who has each, where nobody has said which one means yes.
-
-        The outcome's come first, then those of columns that somebody has called one of yes and no.
-        """
-        for name, counts in self._draft.codes.items():
-            if name in self._aside or name == self._target:
-                return Codes(name, tuple(Code(word, count) for word, count in counts))
-        column = self._columns[self._target]
-        levels = column.get("levels", ())
-        if (
-            column["kind"] != "category"
-            or len(levels) != 2
-            or not all(isinstance(level, str | int) for level in levels)
-        ):
-            return None
-        if table is not None:
-            return Codes(self._target, codes_of(table, self._target, time))
-        return Codes(self._target, tuple(Code(str(level)) for level in levels))
-
-    def _written(self, names: Sequence[str]) -> str:
-        """Return the schema's file with these columns and the outcome."""
-        chosen = [fields for name, fields in self._columns.items() if name in {*names, self._target}]
-        return _yaml(replace(self._draft, columns=chosen))
-
-    def _guess(self, table: Table, time: str) -> Said:
-        """Return what was said, with the first sentence that fits and the columns that it needs."""
-        said = self._said
-        kind = said.kind if said.kind in KINDS else next(kind for kind in KINDS if self._fits(kind, table, time))
-        others = [name for name in self._columns if name not in (said.target, time)]
-        two = [name for name in others if self._columns[name]["kind"] == "yes-no"]
-        about = said.about if said.about in others else _guessed(two or others, _TREATED) if others else ""
-        used = others if said.used is None else [name for name in others if name in said.used]
-        if kind == SOON and about not in used:
-            used.append(about)
-        needed = [said.target, *([time] if kind == SOON else [])]
-        chosen = tuple(name for name in self._columns if name in {*used, *needed})
-        return replace(said, kind=kind, about=about if kind == SOON else "", used=chosen)
-
-    def _fits(self, kind: str, table: Table, time: str) -> bool:
-        target = table.schema.column(self._target)
+    def _fits(self, kind: str) -> bool:
+        outcome = self._columns.fields[self._said.target]["kind"]
         if kind == SOON:
-            return bool(time) and (isinstance(target, YesNo) or self._codes() is not None) and len(self._columns) > 2
-        if kind in (ALONG, NEXT):
-            return isinstance(target, YesNo | Number) or self._codes() is not None
-        return True
+            return outcome == YES_NO and bool(self._columns.times) and len(self._columns.fields) > 2
+        is_coded = outcome == CATEGORY and self._columns.has_two_values(self._said.target) and self._said.kind == WHO
+        return kind == WHO or outcome != CATEGORY or is_coded
 
-    def _problems(self, said: Said, table: Table, time: str) -> Iterator[str]:
-        """Yield what keeps people from asking this."""
-        target, used = table.schema.column(said.target), said.used or ()
-        if not self._fits(said.kind, table, time):
-            yield f"{sentence(said)} This needs {_NEEDS[said.kind]}. Choose another sentence, or another outcome."
+    def _needs(self, understood: Understood, table: Table | None) -> Iterator[Need]:
+        """Yield what is open about the question itself. `table` is None while something about it is open."""
+        said, used = self._said, self._said.used or ()
+        if said.kind not in understood.fits:
+            needed = _OUTCOME_NEEDED.get(said.kind, "an outcome that is yes or no, or a number")
+            yield Need("", f"This question needs {needed}.", "Choose another outcome, or ask something else.")
             return
-        if said.kind == SOON and table.has_periods:
-            yield (
-                "Each row is a period of a patient, with a start and a stop. This question needs one row per patient, "
-                "with what was known on the first day."
-            )
-        if isinstance(target, YesNo):
-            yes = int(np.sum(table.values[target.name][table.given(target.name)] == 1))
-            least, known = table.schema.least, int(table.given(target.name).sum())
-            if min(yes, known - yes) < least:
-                yield (
-                    f"{yes} of {known} records say yes to {target.name}, and a question needs {least} of each. Did "
-                    "somebody export one kind of cases only?"
-                )
-        if len(used) > MOST_COLUMNS:
-            yield f"{len(used)} columns are chosen: choose {MOST_COLUMNS} at most."
-        if said.kind != WHO and len(used) < 2 + (said.kind == SOON):
-            yield "Choose the columns that the question is about."
-
-    def _model(self, said: Said, schema: Schema, time: str) -> dict[str, Any]:
-        """Return what a task file says of the model."""
-        columns = [name for name in said.used or () if name not in (said.target, time if said.kind == SOON else "")]
         if said.kind == SOON:
-            return {"kind": "cox", "time": time, "columns": columns}
-        if said.kind == WHO:
-            return {"kind": "summary"}
-        if said.kind == NEXT and said.trees:
-            return {"kind": "trees"}
-        return {"kind": self._family(schema.column(said.target)), "columns": columns}
+            yield from self._about_time(table)
+        if len(used) > MOST_COLUMNS:
+            yield Need("", f"{len(used):,} columns are chosen.", f"Choose at most {MOST_COLUMNS}, or a smaller table.")
+        elif len(used) < 2 or (said.kind in COMPARING and not said.about):
+            yield Need("", "The question needs one more column.", "Choose it under “Your columns”.")
+        elif table is not None and self._columns.fields[said.target]["kind"] == YES_NO:
+            answers, least = table.values[said.target][table.given(said.target)], table.schema.least
+            if min(yes := int(answers.sum()), len(answers) - yes) < least:
+                text = f"{yes:,} of {len(answers):,} records have yes in “{said.target}”."
+                yield Need("", text, f"A question needs {least} with yes and {least} with no. Is the table complete?")
+        if said.about:
+            text = f"Was {understood.called[said.about]} randomised?"
+            why = "Only a randomised trial lets the result name a cause."
+            yield Need("trial", text, why, _TRIAL, chosen=said.trial, stays=True)
 
-    def _curves(self, said: Said, time: str, schema: str) -> dict[str, Any]:
-        """Return the options of curves by the column that is asked about; none where it has no groups, or too many."""
-        options = {"time": time, "by": said.about}
-        try:
-            terms = Terms(schema_of(loads(schema, "the table", SchemaError)))
-            new_study(CURVES, {"organisations": 1, **options}, terms)
-        except StudyError:
-            return {}
-        return options
+    def _about_time(self, table: Table | None) -> Iterator[Need]:
+        time = self._said.time
+        if not time:
+            options = [Option(name, self._columns.labels[name]) for name in self._columns.times]
+            why = "It is the time until the outcome, or until the person was last seen."
+            yield Need("time", "Which column has the follow-up time?", why, options)
+        elif "unit" not in self._columns.fields[time] and self._columns.keeps_reading:
+            options = [Option(unit, unit) for unit in SPANS[::-1]]
+            yield Need(f"unit.{time}", f"In which unit is “{time}”?", options=options, column=time)
+        if table is not None and table.has_periods:
+            why = "This question needs one row for each patient, with what was known on the first day."
+            yield Need("", "Each row is a period of a patient, with a start and a stop.", why)
 
-    def _family(self, target: Column) -> str:
-        if not isinstance(target, Number):
+    def _planned(self, understood: Understood, table: Table) -> Understood:
+        """Return the question with what it can detect; if nothing is open, also with its schema, model and plan."""
+        said, labels = self._said, self._columns.labels
+        kind = self._model()
+        columns = [name for name in said.used or () if name not in (said.target, said.time)]
+        if said.kind != WHO and kind != "trees":
+            understood = replace(understood, advice=too_many_columns(table, len(columns)))
+        if said.kind in (*COMPARING, ALONG):
+            others = [name for name in columns if name != said.about]
+            size = detectable(kind, table, said.about, others, labels.get(said.about, ""))
+            understood = replace(understood, detectable=size)
+        text, reading = self._columns.shared(table), understood.look.reading.renamed(labels)
+        schema = parsed(text)
+        model: dict[str, Any] = {"kind": kind} | ({"time": labels[said.time]} if said.kind == SOON else {})
+        model |= {} if kind in ("summary", "trees") else {"columns": [labels[name] for name in columns]}
+        plan = Plan(
+            understood.question,
+            about=labels.get(said.about, ""),
+            trial=bool(said.about) and said.trial == "yes",
+            curves=_curves(schema, labels[said.time], labels[said.about]) if said.kind == SOON else {},
+            predicts=said.kind == NEXT,
+            replaces=said.replaces,
+        )
+        needs = [*understood.needs]
+        if self._columns.keeps_reading and (said.trial or not said.about):
+            labelled = replace(table, schema=schema, values={labels[name]: each for name, each in table.values.items()})
+            plan, about_design = _designed(model, labelled, plan, said)
+            needs += about_design
+        if self._history is not None:
+            who = patients(self._path, schema, reading, said, self._history)
+            needs, reading, plan = [*needs, *who.needs], who.reading, replace(plan, population=who.population)
+        understood = replace(understood, needs=tuple(needs))
+        return (
+            understood if understood.open else replace(understood, schema=text, reading=reading, model=model, plan=plan)
+        )
+
+    def _model(self) -> str:
+        """Return the kind of model that answers the question."""
+        said, target = self._said, self._columns.fields[self._said.target]
+        if kind := {SOON: "cox", WHO: "summary", NEXT: "trees" * said.trees}.get(said.kind):
+            return kind
+        if target["kind"] != NUMBER:
             return "logistic"
-        counts = target.decimals == 0 and not target.unit and float(target.low) >= 0
-        quarters = self._draft.quarters.get(target.name, ())
+        counts = not target["decimals"] and "unit" not in target and target["low"] >= 0
+        quarters = self._columns.draft.quarters.get(said.target, ())
         return "poisson" if counts and quarters and float(quarters[-1]) <= _MOST_COUNTED else "linear"
 
-    def _seen(self, column: Column, table: Table) -> Seen:
-        values, given = table.values[column.name], table.given(column.name)
-        first = tuple(_cell(record[column.name]) for record in islice(table.records(), 3))
-        if isinstance(column, Number):
-            unit = column.unit or ""
-            what = f"{unit}, {column.between}" if column.between else ""
-            is_asked = column.name in self._draft.questions
-            since = _header(column.since) if column.since else ""
-            kind = "" if since else column.kind
-            units = self._units(column.name)
-            return Seen(
-                column.name, what, first, column.low, column.high, unit, is_asked, since=since, kind=kind, units=units
-            )
-        counts = np.bincount(values[given].astype(np.int64), minlength=len(column.answers)).tolist()
-        if isinstance(column, YesNo):
-            return Seen(column.name, f"{counts[1]:,} yes, {counts[0]:,} no", first, kind=column.kind)
-        names = column.answers if len(column.answers) < 7 else (*column.answers[:5], f"{len(column.answers) - 5} more")
-        return Seen(column.name, f"one of {listed(names)}", first, kind=column.kind)
 
-    def _unread(self, columns: Mapping[str, Mapping[str, Any]] | None = None) -> Iterator[Seen]:
-        """Yield columns that could not be read, by default all."""
-        for name, fields in (self._columns if columns is None else columns).items():
-            low, high = str(fields.get("low", "")), str(fields.get("high", ""))
-            since = str(fields["since"][0]) if "since" in fields else ""
-            yield Seen(
-                name,
-                _CALLED[str(fields["kind"])],
-                (),
-                low,
-                high,
-                str(fields.get("unit", "")),
-                name in self._draft.questions,
-                since=since,
-                kind="" if since else str(fields["kind"]),
-                odd=self._odd.get(name, ()),
-                units=self._units(name),
-            )
-
-    def _shows(self, said: Said, table: Table, time: str) -> tuple[tuple[tuple[int, float, str], ...], str]:
-        """Return the smallest difference that so many organisations like this one would see, and between whom.
-
-        Nothing is told of a column with several levels: each of them has a difference of its own.
-        """
-        is_asked = said.kind == SOON
-        if said.kind not in (SOON, ALONG) or (is_asked and isinstance(table.schema.column(said.about), Category)):
-            return (), ""
-        model, target = str(self._model(said, table.schema, time)["kind"]), table.schema.column(said.target)
-        numbers = [name for name in said.used or () if not isinstance(table.schema.column(name), Category)]
-        whole = np.all([table.given(name) for name in {*numbers, said.target}], axis=0)
-        answers = _values(table, said.target)[whole]
-        if not len(answers):
-            return (), ""
-        asked, between = np.arange(len(answers)) % 2 * 1.0, "between two halves of the people"
-        others = [name for name in numbers if name not in (said.target, time, said.about)] if is_asked else []
-        if is_asked:
-            asked, between = _values(table, said.about)[whole], f"by {spoken(said.about)}"
-        about = table.schema.column(said.about) if is_asked else target
-        if is_asked and isinstance(about, Number) and asked.std() > 0:
-            per = float(f"{asked.std():.1g}")
-            asked = asked / per
-            between = f"for each {per:g} {about.unit or ''}".rstrip() + f" more of {spoken(said.about)}"
-        rest = np.column_stack([np.zeros((len(answers), 0)), *(_values(table, name)[whole] for name in others)])
-        alone = smallest(model, answers, np.asarray(asked, np.float64), rest)
-        if not math.isfinite(alone):  # the column follows from the others
-            return (), ""
-        sizes = [(sites, alone / math.sqrt(sites)) for sites in SITES]
-        return tuple((sites, size, _size(model, size, target)) for sites, size in sizes), between
+def _designed(model: Mapping[str, Any], table: Table, plan: Plan, said: Said) -> tuple[Plan, list[Need]]:
+    """Return a plan with the answers about the study's design, and what the analysis asks about it and the table."""
+    options = {name: value for name, value in model.items() if name != "kind"}
+    analysis = analysis_of(model["kind"], options, Terms(table.schema, plan=plan))
+    if analysis is None:
+        return plan, []
+    has_unused_time = bool(said.time) and model["kind"] == "logistic"
+    needs, design = [], dict[str, bool]()
+    for question in dict.fromkeys((*analysis.questions(), *[SAME_LENGTH_QUESTION] * has_unused_time)):
+        chosen = said.design.get(question.text, "")
+        replies = [Option(answer, answer.title(), meaning) for answer, meaning in question.choices.items()]
+        needs.append(Need(f"design.{question.text}", question.text, options=replies, chosen=chosen, stays=True))
+        design |= {question.key: chosen == "yes"} if chosen else {}
+    needs += (Need.of(each) for each in analysis.table_questions(table) if each.key not in said.reading.answers)
+    plan = replace(plan, design=design)
+    try:
+        (analysis_of(model["kind"], options, Terms(table.schema, plan=plan)) or analysis).check_design()
+    except StudyError as error:
+        needs.append(Need("", f"{capitalised(error.message)}.", "Use other columns, or ask something else."))
+    return plan, needs
 
 
-_CALLED = {"yes-no": "yes or no", "number": "number", "category": "category"}
-_FINAL = ("no record has a value", "it is the same in all records", "its name stands above another column too")
-"""Why a column is of no use, whatever kind it is."""
-
-_NEEDS = {
-    SOON: "a yes or no, and two dates or a time",
-    ALONG: "an outcome of yes and no, or a number",
-    NEXT: "an outcome of yes and no, or a number",
-    WHO: "a table",
-}
+def _curves(schema: Schema, time: str, by: str) -> dict[str, Any]:
+    """Return the options of survival curves by a column; none if it has no groups, or too many."""
+    options = {"time": time, "by": by}
+    try:
+        new_study(CURVES, {"organisations": 1, **options}, Terms(schema))
+    except StudyError:
+        return {}
+    return options
 
 
 def task_file(
@@ -741,27 +330,25 @@ def task_file(
     *,
     until: str = "",
     message: str = "",
+    population: Population | None = None,
 ) -> str:
     """Return the task's file, which names `schema.yaml` beside it.
 
     Args:
-        understood: With a schema.
-        trainers: MSP ids of all who are asked, the own one among them.
-        is_taken: Whether a task of this id exists.
-        until: The last day on which somebody joins.
-        message: To the others.
+        understood: A question with a schema.
+        trainers: MSP IDs of all organisations that are asked, including the analyst's.
+        is_taken: Returns whether a task with this ID exists.
+        until: The last day on which an organisation can join.
+        message: To the other organisations.
+        population: The patients, if the analyst was not asked about them.
     """
-    said = understood.said
-    words = [said.about, said.target] if said.kind == SOON else [said.kind, said.target]
-    name = re.sub(r"[^a-z0-9]+", "-", "-".join(words).lower()).strip("-")[:40].strip("-") or "question"
+    said, labels = understood.said, {column.line.name: column.label for column in understood.columns}
+    words = f"{labels.get(said.about, said.kind)} {labels[said.target]}"
+    name = re.sub(r"[^a-z0-9]+", "-", words.lower()).strip("-")[:40].strip("-") or "question"
     number = 1
     while is_taken(name if number == 1 else f"{name}-{number}"):
         number += 1
-    plan: dict[str, Any] = {"question": understood.question}
-    if said.kind == SOON:
-        plan |= {"about": said.about} | ({"trial": True} if said.trial == "yes" else {})
-        plan |= {"curves": dict(understood.curves)} if understood.curves else {}
-    plan |= ({"until": until} if until else {}) | ({"message": message} if message else {})
+    plan = replace(understood.plan, until=until, message=message, population=population or understood.plan.population)
     lines = {
         "id": name if number == 1 else f"{name}-{number}",
         "data": "schema.yaml",
@@ -769,86 +356,6 @@ def task_file(
         "masking": {"groups": 1},
         "start": "joined",
         "model": dict(understood.model),
-        "plan": plan,
+        "plan": plan.to_json(),
     }
     return "".join(f"{key}: {flow(value)}\n" for key, value in lines.items())
-
-
-def _by_kind(draft: SchemaDraft) -> list[Mapping[str, Any]]:
-    """Return the columns that are most likely an outcome: two codes, or yes and no; all others where there are none."""
-    codes = [column for column in draft.columns if column["kind"] == "category" and len(column["levels"]) == 2]
-    two = [column for column in draft.columns if column["kind"] == "yes-no"]
-    return [*codes, *two] or list(draft.columns)
-
-
-def _guessed(names: Sequence[str], words: str) -> str:
-    """Return the name that has one of these words; the last one where none has."""
-    known, other = set(words.split()), set((_TREATED if words is _OUTCOMES else _OUTCOMES).split())
-    rest = [name for name in names if not other & set(heading(name).split())] or names
-    return next((name for name in names if known & set(heading(name).split())), rest[-1])
-
-
-def _span(
-    name: str, since: str, until: str, within: tuple[str, str] = ("", ""), unit: str = "days", most: str = "20000"
-) -> dict[str, Any]:
-    """Return the column of the time between two dates."""
-    low, high = (_number(said or usual) for said, usual in zip(within, ("0", most), strict=True))
-    return {"name": name, "kind": "number", "unit": unit, "low": low, "high": high, "since": [since], "until": [until]}
-
-
-def _odd_cells(problems: Iterable[Problem]) -> tuple[Odd, ...]:
-    """Return what does not fit in a column, each word once, with the rows where it stands."""
-    rows: dict[tuple[str, str], list[int]] = {}
-    others = []
-    for problem in problems:
-        why = without_options(problem.text).partition(f"{problem.column}: ")[2]
-        if problem.question is not None:
-            others.append(Odd("", "answer the question above"))
-        elif problem.row:
-            rows.setdefault((problem.shown, why), []).append(problem.row)
-        else:
-            others.append(Odd("", why))
-    odd = [
-        Odd(says, f"{why}: row {places[0]}" + (f" and {len(places) - 1} more" if len(places) > 1 else ""))
-        for (says, why), places in rows.items()
-    ]
-    more = [Odd("", f"{len(odd) - _MOST_ODD} more words do not fit")] * (len(odd) > _MOST_ODD)
-    return (*odd[:_MOST_ODD], *more, *others)
-
-
-def _yaml(draft: SchemaDraft) -> str:
-    """Return a schema's file; words that only this table has for no value stay here."""
-    return replace(draft, left_out={}, missing=[word for word in draft.missing if word in NOTHING]).to_yaml()
-
-
-def _number(text: str) -> int | float:
-    try:
-        value = float(str(text).replace(",", "."))
-    except ValueError as error:
-        raise TableError(f"{text!r} is no number", remedy="Write one such as 0.5.") from error
-    return int(value) if value == int(value) else value
-
-
-def _header(names: tuple[str, ...] | str) -> str:
-    return names if isinstance(names, str) else names[0]
-
-
-def _cell(value: str | bool | None) -> str:
-    """Return a value as people read it; a cell without one as "not known"."""
-    if isinstance(value, bool):
-        return "yes" if value else "no"
-    return value or "not known"
-
-
-def _values(table: Table, name: str) -> np.ndarray[Any, np.dtype[np.float64]]:
-    """Return a column as numbers, in the schema's unit."""
-    column = table.schema.column(name)
-    return table.values[name].astype(np.float64) / 10.0 ** (column.decimals if isinstance(column, Number) else 0)
-
-
-def _size(model: str, size: float, target: Column) -> str:
-    """Return a difference in words: per cent of a ratio, or in the outcome's unit."""
-    if model == "linear":
-        unit = target.unit if isinstance(target, Number) and target.unit else ""
-        return f"{size:.2g} {unit}".rstrip()
-    return f"{100 * (1 - math.exp(-size)):.0f} %"

@@ -36,7 +36,7 @@ def test_it_says_how_dates_give_an_age(file, tmp_path):
     said = CliRunner().invoke(main, given, catch_exceptions=False).stdout
     why, _, options = next(line for line in said.splitlines() if "Count it: " in line).partition(" Count it: ")
 
-    assert why == "Your table has no age, but dates from which it follows."
+    assert why == "Should “age” be counted from “born” to “surgery”?"
     assert "Take part: " in CliRunner().invoke(main, [*given, *shlex.split(options)], catch_exceptions=False).stdout
 
 
@@ -50,7 +50,10 @@ def test_it_prints_the_options_of_a_match_and_remembers_it(file, tmp_path):
     assert "death" in match().stdout
     assert "Something is open" in match().stdout
     open_ = json.loads(match("--column", "Status=death", "--format", "json").stdout)
-    assert (open_["fits"], open_["problems"]) == (False, ["Status: which of 1, 2?"])
+    assert (open_["fits"], open_["problems"]) == (
+        False,
+        ["death: 1 and 2: which is yes? Say --yes death=1 or --yes death=2"],
+    )
 
     said = match("--column", "Status=death", "--yes", "death=2").stdout
     assert "30" not in said.replace(str(tmp_path), "")  # no cell leaves the terminal

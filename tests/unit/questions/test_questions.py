@@ -12,9 +12,9 @@ from fabric_fl.data import ReadingOptions, Terms
 from fabric_fl.data.errors import TableError
 from fabric_fl.data.looking import look
 from fabric_fl.questions.columns import parsed
+from fabric_fl.questions.questions import task_file, understand
 from fabric_fl.questions.said import ALONG, NEXT, OFTEN, SOON, WHO, Said
 from fabric_fl.questions.taskfile import read_task_file
-from fabric_fl.questions.understanding import task_file, understand
 
 DAY = datetime.date(2020, 3, 1)
 
@@ -316,17 +316,19 @@ def test_what_is_no_table_is_refused(tmp_path):
 def test_the_command_line_drafts_the_same_question(table):
     path = table(records())
     options = ("--ask", "soon", "--about", "Therapy", "--trial", "--trainer", "A", "--trainer", "B", "--trainer", "C")
-    CliRunner().invoke(main, ["task", "draft", str(path), *options])
+    ended = CliRunner().invoke(main, ["task", "draft", str(path), *options])
     seen = understand(path, Said(kind=SOON, about="Therapy", trial="yes"), keeps_reading=False)
 
+    assert ended.output.startswith("Does therapy affect the time to relapse?\nWhat it can detect")
     assert path.with_name("schema.yaml").read_text() == seen.schema
+    assert path.with_name("task.yaml").read_text() == task_file(seen, ["A", "B", "C"], lambda _: False)
 
 
 def test_the_command_line_says_what_only_people_know(table):
     path = table(records(Relapse=lambda number: 2 if number % 3 == 0 else 1))
     refused = CliRunner().invoke(main, ["task", "draft", str(path), "--ask", "soon"])
 
-    assert "--yes Relapse=1 or" in refused.output
+    assert "which is yes? Say --yes Relapse=1 or --yes Relapse=2" in refused.output
     assert not path.with_name("task.yaml").exists()
 
 

@@ -1,7 +1,7 @@
 """`python -m bench.beside_r` analyses public data sets as several organisations, and prints how far R agrees.
 
-It needs the extra `examples`, and `Rscript` with the package survival. The organisations' rounds run in memory, with the
-digits that a ledger would commit. R gets the pooled records (`beside_r.R`). For exact totals, the table has the digits
+It needs the extra `examples`, and `Rscript` with the package survival. The rounds run in memory, with the digits that
+a ledger would commit. R gets the pooled records (`beside_r.R`). For exact totals, the table has the digits
 that agree. For totals that each organisation rounds, it has the largest difference, in standard errors or as a share.
 """
 
@@ -106,7 +106,7 @@ def in_r(frame: Any, asked: dict[str, Any]) -> dict[str, Any]:
     with tempfile.NamedTemporaryFile(suffix=".csv") as file:
         frame.to_csv(file.name, index=False)
         command = ["Rscript", str(Path(__file__).with_suffix(".R")), file.name, *map(str, asked.values())]
-        done = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True)  # noqa: S603 - our own script
+        done = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True)
     return {name: np.array(numbers, float) for name, *numbers in map(str.split, done.stdout.splitlines())}
 
 

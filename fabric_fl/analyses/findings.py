@@ -139,7 +139,7 @@ class ColumnFindings:
         name: The column's.
         effects: One for a number or a yes-or-no column, and one for each level but the reference. With an
             interaction, they are at the mean of the other column.
-        p: The Wald test of all its coefficients, including a square but not "not known"; robust if the standard errors are.
+        p: The Wald test of all its coefficients, including a square but not "not known"; robust if the errors are.
         holm_p: The same, Holm-corrected for all columns that have one.
         has_square: Whether the model has its square.
         hazards_p: The test of proportional hazards.

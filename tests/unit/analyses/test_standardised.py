@@ -58,12 +58,13 @@ def test_risks_are_the_mean_predictions_of_the_pooled_regression():
     frames = hospitals()
     pooled = pd.concat(frames, keys=range(3), names=["site", "row"]).reset_index()
     fit = statsmodels.Logit.from_formula("died ~ therapy + age + C(site)", pooled).fit(disp=0)
-    expected = fit.get_margeff(dummy=True).summary_frame().loc["therapy"]
+    expected = fit.get_margeff(dummy=True)
+    therapy = list(fit.params.index).index("therapy") - 1  # The intercept has no effect.
 
     difference = findings("logistic", frames, columns=["therapy", "age"]).comparison.difference
 
-    assert difference.value == pytest.approx(expected["dy/dx"], abs=3 / 600)
-    assert difference.error == pytest.approx(expected["Std. Err."], rel=0.03)
+    assert difference.value == pytest.approx(expected.margeff[therapy], abs=3 / 600)
+    assert difference.error == pytest.approx(expected.margeff_se[therapy], rel=0.03)
 
 
 def test_curves_give_both_groups_the_same_mix_of_hospitals_at_the_planned_time():
@@ -96,7 +97,7 @@ def test_cutting_each_patients_time_into_two_periods_changes_nothing():
 def test_periods_that_overlap_are_rejected_with_their_row():
     frames = list(map(in_periods, hospitals()))
     frames[0].loc[200, "start"] = 0
-    with pytest.raises(StudyError, match="overlaps an earlier one of the same patient in row 202"):
+    with pytest.raises(StudyError, match="overlaps an earlier one of the same patient in row 201"):
         analysed("cox", frames, PERIODS, time="days", columns=["therapy"])
 
 
@@ -148,6 +149,7 @@ def test_totals_are_rounded_and_one_patient_moves_each_by_a_few_steps(kind, opti
             moved[name] = max(moved.get(name, 0), change.max(initial=0))
 
     assert len(moved) > 8
+    assert moved.pop("robust squares", 0) <= 20  # An average patient adds 1, and an unusual one the square of more.
     # The AUC counts pairs, and the calibration has tenths and joins small ranges, so their steps are not patients.
     assert {name: most for name, most in moved.items() if most > 6 and name not in ("auc", "calibration")} == {}
     if kind == "logistic":

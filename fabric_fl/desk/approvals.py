@@ -25,7 +25,7 @@ from fabric_fl.data import ReadingOptions
 from fabric_fl.data.options import reading_of
 from fabric_fl.desk.exports import Export
 from fabric_fl.desk.folder import Desk
-from fabric_fl.desk.people import APPROVER, CERTIFICATE, Actor, House, open_private
+from fabric_fl.desk.people import CERTIFICATE, Actor, House, open_private
 from fabric_fl.desk.statement import Basis, Statement
 from fabric_fl.errors import FabricFLError
 from hlf.machine import system
@@ -323,14 +323,17 @@ class Approvals:
     def objection(self, asked: Asked, who: Actor, how: str) -> ApprovalError | None:
         """Return why a person cannot approve a request; None if they can.
 
-        A person with a certificate, or on paper, may approve their own request only while no colleague could.
+        A person with a certificate, or on paper, may approve their own request only while no other approver exists.
+        Making a link for an approver does not change that.
         """
         hand, others = asked.involves(who), self.approvers(asked)
-        if how == BY_PASSKEY:
-            others.append("a person with the organisation's certificate")
-        if hand is None or not others:
+        hands = asked.hands or (Actor(asked.by),)
+        has_second = any(not any(map(each.is_same, hands)) for each in self._approvers())
+        if hand is None or not (has_second or how == BY_PASSKEY):
             return None
-        remedy = f"Another person must approve it: {' or '.join(others)}."
+        if how == BY_PASSKEY and not any(each.id.startswith(CERTIFICATE) for each in hands):
+            others.append("a person with the organisation's certificate")
+        remedy = f"Another person must approve it: {' or '.join(others) or 'an approver, on paper'}."
         if who.is_same(hand):
             return ApprovalError(f"{who.name} has added this table or asked for its approval", remedy=remedy)
         message = f"{hand.name} has prepared this request, and also made the link for {who.name}'s passkey"
@@ -386,7 +389,7 @@ class Approvals:
         return self._desk.root / "approvals-optional.json"
 
     def _approvers(self) -> list[Actor]:
-        return [each.actor for each in self._house.colleagues() if APPROVER in each.roles and each.passkeys]
+        return [each.actor for each in self._house.colleagues() if each.can_approve]
 
     def require(self, task: str, digest: str | None = None) -> Asked:
         """Return what was asked; refuse the digest of an earlier page.

@@ -55,7 +55,7 @@ class Actor:
         name: As people read it.
         id: A colleague's ID, or `certificate:` and the name in a certificate. It is empty if only the name is known:
             at the command line, and in what earlier versions stored.
-        linked_by: IDs of the colleagues who could have made this person's passkey, because they made the link.
+        linked_by: IDs of the people who could have made this person's passkey, because they made the link.
     """
 
     name: str
@@ -123,6 +123,11 @@ class Colleague:
     link_makers: tuple[str, ...] = ()
 
     @property
+    def can_approve(self) -> bool:
+        """Whether this colleague is an approver and has a passkey."""
+        return APPROVER in self.roles and bool(self.passkeys)
+
+    @property
     def actor(self) -> Actor:
         """This colleague as the person who does something."""
         return Actor(self.name, self.id, self.linked_by)
@@ -181,7 +186,7 @@ class House:
             PeopleError: The name is empty or taken, or there is no such role.
         """
         name = checked_name(name)
-        invited, word = _with_link(Colleague(secrets.token_hex(8), name, _checked_roles(roles)), Actor.of(by))
+        invited, word = self._with_link(Colleague(secrets.token_hex(8), name, _checked_roles(roles)), Actor.of(by))
         with self._changing() as people:
             if name.casefold() in (other.name.casefold() for other in people.values()):
                 raise PeopleError(f"{name} is let in already", remedy="Give a new link, or another name.")
@@ -195,7 +200,7 @@ class House:
 
         def linked(colleague: Colleague) -> Colleague:
             nonlocal word
-            invited, word = _with_link(colleague, Actor.of(by))
+            invited, word = self._with_link(colleague, Actor.of(by))
             return invited
 
         colleague = self._change(id_, linked)
@@ -310,6 +315,23 @@ class House:
     def _path(self) -> Path:
         return self._desk.root / "people.json"
 
+    @property
+    def _approver_mark(self) -> Path:
+        """A file that exists once an approver has had a passkey, so that removing all approvers does not undo it."""
+        return self._desk.root / "had-an-approver"
+
+    def _with_link(self, colleague: Colleague, by: Actor) -> tuple[Colleague, str]:
+        """Return a colleague with a new link, and its word.
+
+        Someone has to make the first links. So the holder of a certificate is not recorded until the organisation has
+        had an approver: until then, they may approve their own requests anyway.
+        """
+        word, until = secrets.token_urlsafe(24), int(time.time()) + INVITED_SECONDS
+        is_founding = not self._approver_mark.exists() and not any(each.can_approve for each in self.colleagues())
+        is_recorded = by.id and not (is_founding and by.id.startswith(CERTIFICATE))
+        makers = tuple(dict.fromkeys((by.id, *by.linked_by))) if is_recorded else ()
+        return replace(colleague, invited=_digest(word), until=until, link_makers=makers), word
+
     def _change(self, id_: str, change: Callable[[Colleague], Colleague]) -> Colleague:
         with self._changing() as people:
             if id_ not in people:
@@ -323,6 +345,8 @@ class House:
         with open_private(self._desk.root / "people.lock") as lock:
             system.lock(lock, wait=True)
             people = {colleague.id: colleague for colleague in self.colleagues()}
+            if any(each.can_approve for each in people.values()):
+                self._approver_mark.touch(PRIVATE)
             yield people
             text = json.dumps({"people": [asdict(person) for person in people.values()]}, indent=1, ensure_ascii=False)
             write_whole(self._path, text + "\n", mode=PRIVATE, durable=True)
@@ -331,16 +355,6 @@ class House:
 def open_private(path: Path) -> IO[str]:
     """Open a file for its owner alone, to write at its end."""
     return os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, PRIVATE), "a", encoding="utf-8")
-
-
-def _with_link(colleague: Colleague, by: Actor) -> tuple[Colleague, str]:
-    """Return a colleague with a new link, and its word.
-
-    An administrator's certificate signs for the whole organisation anyway, so its holder is not recorded.
-    """
-    word, until = secrets.token_urlsafe(24), int(time.time()) + INVITED_SECONDS
-    makers = () if not by.id or by.id.startswith(CERTIFICATE) else tuple(dict.fromkeys((by.id, *by.linked_by)))
-    return replace(colleague, invited=_digest(word), until=until, link_makers=makers), word
 
 
 def _digest(word: str) -> str:

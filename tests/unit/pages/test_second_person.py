@@ -8,7 +8,7 @@ from approvals import STATEMENT
 from served_pages import ATTRIBUTES, ServedPages
 from visitors import Visitor
 
-from fabric_fl.desk.approvals import BY_PASSKEY, ApprovalError, Approvals, needed
+from fabric_fl.desk.approvals import BY_CERTIFICATE, BY_PASSKEY, ON_PAPER, ApprovalError, Approvals, needed
 from fabric_fl.desk.folder import Desk
 from fabric_fl.desk.people import Actor
 from fabric_fl.desk.statement import Basis
@@ -84,6 +84,27 @@ def test_an_administrator_cannot_approve_through_links_that_they_made(pages, own
     assert approvals.approve("heart", digest, actor(anna), BY_PASSKEY).who == "Anna"
 
 
+@pytest.mark.parametrize("way", ["a new link", "an invented approver", "removed and invited again"])
+def test_the_holder_of_a_certificate_cannot_approve_through_later_links(pages, owner, way):
+    anna, approvals = invited(owner, "Anna", "approver"), pages.taking.approvals
+    asked = approvals.ask("heart", STATEMENT, BASIS, actor(owner))
+    assert approvals.objection(asked, actor(anna), BY_PASSKEY) is None  # The first approver is a second person.
+
+    if way == "a new link":
+        other = entered(pages, owner.send(f"/people/{actor(anna).id}/link"))
+    elif way == "an invented approver":
+        other = invited(owner, "Invented", "approver")
+    else:
+        owner.send(f"/people/{actor(anna).id}/remove")
+        other = invited(owner, "Anna", "approver")
+
+    with pytest.raises(ApprovalError, match="has prepared this request, and also made the link"):
+        approvals.approve("heart", asked.digest, actor(other), BY_PASSKEY)
+    with pytest.raises(ApprovalError, match="has added this table"):
+        approvals.approve("heart", asked.digest, actor(owner), BY_CERTIFICATE)
+    assert approvals.approve("heart", asked.digest, "Anna", ON_PAPER).who == "Anna"
+
+
 def test_everyone_who_had_a_hand_in_a_request_stays_recorded(tmp_path):
     approvals, bob, carol = Approvals(Desk(tmp_path)), Actor("Bob", "b"), Actor("Carol", "c")
     approvals.ask("heart", STATEMENT, BASIS, carol, hands=[bob])
@@ -105,7 +126,7 @@ def test_becoming_an_approver_takes_a_second_person(pages, owner):
 
 
 def test_making_approvals_optional_takes_a_second_person(owner, tmp_path):
-    bob, anna = invited(owner, "Bob", "administrator", "approver"), invited(owner, "Anna", "approver")
+    anna, bob = invited(owner, "Anna", "approver"), invited(owner, "Bob", "administrator", "approver")
     bob.send("/people/approval")
     for alone in (bob, invited(bob, "Invented", "approver")):
         assert "takes a second person" in alone.send("/people/approval/end", confirm="yes").text

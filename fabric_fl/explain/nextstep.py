@@ -20,10 +20,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 
+from fabric_fl.commandline import command_line
 from fabric_fl.explain.duties import (
     Button,
     cancel_button,
-    command_line,
     duty_of,
     invited,
     run_command,

@@ -1,6 +1,6 @@
-"""`python -m bench` measures the main parts, in about 15 minutes, and writes each to `bench/results.json` when it ends.
+"""`python -m bench` measures the main parts, and writes each to `bench/results.json` when it ends.
 
-`python -m bench PART…` measures these instead, and `--all` every part, in about 45 minutes. What is not measured stays
+`python -m bench PART…` measures these instead, and `--all` every part. What is not measured stays
 as it was. `python -m bench --table` prints all results as Markdown.
 """
 

@@ -23,13 +23,16 @@ if TYPE_CHECKING:
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-_OPEN = "Something is open. Use --column, --yes, --level, --unit, --missing or --answer: `fabric-fl data match --help`"
+_OPEN = (
+    "Some questions are still open. Use --column, --yes, --level, --unit, --missing or --answer: `fabric-fl data "
+    "match --help`"
+)
 _A_MINUTE = 600_000_000  # bytes of a text file that are read in it, about
 
 
 @click.group()
 def data() -> None:
-    """Read and check an organisation's own tables."""
+    """Read and check your organisation's tables."""
 
 
 def with_reading(command: F) -> F:
@@ -114,7 +117,8 @@ def with_corrections(command: F) -> F:
     return click.option(
         "--corrections",
         type=click.Choice(["wait"]),
-        help="Where a few values were corrected since the last study, let the earlier ones count: nobody is left out.",
+        help="If a few values were corrected since the last analysis, use the earlier ones, so that no record is "
+        "excluded.",
     )(chosen)  # type: ignore[return-value]
 
 
@@ -137,7 +141,7 @@ def answers_of(given: tuple[str, ...]) -> dict[str, str]:
 
 def with_yes_and_no(command: F) -> F:
     """Give the command the options that say what words of a file mean yes and no."""
-    no = click.option("--no", multiple=True, metavar="COLUMN=WORD", help="Likewise for no.")
+    no = click.option("--no", multiple=True, metavar="COLUMN=WORD", help="A word that means no in this file.")
     yes = click.option(
         "--yes", multiple=True, metavar="COLUMN=WORD", help="A word that means yes in this file, such as status=2."
     )
@@ -208,7 +212,7 @@ def words_by_column(given: tuple[str, ...], option: str) -> dict[str, list[str]]
 @click.option("--schema", required=True, type=click.Path(path_type=Path), help="What the columns mean.")
 @with_reading
 def read(file: Path, schema: Path, reading: ReadingOptions) -> None:
-    """Print the records of FILE in the schema's terms, as a JSON list, for the owner's own eyes and programs."""
+    """Print the records of FILE as the schema reads them, as a JSON list. Nothing is sent."""
     from fabric_fl.data import read_schema, read_table
 
     table = read_table(file, read_schema(schema), reading)
@@ -240,7 +244,7 @@ def check(
     reading: ReadingOptions,
     out: Output,
 ) -> None:
-    """Say what in FILE does not fit the schema, and what it leaves open; exit status 1 if it cannot be read."""
+    """List what in FILE does not fit the schema, and open questions; exit status 1 if it cannot be read."""
     from fabric_fl.data import examine
 
     terms = _schema_of(schema, task, profile)
@@ -297,9 +301,9 @@ def _unknown(schema: Schema, problems: Sequence[Problem]) -> str | None:
 @with_profile
 @with_output
 def match(file: Path, task: str, reading: ReadingOptions, profile: Path, out: Output) -> None:
-    """Say which column of FILE is meant by each column of TASK, and with which options it takes part.
+    """Match the columns of FILE to those of TASK, and print the command that takes part.
 
-    Look at what is a guess. Once everything fits, the next file with the same headers needs no answers.
+    Check the matches that are guesses. Once everything fits, the next file with the same headers needs no answers.
     """
     from fabric_fl.commandline import command_line
     from fabric_fl.desk.choices import Choices
@@ -387,7 +391,7 @@ def pack(
 def preview(
     file: Path, task: str, target: Path, holdout: float | None, reading: ReadingOptions, profile: Path, out: Output
 ) -> None:
-    """Write a page that says what would be sent of FILE for TASK, who can read it, and what can be told from it.
+    """Write a page that shows what TASK would send from FILE, who could read it, and what it could reveal.
 
     Nothing is sent. The page prints well, for a data protection officer's file.
     """
@@ -432,7 +436,7 @@ def preview(
 @with_profile
 @with_output
 def sent(profile: Path, out: Output) -> None:
-    """Say all that ever left this house for the group, when, and who could read it."""
+    """List everything that your organisation has sent, when, and who could read it."""
     from fabric_fl.cli.session import open_session
     from fabric_fl.explain.departed import by_history, departed, on_days
     from fabric_fl.ledger.names import named
@@ -457,10 +461,10 @@ def sent(profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def forget(name: str, profile: Path, out: Output) -> None:
-    """Delete a patient who asks for it from what is kept here of earlier studies.
+    """Erase a patient from what your organisation keeps of earlier analyses.
 
-    NAME is the patient's name or number in the column that the schema calls `group`. Take him out of the organisation's
-    own files first. Sums that have left the house stay.
+    NAME is the patient's name or number in the column that the schema calls `group`. Remove the patient from your own
+    files first. Totals that were sent do not change.
     """
     from fabric_fl.cli.session import open_session
     from fabric_fl.jobs.copies import forget_patient
@@ -469,7 +473,7 @@ def forget(name: str, profile: Path, out: Output) -> None:
     private = ConnectionProfile.load(profile).participant.private
     with open_session(profile) as session:
         tasks = forget_patient(session.ledger, private, name)
-    where = f"deleted from what is kept of {', '.join(tasks)}" if tasks else "no study that is kept here has read it"
+    where = f"deleted from what is kept of {', '.join(tasks)}" if tasks else "no analysis that is kept here has read it"
     out.text(f"{name}: {where}.", {"studies": list(tasks)})
 
 
@@ -478,7 +482,7 @@ def forget(name: str, profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def show(task: str, profile: Path, out: Output) -> None:
-    """Show the schema on which the participants of TASK agreed, and what they counted together."""
+    """Show the schema of TASK, and the totals of its initial counts."""
     from fabric_fl.data.schema import Category, Number
     from fabric_fl.question import has_rounded_counts
 

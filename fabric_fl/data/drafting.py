@@ -190,7 +190,7 @@ def draft_schema(
             continue
         headers = {heading(header) for header in headers_in_files(_column(drafted))}
         if headers & claimed:
-            left_out[name] = "its name stands above another column too"
+            left_out[name] = "another column has the same name"
             continue
         claimed |= headers
         drafts[name] = drafted

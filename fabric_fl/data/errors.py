@@ -22,7 +22,7 @@ class TableError(FabricFLError):
     """A table cannot be read as the schema says."""
 
     code = "FL-DATA-TABLE"
-    remedy = "`fabric-fl data check FILE --schema SCHEMA` tells more, with the values, on your own terminal."
+    remedy = "`fabric-fl data check FILE --schema SCHEMA` shows the details and the values, on your screen only."
 
 
 class OpenQuestionError(TableError):

@@ -80,7 +80,7 @@ def plan_of(place: Field) -> Plan:
     fields = place.mapping(("question",), (*optional, "predicts", "design", "looks", "at"))
     trial = "trial" in fields and fields["trial"].boolean()
     if trial and "about" not in fields:
-        raise fields["trial"].error("say with `about` which column was given by lot")
+        raise fields["trial"].error("say with `about` which column was randomised")
     until = fields["until"].string(r"[0-9-]+", "a day such as 2026-01-31") if "until" in fields else ""
     if until and not _is_day(until):
         raise fields["until"].error(f"expected a day such as 2026-01-31, found {until}")

@@ -453,7 +453,7 @@ def _now() -> str:
 def _reason(why: str) -> str:
     why = " ".join(why.split())[:_LONGEST_WHY]
     if not why:
-        raise ApprovalError("a reason is missing", remedy="Say in a sentence why. It stays in this house.")
+        raise ApprovalError("a reason is missing", remedy="Give a reason. Only your organisation can read it.")
     return why
 
 

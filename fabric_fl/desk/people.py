@@ -162,7 +162,7 @@ class House:
         except FileNotFoundError:
             return ()
         except (OSError, ValueError, KeyError, TypeError) as error:
-            remedy = "Restore it from a backup. Or delete it, and let everybody in anew."
+            remedy = "Restore it from a backup. Or delete it, and invite all colleagues again."
             raise PeopleError(f"{path} cannot be read: {error}", remedy=remedy) from error
 
     @property
@@ -254,7 +254,7 @@ class House:
             for key in colleague.passkeys:
                 if key.id == passkey:
                     if (count or key.count) and count <= key.count:
-                        message = "this passkey has signed more often than the device says: somebody may have a copy"
+                        message = "this passkey has signed more often than the device says: it may have been copied"
                         raise PeopleError(message, remedy="Ask your administrator for a new link.")
                     key = replace(key, count=count)  # noqa: PLW2901 -- the same key, one signature later
                 keys.append(key)

@@ -48,7 +48,7 @@ def test_it_prints_the_options_of_a_match_and_remembers_it(file, tmp_path):
         return CliRunner().invoke(main, given, catch_exceptions=False)
 
     assert "death" in match().stdout
-    assert "Something is open" in match().stdout
+    assert "Some questions are still open" in match().stdout
     open_ = json.loads(match("--column", "Status=death", "--format", "json").stdout)
     assert (open_["fits"], open_["problems"]) == (
         False,

@@ -167,7 +167,7 @@ class WeightedCurves(Grouped):
             report,
             header=("", *(f"{times[at]:g} {unit}".rstrip() for at in shown), f"median{f', {unit}' if unit else ''}"),
             lines=[self._line(curve, times, shown) for curve in findings.curves.curves],
-            records=list(self._records(findings, findings.curves)),
+            records=list(self._records(known, findings, findings.curves)),
             picture="curves",
         )
 
@@ -178,12 +178,18 @@ class WeightedCurves(Grouped):
         cells = (f"{curve.survival[at]:.2f} ({curve.at_risk[at]:,})" for at in shown)
         return self._name(curve), *cells, median_text(median_time(times, curve.survival))
 
-    def _records(self, findings: Findings, curves: Curves) -> Iterator[dict[str, Any]]:
+    def _records(self, known: Known, findings: Findings, curves: Curves) -> Iterator[dict[str, Any]]:
         """Yield each step of each curve with all digits. Only the time horizon has an interval."""
+        events = np.diff(
+            known["events"].reshape(-1, len(self.timeline))[:, self.mix(known).steps(known).ends], prepend=0
+        )
         for index, curve in enumerate(curves.curves):
             for at, time in enumerate(curves.times[1:], 1):
                 record = {"group": self._name(curve), "from": curves.times[at - 1].value, "time": time.value}
                 record |= {"at_risk": curve.at_risk[at - 1], "watched": curve.at_risk[at]}
+                had = round(events[index, at - 1])  # The counts are rounded, so that they need not add up.
+                left = max(curve.at_risk[at - 1] - curve.at_risk[at] - had, 0)
+                record |= {"events": had, "left_within": left, "left_last": 0}
                 record |= {"survival": curve.survival[at], "low": None, "high": None}
                 if findings.comparison is not None and time == findings.horizon:
                     risk = findings.comparison.groups[index].estimate

@@ -542,7 +542,9 @@ const recompute = (() => {
       const risk = known.curves[group * ends.length + step] / weight, observed = (at) => known["at risk"][group * grid.length + at];
       const reach = (reachOf(null) * Math.sqrt(squares[group][group] + 1.5 * it.organisations)) / weight / risk / (1 - risk);
       const [low, high] = [reach, -reach].map((shift) => 1 - expit(logit(risk) + shift));
-      return { time: grid[end], at_risk: observed(ends[step - 1] ?? 0), watched: observed(end), survival: 1 - risk, low, high };
+      const had = (at) => known.events[group * grid.length + at], events = had(end) - (step ? had(ends[step - 1]) : 0);
+      const before = observed(ends[step - 1] ?? 0), left = Math.max(before - observed(end) - events, 0);
+      return { time: grid[end], at_risk: before, watched: observed(end), events, left_within: left, left_last: 0, survival: 1 - risk, low, high };
     }));
     const test = reader(known["log-rank"]), more = test.take(groups - 1), { beta: moved, kept } = sweep(test.triangle(groups - 1), more, 0);
     const value = dot(more, moved), freedom = sum(kept.map(Number));

@@ -19,12 +19,14 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from fabric_fl.ledger.mirror import Call, CopiedBlock, Mirror
+from fabric_fl.pages.details import detail_routes
 from fabric_fl.pages.home import home_route
 from fabric_fl.pages.members import member_routes
 from fabric_fl.pages.network import network_routes
 from fabric_fl.pages.organisation import Organisation
 from fabric_fl.pages.service import Service
 from fabric_fl.pages.site import Pages
+from fabric_fl.pages.tasks import task_routes
 from fl_chaincode.caller import Caller
 from fl_chaincode.codec import Record
 from fl_chaincode.records import (
@@ -89,7 +91,12 @@ async def asked(service: Service, pages: Pages, path: str) -> float:
         sent.append(message)
 
     reader = cast(Organisation, SimpleNamespace(signs=False, members=None))  # all that these pages ask for
-    others = (*member_routes(service, pages, reader), *network_routes(service, pages), *pages.routes())
+    others = (
+        *member_routes(service, pages, reader),
+        *network_routes(service, pages),
+        *task_routes(service, pages),
+        *detail_routes(service, pages),
+    )
     for route in (home_route(service, pages, reader, None), *others):
         match, matched = route.matches({"type": "http", "method": "GET", "path": path, "root_path": ""})
         if match.value == 2:

@@ -34,6 +34,8 @@ class Tasks(Protocol):
 
     def head(self, task: str, /) -> Head: ...
 
+    def withdrawal(self, task: Task, /) -> str: ...
+
 
 class Question:
     """A question as the ledger has it now. Each part is read once, when it is first used.
@@ -105,7 +107,13 @@ class Question:
         head = self._ledger.head(self.current.id)
         if self.task is not None:
             return head.status
-        return COUNTING if head.status == RUNNING or head.j else CANCELLED
+        return COUNTING if head.status == RUNNING or (head.j and not self.withdrawal) else CANCELLED
+
+    @cached_property
+    def withdrawal(self) -> str:
+        """The reason for which its creator has withdrawn it; "" if it has not."""
+        own = (task for task in (self.task, self.counts) if task is not None and task.sponsor == self.current.sponsor)
+        return next(filter(None, map(self._ledger.withdrawal, own)), "")
 
     @property
     def has_ended(self) -> bool:

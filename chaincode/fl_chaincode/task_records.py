@@ -36,13 +36,18 @@ class Head(Record):
 
 @dataclass(frozen=True)
 class Cancellation(Record):
-    """``cancel/<task>/<msp>``: ``{"task","organisation"}``: the sponsor, or a validator, wants the task to end."""
+    """``cancel/<task>/<msp>``: ``{"task","organisation","reason"}``: the sponsor or a validator wants the task to end.
+
+    `reason` is absent unless the sponsor has withdrawn the task, which tells readers not to use its results.
+    """
 
     PREFIX = "cancel"
     KEY = ("task", "organisation")
+    ABSENT = ("reason",)
 
     task: str
     organisation: str
+    reason: str | None = None
 
 
 @dataclass(frozen=True)

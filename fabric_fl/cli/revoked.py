@@ -1,4 +1,4 @@
-"""What a command that hands out a model says of revoked data in it."""
+"""The warnings of a command that hands out a model or a result."""
 
 from __future__ import annotations
 
@@ -11,11 +11,14 @@ if TYPE_CHECKING:
 
 
 def warn_revoked(ledger: FLLedger, task: str, number: int) -> None:
-    """Warn of each piece of revoked data from which a model has learnt."""
+    """Warn if a result was withdrawn or replaced, and of each piece of revoked data from which a model has learnt."""
     from fabric_fl.explain.revoked import revoked_data
+    from fabric_fl.explain.validity import Validities
     from fabric_fl.ledger.names import named
+    from fabric_fl.question import Question
 
-    revoked = revoked_data(ledger, task, number)
-    names = {participant.msp_id: participant.name for participant in ledger.participants()} if revoked else {}
-    for data in revoked:
-        click.echo(f"warning: {named(data.sentence, names)}", err=True)
+    notice = Validities(ledger).of(Question.of(ledger, task)).notice
+    warnings = [each for each in (notice, *(data.sentence for data in revoked_data(ledger, task, number))) if each]
+    names = {participant.msp_id: participant.name for participant in ledger.participants()} if warnings else {}
+    for warning in warnings:
+        click.echo(f"warning: {named(warning, names)}", err=True)

@@ -1,65 +1,131 @@
-"""A task's page as its answer: one sentence, how sure it is, and what can be done next."""
+"""The page of an analysis with a result: the result, its picture, who is in it, how sure it is, and what to do next."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any
 
-from fabric_fl.analyses.analysis import Context
-from fabric_fl.analyses.report import Report
-from fabric_fl.explain.headline import Headline, headline, prediction_headline
-from fabric_fl.explain.outcome import terms_of
-from fabric_fl.ledger.names import in_words
-from fabric_fl.pages.reports.outcomes import TaskOutcome
-from fabric_fl.pages.reports.results import Shown
-from fabric_fl.pages.results import KindResult
-from fl_chaincode.records import Task
-
-
-@dataclass(frozen=True)
-class Check:
-    """One thing that speaks for an answer, or that somebody should look at."""
-
-    said: str
-    holds: bool = True
-
-
-def answer_of(
-    task: Mapping[str, Any],
-    own: KindResult | None,
-    result: TaskOutcome | None,
-    worth: Report | None = None,
-    context: Context | None = None,
-) -> Headline | None:
-    """Return a task's answer; None while it has none, or where its columns are not known.
-
-    Args:
-        task: Its record.
-        own: What its kind shows of its results.
-        result: How good its models are, where they predict.
-        worth: What these are worth to all together, once that was added up.
-        context: What other tasks add to it.
-    """
-    terms = terms_of(task.get("data"))
-    if terms is None or terms.policy is not None:
-        return None
-    report = report_of(own)
-    if result and result.outcome and report is None:
-        return prediction_headline(terms, result.outcome, worth)
-    return headline(Task.from_json(dict(task)), report, context)
+from fabric_fl.analyses.analysis import Headline, Picture
+from fabric_fl.analyses.flow import Flow
+from fabric_fl.errors import FabricFLError
+from fabric_fl.explain.headline import analysis_in
+from fabric_fl.explain.methods import methods
+from fabric_fl.explain.revoked import RevokedData, revoked_data
+from fabric_fl.pages import reports
+from fabric_fl.pages.agreed import Agreed, Contact, agreed, contacts
+from fabric_fl.pages.calculator import Ward, ward_of
+from fabric_fl.pages.pictures import Pictures, pictures
+from fabric_fl.pages.rendering import Page
+from fabric_fl.pages.reports.questions import QuestionLine
+from fabric_fl.pages.results import Usage, usage
+from fabric_fl.pages.steering import Steering, steering
+from fabric_fl.pages.view import View
+from fabric_fl.question import Question
+from fabric_fl.questions.judging import left_out
 
 
-def report_of(own: KindResult | None) -> Report | None:
-    """Return the table of a study; None of other kinds."""
-    return own.values.report if own is not None and isinstance(own.values, Shown) else None
+@dataclass(frozen=True, kw_only=True)
+class AnswerPage(Page):
+    """An analysis that has ended with a model."""
+
+    template = "answer.html"
+
+    question: QuestionLine
+    """Its words and its state."""
+    headline: Headline | None
+    """The result in words; None if its model cannot be fetched."""
+    problem: str
+    """Why a model cannot be fetched; "" if all were."""
+    measured: tuple[str, ...]
+    """For a model that was tested on held-out records: how well it did."""
+    compared: str
+    """What this organisation found when it compared the common model with its own; "" if it has not."""
+    revoked: tuple[RevokedData, ...]
+    """Data in the result whose use has since been revoked."""
+    pictures: Pictures | None
+    """Its pictures and tables."""
+    ward: Ward | None
+    """Its calculator, if the question asks for a prediction."""
+    has_calculator: bool
+    """Whether the model has a calculator, here or on a separate page."""
+    flow: Flow | None
+    """How many people were available, excluded and analysed; None if the analysis does not count them."""
+    limits: tuple[str, ...]
+    """What the result does not show."""
+    methods: str
+    """How it was computed, in a paragraph for a paper."""
+    is_complete: bool
+    """False while survival curves or the benefit are still being computed."""
+    usage: Usage | None
+    """How programs use the model."""
+    agreed: Agreed
+    """Who took part, and the plan."""
+    creator: Contact
+    """Whom to tell if something is wrong."""
+    steer: Steering
+    """What this organisation can change."""
 
 
-def checks_of(task: Mapping[str, Any], answer: Headline | None) -> Iterator[Check]:
-    """Yield how sure a committed model is, beside what nobody can prove."""
-    agreed, validators = task["q"], len(task["validators"])
-    who = (
-        f"All {in_words(agreed)}" if agreed == validators else f"At least {in_words(agreed)} of {in_words(validators)}"
+@dataclass(frozen=True, kw_only=True)
+class InvalidPage(Page):
+    """An analysis whose result was replaced or withdrawn."""
+
+    template = "invalid.html"
+
+    question: QuestionLine
+    """Its words, and what its creator has said."""
+    earlier: Headline | None
+    """The result that is no longer valid."""
+    correction: QuestionLine | None
+    """The question that replaces it; None if it was withdrawn."""
+    corrected: Headline | None
+    """The result of that question; None until it has one."""
+
+
+def answer_page(view: View, question: Question) -> AnswerPage:
+    """Return the page of an analysis that has ended with a model."""
+    ledger, task, organisation = view.ledger, question.current, view.results.organisation
+    result, analysis = view.results.of(view.reading, question), analysis_in(task)
+    report, headline = result.report, result.headline
+    drawn = None if report is None or headline is None else pictures(analysis, report, headline, result.curves)
+    is_settled = report is not None and bool(report.records)
+    ward = None
+    if drawn is not None and drawn.main == Picture.CALCULATOR and organisation is not None:
+        with suppress(FabricFLError):  # The calculator's own page says why it has none.
+            ward = ward_of(ledger, organisation, task)
+    outcome = reports.task_outcome(view.reading, task.to_json())
+    benefit = left_out(ledger, task) if result.benefit is None else result.benefit.title
+    return AnswerPage(
+        live=ward is None,  # A refresh would empty the calculator's fields.
+        question=view.line(question),
+        headline=headline,
+        problem=result.problem,
+        measured=tuple(filter(None, (outcome.outcome.sentence if outcome else "", benefit))),
+        compared=view.results.compared(task.id),
+        revoked=revoked_data(ledger, task.id),
+        pictures=drawn,
+        ward=ward,
+        has_calculator=is_settled and analysis is not None and analysis.has_calculator,
+        flow=None if report is None else report.flow,
+        limits=tuple(analysis.limits(report)) if analysis and report and is_settled else (),
+        methods="" if report is None else methods(task, ledger.head(task.id), report),
+        is_complete=question.has_ended,
+        usage=usage(ledger, task) if is_settled else None,
+        agreed=agreed(task),
+        creator=contacts(ledger, [task.sponsor])[0],
+        steer=steering(ledger, view.caller.msp_id, question),
     )
-    yield Check(f"{who} organisations computed the same digits.")
-    yield from (Check(*check) for check in (answer.checks if answer else ()))
+
+
+def invalid_page(view: View, question: Question) -> InvalidPage:
+    """Return the page of an analysis whose result was replaced or withdrawn."""
+    line = view.line(question)
+    later = Question(view.ledger, line.validity.replaced_by) if line.validity.replaced_by else None
+    correction = None if later is None else view.line(later)
+    is_answered = correction is not None and not correction.progress.is_open
+    return InvalidPage(
+        question=line,
+        earlier=view.results.of(view.reading, question).headline,
+        correction=correction,
+        corrected=view.results.of(view.reading, later).headline if later and is_answered else None,
+    )

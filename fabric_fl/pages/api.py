@@ -16,12 +16,17 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.mirror import Reading
 from fabric_fl.pages import reports
 from fabric_fl.pages.news import EVENT_STREAM, Calls, Reader, event_stream, position
+from fabric_fl.pages.questions import QuestionsPage, questions_page
+from fabric_fl.pages.results import Results
 from fabric_fl.pages.service import Service, status_of
+from fabric_fl.pages.tasks import QuestionPage, question_page
+from fabric_fl.pages.view import View
 
 _LARGEST = 99_999_999
 
 Task = Annotated[str, Path(max_length=200, description="The task's id.")]
 Organisation = Annotated[str, Path(max_length=200, description="An MSP id.")]
+Search = Annotated[str, Query(max_length=300, description="Only questions that contain this text.")]
 Number = Annotated[int, Path(ge=1, le=_LARGEST, description="The round's number.")]
 Before = Annotated[
     int | None, Query(ge=1, le=_LARGEST, description="Where the page begins: `older` of the page before it.")
@@ -52,7 +57,7 @@ _PROBLEMS: dict[int | str, dict[str, Any]] = {
 }
 
 
-def create_api(service: Service) -> FastAPI:
+def create_api(service: Service, results: Results) -> FastAPI:
     """Return the API over a running service."""
     told = Calls(service)
     api = FastAPI(
@@ -72,6 +77,16 @@ def create_api(service: Service) -> FastAPI:
     def overview(copy: Copy) -> reports.Overview:
         """Say whether everything is all right, and what waits for whom."""
         return reports.overview(copy, service.caller, service.following, service.findings)
+
+    @api.get("/questions")
+    def questions(copy: Copy, find: Search = "", before: Before = None) -> QuestionsPage:
+        """List questions with the first sentence of each result: exactly what the page /tasks is made from."""
+        return questions_page(View(copy, service.caller, results), find, before)
+
+    @api.get("/questions/{task}")
+    def question(copy: Copy, task: Task) -> QuestionPage:
+        """Return exactly what the page /tasks/TASK is made from, which depends on the question's stage."""
+        return question_page(View(copy, service.caller, results), task)
 
     @api.get("/tasks")
     def tasks(copy: Copy, before: Before = None) -> reports.TaskList:

@@ -20,9 +20,10 @@ from fabric_fl.pages.check import check_routes
 from fabric_fl.pages.colleagues import people_routes
 from fabric_fl.pages.creation import creation_routes
 from fabric_fl.pages.decisions import Buttons
+from fabric_fl.pages.details import detail_routes
 from fabric_fl.pages.devices import device_route
 from fabric_fl.pages.door import Door, Rules
-from fabric_fl.pages.downloads import model_route, pay_tables
+from fabric_fl.pages.downloads import model_route, paper_route, pay_tables
 from fabric_fl.pages.files import files_route
 from fabric_fl.pages.home import home_route
 from fabric_fl.pages.join import join_routes
@@ -40,6 +41,7 @@ from fabric_fl.pages.rendering import STATIC
 from fabric_fl.pages.service import Service, status_of
 from fabric_fl.pages.site import Pages
 from fabric_fl.pages.start import start_routes
+from fabric_fl.pages.tasks import task_routes
 
 
 def create_app(
@@ -75,6 +77,8 @@ def create_app(
         assert isinstance(error, HTTPException)
         message = "there is no such page" if error.status_code == 404 else error.detail
         told = FabricFLError(message, code="FL-PAGE", remedy="The links above lead to all that there is.")
+        if request.url.path.startswith("/api/"):  # An address with a line break does not reach the API's own handler.
+            return JSONResponse({"code": told.code, "message": told.message, "remedy": told.remedy}, error.status_code)
         return pages.failure(request, told, error.status_code)
 
     routes = [
@@ -95,13 +99,15 @@ def create_app(
         *([] if desk is None else approval_routes(service, people, pages, rules, organisation, desk, taking)),
         *([] if taking is None else part_routes(service, pages, organisation, taking)),
         *network_routes(service, pages),
-        *pages.routes(),
+        *task_routes(service, pages, rules, desk, None if taking is None else taking.parts),
+        *detail_routes(service, pages),
         device_route(pages, organisation),
         changes(service),
         metrics(service),
         *pay_tables(service),
         model_route(service, organisation),
-        Mount("/api/v1", create_api(service)),
+        paper_route(organisation),
+        Mount("/api/v1", create_api(service, pages.results)),
         Mount("/static", StaticFiles(directory=STATIC)),
     ]
     app = Starlette(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass
+from typing import ClassVar
 
 from markupsafe import Markup
 from starlette.requests import Request
@@ -14,17 +15,17 @@ from fabric_fl.aggregation import ModelBlob
 from fabric_fl.analyses.calculator import Calculator
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.errors import FabricFLError
+from fabric_fl.explain.best import number_to_use
 from fabric_fl.explain.checked import checked_by_others
 from fabric_fl.explain.headline import analysis_in
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.studies import committed_numbers, study_of
+from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.mirror import Reading, mirrored_ledger
 from fabric_fl.ledger.names import capitalised
 from fabric_fl.pages.alone import alone, embedded
 from fabric_fl.pages.organisation import Organisation
 from fabric_fl.pages.rendering import Page, StillPage
-from fabric_fl.pages.reports import number_to_use
-from fabric_fl.pages.reports.records import needed
 from fabric_fl.pages.service import Service
 from fabric_fl.pages.site import Pages
 from fl_chaincode.records import Model, Task, Validation
@@ -42,6 +43,8 @@ class Ward:
         people: From whose records it is.
         checked: Who has checked it.
     """
+
+    CAUTION: ClassVar = "It is no medical device: use it to talk, not to decide."
 
     it: Calculator
     task: str
@@ -85,6 +88,18 @@ def ward(task: Task, model: Model, blob: ModelBlob, validations: Iterable[Valida
     return Ward(it, task.id, model.j, model.digest, f"{people}.", checked_by_others(task, model.digest, validations))
 
 
+def ward_of(ledger: FLLedger, organisation: Organisation, task: Task) -> Ward:
+    """Return the calculator of the model that people should use.
+
+    Raises:
+        StudyError: There is none (FL-CALCULATOR); the message says why.
+    """
+    number = number_to_use(ledger, task.id)
+    if not number:
+        raise StudyError("there is no model yet", code="FL-CALCULATOR", remedy="Try again when the task has ended.")
+    return ward(task, ledger.model(task.id, number), organisation.model(task, number), ledger.validations(task.id))
+
+
 @dataclass(frozen=True, kw_only=True)
 class CalculatorPage(StillPage):
     """A task's calculator on a page of its own."""
@@ -103,14 +118,8 @@ def calculator_routes(service: Service, pages: Pages, organisation: Organisation
     """Return the page with a task's calculator, and the file."""
 
     def made(reading: Reading, name: str) -> Ward:
-        task, ledger = Task.from_json(needed(reading, Task, name)), mirrored_ledger(reading, service.caller)
-        number = number_to_use(reading, task.to_json())
-        if not number:
-            raise StudyError(
-                "there is no model yet", code="FL-CALCULATOR", remedy="Look again when the task has ended."
-            )
-        blob = organisation.model(task, number)
-        return ward(task, ledger.model(name, number), blob, ledger.validations(name))
+        ledger = mirrored_ledger(reading)
+        return ward_of(ledger, organisation, ledger.task(name))
 
     def answer(reading: Reading, request: Request) -> Page:
         name = request.path_params["task"]

@@ -17,20 +17,19 @@ from fabric_fl.aggregation.millionths import NUM_EXAMPLES
 from fabric_fl.analyses.studies import is_study
 from fabric_fl.explain.best import BestModel, best_model
 from fabric_fl.explain.context import context_of
-from fabric_fl.explain.headline import Headline, headline
+from fabric_fl.explain.headline import Headline, analysis_in, headline
 from fabric_fl.explain.methods import methods
 from fabric_fl.explain.outcome import Outcome, guesses, outcome, terms_of
 from fabric_fl.explain.revoked import revoked_data
+from fabric_fl.explain.validity import Validities
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.kinds import kind_of, part_of
 from fabric_fl.ledger import FLLedger
-from fabric_fl.ledger.mirror import Reading
 from fabric_fl.ledger.names import named
 from fabric_fl.ledger.status import Contribution
+from fabric_fl.pages.pictures import Pictures, pictures
 from fabric_fl.pages.plot import Plot, plots
 from fabric_fl.pages.reports import Curve, question
-from fabric_fl.pages.reports.results import shown
-from fabric_fl.pages.results import KindResult
 from fabric_fl.question import Question, curves_id
 from fabric_fl.questions.judging import left_out
 from fl_chaincode.records import Head, Task
@@ -58,7 +57,7 @@ class ClosingReport:
         worth: What the models are worth to all together; "" where nobody has added it up.
         began: The day of the task's creation; None where the copy of the ledger does not tell.
         ended: The day of its newest model.
-        revoked: A sentence for each piece of revoked data from which the newest model has learnt.
+        revoked: Warnings: that the result was withdrawn or replaced, or has learnt from data that were revoked.
         sums: Those from which a study can be solved again; None of other kinds.
         curves: Those that were drawn beside the answer; None where there are none.
         answer: The result of an analysis in words; None for other kinds.
@@ -83,15 +82,11 @@ class ClosingReport:
     answer: Headline | None = None
 
     @property
-    def pictured(self) -> KindResult:
-        """Return the table of a study with its pictures."""
-        assert self.table is not None
-        return KindResult(values=shown(self.table))
-
-    @property
-    def drawn(self) -> KindResult | None:
-        """Return the curves beside the answer with their picture; None where there are none."""
-        return None if self.curves is None else KindResult(values=shown(self.curves))
+    def pictures(self) -> Pictures | None:
+        """Return the tables and pictures of an analysis, as its page has them; None for other kinds."""
+        if self.table is None:
+            return None
+        return pictures(analysis_in(self.task), self.table, self.answer or Headline(""), self.curves)
 
     @property
     def methods(self) -> str:
@@ -114,7 +109,7 @@ class ClosingReport:
         from fabric_fl.pages.alone import alone
         from fabric_fl.pages.rendering import environment, styles
 
-        values = {"it": self, "names": self.names, "command": command, "styles": styles()}
+        values = {"it": self, "names": self.names, "command": command, "styles": styles("page.css", "more.css")}
         if self.sums is None:
             return environment().get_template("closing.html").render(values)
         body = environment().get_template("closing_body.html").render(values)
@@ -199,6 +194,10 @@ def closing_report(
             measured.append(Curve(NUM_EXAMPLES, "", ((result.last, result.examples * 10**6),)))
     drawn = plots(measured, guesses(record.model.loss, terms))
     names = {participant.msp_id: participant.name for participant in ledger.participants()}
+    warnings = (
+        Validities(ledger).of(Question.of(ledger, record)).notice,
+        *(data.sentence for data in revoked_data(ledger, task)),
+    )
     return ClosingReport(
         task=record,
         head=ledger.head(task),
@@ -213,21 +212,11 @@ def closing_report(
         worth=benefit.title if benefit else left_out(ledger, record),
         began=_day(began_ms),
         ended=_day(ended_ms),
-        revoked=tuple(named(data.sentence, names, ids=False) for data in revoked_data(ledger, task)),
+        revoked=tuple(named(warning, names, ids=False) for warning in warnings if warning),
         sums=None if table is None or model is None else _committed_sums(record, model, table),
         curves=curves,
         answer=None if table is None else headline(record, table, context_of(ledger, record, curves)),
     )
-
-
-def times_of(reading: Reading, task: str) -> tuple[int | None, int | None]:
-    """Return when a task was created and when its newest model was committed, in milliseconds since 1970."""
-    # the plus has SQLite look among the calls that create tasks, and not among all of this one
-    began = reading.rows("SELECT time_ms FROM call WHERE function = 'tasks:Create' AND +task = ?", task)
-    ended = reading.rows(
-        "SELECT time_ms FROM call WHERE task = ? AND function = 'rounds:Commit' ORDER BY round DESC LIMIT 1", task
-    )
-    return began[0][0] if began else None, ended[0][0] if ended else None
 
 
 def _committed_sums(task: Task, blob: ModelBlob, table: Report) -> Sums | None:

@@ -14,7 +14,6 @@ from starlette.routing import Route
 from fabric_fl.desk.approvals import Approvals, needed
 from fabric_fl.desk.folder import Desk
 from fabric_fl.desk.people import ADMINISTRATOR, APPROVER, INVITED_SECONDS, READER, ROLES, Actor, Colleague
-from fabric_fl.pages import passkeys
 from fabric_fl.pages.door import Rules, posted
 from fabric_fl.pages.login import invitation_path
 from fabric_fl.pages.people import People
@@ -52,8 +51,6 @@ class PeoplePage(StillPage):
     """That colleague's link; "" if there is none."""
     alone: bool
     """Whether only this computer can reach the pages."""
-    passkeys: bool
-    """Whether browsers offer passkeys at this address."""
     needed: bool | None
     """Whether approvals are required; None if this page cannot change that."""
     is_new: bool
@@ -83,7 +80,6 @@ def people_routes(people: People, pages: Pages, rules: Rules, profile: Path | No
             link=origin + invitation_path(new[1]) if new else "",
             new=new[0] if new else None,
             alone=rules.open,
-            passkeys=passkeys.works_at(origin),
             needed=None if profile is None else needed(profile),
             is_new=people.house.is_new,
             ending=None if approvals is None else approvals.ending_proposed_by(),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import zipfile
 from collections.abc import Iterator
 from decimal import Decimal
 from itertools import chain
@@ -15,7 +16,9 @@ from starlette.routing import Route
 from fabric_fl.data.spreadsheet import XLSX, csv_line, write_workbook
 from fabric_fl.explain.marks import worth
 from fabric_fl.learning.savedmodel import SUFFIX, SavedModel
+from fabric_fl.models import CommittedModels
 from fabric_fl.pages.organisation import Organisation
+from fabric_fl.pages.paper import paper_of
 from fabric_fl.pages.reports import number_to_use
 from fabric_fl.pages.reports.records import needed, needed_record, records_under
 from fabric_fl.pages.service import Service
@@ -76,6 +79,23 @@ def model_route(service: Service, organisation: Organisation) -> Route:
         return await run_in_threadpool(model, request.path_params["task"])
 
     return Route("/tasks/{task}/model", endpoint)
+
+
+def paper_route(organisation: Organisation) -> Route:
+    """Return the address of the files that `fabric-fl paper` writes, as one ZIP file."""
+
+    def download(request: Request) -> Response:
+        name, own = request.path_params["task"], organisation.connected
+        paper = paper_of(own.ledger, name, lambda task: CommittedModels(own.ledger, own.reader, task))
+        write_workbook(workbook := io.BytesIO(), paper.sheets())
+        with zipfile.ZipFile(packed := io.BytesIO(), "w", zipfile.ZIP_DEFLATED) as archive:
+            archive.writestr(f"{name}-paper/tables.xlsx", workbook.getvalue())
+            for file, content in paper.contents().items():
+                archive.writestr(f"{name}-paper/{file}", content)
+        headers = {"Content-Disposition": f'attachment; filename="{name}-paper.zip"'}
+        return Response(packed.getvalue(), media_type="application/zip", headers=headers)
+
+    return Route("/tasks/{task}/paper.zip", download)
 
 
 def file_name(task: str, number: int) -> str:

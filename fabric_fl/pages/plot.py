@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from fabric_fl.aggregation.millionths import NUM_EXAMPLES
@@ -56,13 +56,16 @@ class Plot:
     guess_name: str = "simplest guess"
 
 
-def plots(curves: Iterable[Curve], guesses: Mapping[str, float] | None = None, told: str = "") -> list[Plot]:
+def plots(
+    curves: Iterable[Curve], guesses: Mapping[str, float] | None = None, told: str = "", order: Sequence[str] = ()
+) -> list[Plot]:
     """Return a picture for each metric, that by which the task is told first.
 
     Args:
         curves: The median of each metric, and the organisations' own.
         guesses: What the simplest guess reaches, by metric.
         told: The first one's metric.
+        order: Organisations by MSP ID, so that each has the same colour in all pictures.
     """
     by_metric: dict[str, list[Curve]] = {}
     examples = None
@@ -73,26 +76,28 @@ def plots(curves: Iterable[Curve], guesses: Mapping[str, float] | None = None, t
             by_metric.setdefault(curve.metric, []).append(curve)
     digits = decimals(examples)
     ordered = sorted(by_metric, key=lambda metric: (metric != told, metric))
-    return [_plot(metric, by_metric[metric], (guesses or {}).get(metric), digits) for metric in ordered]
+    return [_plot(metric, by_metric[metric], (guesses or {}).get(metric), digits, order) for metric in ordered]
 
 
-def contribution_plot(found: Contributions) -> Plot | None:
+def contribution_plot(scored: Contributions, order: Sequence[str] = ()) -> Plot | None:
     """Return each organisation's contribution over the rounds; None unless at least two rounds were scored."""
     curves = [
         Curve("contribution", msp_id, tuple((number, round(1e6 * value)) for number, value in curve.items()))
-        for msp_id, curve in found.curves().items()
+        for msp_id, curve in scored.curves().items()
     ]
     if all(len(curve.points) < 2 for curve in curves):
         return None
-    return replace(_plot("contribution", curves, 1, 2, floor=0), better="more", guess_name="average")
+    return replace(_plot("contribution", curves, 1, 2, order, floor=0), better="more", guess_name="average")
 
 
-def _plot(metric: str, curves: list[Curve], guess: float | None, digits: int, floor: float | None = None) -> Plot:
+def _plot(
+    metric: str, curves: list[Curve], guess: float | None, digits: int, order: Sequence[str], floor: float | None = None
+) -> Plot:
     rounds = [round_ for curve in curves for round_, _ in curve.points]
     values = [value / 1e6 for curve in curves for _, value in curve.points]
     shown = [value for value in (*values, guess, floor) if value is not None]
     first, last = min(rounds), max(rounds)
-    ticks = _steps(min(shown), max(shown), 4)
+    ticks = round_numbers(min(shown), max(shown), 4)
     low, high = min(ticks[0], *shown), max(ticks[-1], *shown)
 
     def x(round_: float) -> float:
@@ -102,15 +107,18 @@ def _plot(metric: str, curves: list[Curve], guess: float | None, digits: int, fl
         return TOP + (HEIGHT - TOP - BOTTOM) * (1 - (value - low) / ((high - low) or 1))
 
     lines = []
-    for index, curve in enumerate(curves, start=0 if curves[0].msp_id else -1):  # a median comes first
+    colours = list(dict.fromkeys((*order, *(curve.msp_id for curve in curves if curve.msp_id))))
+    for curve in curves:
         points = [f"{x(round_):.1f} {y(value / 1e6):.1f}" for round_, value in curve.points]
         # a single point has no line, and a round cap makes it a dot
         path = "M" + "L".join(points if len(points) > 1 else points * 2)
-        style = "median" if not curve.msp_id else f"line-{index % _COLOURS}"
+        style = "median" if not curve.msp_id else f"line-{colours.index(curve.msp_id) % _COLOURS}"
         texts = [f"{value / 1e6:.{digits}f}" for _, value in curve.points]
         lines.append(Line(curve.msp_id, style, path, texts[-1], " ".join(texts)))
     across = [
-        Tick(round(x(at), 1), f"{at:g}") for at in _steps(first, last, 8) if at == int(at) and first <= at <= last
+        Tick(round(x(at), 1), f"{at:g}")
+        for at in round_numbers(first, last, 8)
+        if at == int(at) and first <= at <= last
     ]
     return Plot(
         metric=metric,
@@ -125,7 +133,7 @@ def _plot(metric: str, curves: list[Curve], guess: float | None, digits: int, fl
     )
 
 
-def _steps(low: float, high: float, count: int) -> list[float]:
+def round_numbers(low: float, high: float, count: int) -> list[float]:
     """Return round numbers from about `low` to about `high`."""
     if high <= low:
         return [low]

@@ -13,12 +13,14 @@ import jinja2
 from markupsafe import Markup
 from starlette.concurrency import run_in_threadpool
 
-from fabric_fl.desk.files import spoken
+from fabric_fl.analyses.flow import NOT_RECORDED, ROUNDING
+from fabric_fl.data.spoken import spoken
+from fabric_fl.desk import files
 from fabric_fl.explain.departed import on_days
 from fabric_fl.explain.duties import revoke
 from fabric_fl.explain.proven import NOT_PROVEN
 from fabric_fl.explain.taskwords import sentences, thousands
-from fabric_fl.ledger.names import capitalised, date_in_words, organisations
+from fabric_fl.ledger.names import all_of, capitalised, date_in_words, in_words, listed, organisations
 from fabric_fl.pages import words
 
 _FOLDER = Path(__file__).parent
@@ -70,11 +72,12 @@ def environment() -> jinja2.Environment:
             words.measured,
         ),
         *(words.millionths, words.moment, words.named, words.pay_rule, words.pretty, words.round_state),
+        *(all_of, in_words, listed, spoken),
         *(date_in_words, organisations, sentences, words.signed, thousands, words.tone, words.wait_for),
     )
-    made.globals["not_proven"] = NOT_PROVEN
+    made.globals |= {"not_proven": NOT_PROVEN, "not_recorded": NOT_RECORDED, "rounding": ROUNDING}
     made.filters |= {function.__name__: function for function in filters} | {"python": repr, "sentence": capitalised}
-    made.filters |= {"file_size": spoken, "local_time": words.local_time, "on_days": on_days, "revoke": revoke}
+    made.filters |= {"file_size": files.spoken, "local_time": words.local_time, "on_days": on_days, "revoke": revoke}
     return made
 
 

@@ -1,91 +1,147 @@
-"""What a kind of model shows of its results on the task's page, beside metrics: coefficients, curves, trees.
-
-A kind with results has a `KindPage`, and a template in `templates` that is given `own.values`.
-"""
+"""The results of questions, read from their committed models."""
 
 from __future__ import annotations
 
-import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Any
 
-from fabric_fl.aggregation import ModelBlob
+from fabric_fl.analyses.analysis import Context, Headline
+from fabric_fl.analyses.report import Report
 from fabric_fl.errors import FabricFLError
+from fabric_fl.explain.best import number_to_use
+from fabric_fl.explain.checked import checked_by_others
+from fabric_fl.explain.context import context_of, look_of
+from fabric_fl.explain.headline import headline, prediction_headline
+from fabric_fl.explain.outcome import terms_of
 from fabric_fl.learning import TrainingTask
+from fabric_fl.learning.checking import can_be_checked
 from fabric_fl.learning.kinds import kind_of, part_of
-from fabric_fl.learning.savedmodel import predicts
+from fabric_fl.learning.savedmodel import example_record, predicts
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.pages.downloads import file_name
 from fabric_fl.pages.organisation import Organisation
-from fabric_fl.pages.reports.results import shown
+from fabric_fl.pages.reports import task_outcome
+from fabric_fl.question import Question
 from fl_chaincode.records import Task
 
-_KEPT = 64
-"""Models whose results are remembered: a model with a digest never changes."""
+_KEPT = 128
+"""Models whose results are remembered: a committed model never changes."""
 
 
 @dataclass(frozen=True)
-class KindPage:
-    """How a kind's results are shown.
+class Result:
+    """What a question has found so far.
 
     Attributes:
-        template: Is included in the task's page below its first sentence.
-        values: Reads a committed model; what it returns is `own.values` in the template.
+        headline: In words; None if there is nothing to say yet.
+        report: The results table of an analysis.
+        curves: That of the survival curves which an earlier version computed in a second task.
+        benefit: That of the comparison of the common model with each organisation's own.
+        problem: Why a model cannot be fetched; "" if all were.
     """
 
-    template: str
-    values: Callable[[Task, ModelBlob], Any]
-
-
-def _study(task: Task, model: ModelBlob) -> Any:
-    return shown(part_of(task.model.kind, "results")(TrainingTask.from_spec(task), model))
-
-
-def page_of(kind: str) -> KindPage | None:
-    """Return how the results of a kind of models are shown; None where it shows none."""
-    return KindPage("study.html", _study) if kind_of(kind).results else None
-
-
-@dataclass(frozen=True)
-class KindResult:
-    """One task's results; `problem` says why there are none now."""
-
-    template: str = ""
-    values: Any = None
+    headline: Headline | None = None
+    report: Report | None = None
+    curves: Report | None = None
+    benefit: Report | None = None
     problem: str = ""
 
 
-class KindResults:
-    """Read the newest model of tasks whose kind shows more than metrics.
+class Results:
+    """Reads the results of questions, and remembers them.
 
     Args:
-        organisation: Fetches models.
-        page_of: Says how the results of a kind are shown.
+        organisation: Fetches models; None if these pages have no connection.
     """
 
-    def __init__(self, organisation: Organisation | None, page_of: Callable[[str], KindPage | None] = page_of) -> None:
-        self._organisation = organisation
-        self._page_of = page_of
-        self._read: dict[str, KindResult] = {}
-        self._lock = threading.Lock()
+    def __init__(self, organisation: Organisation | None) -> None:
+        self.organisation = organisation
+        self._remembered = lru_cache(_KEPT)(self._read)
 
-    def of(self, task: Mapping[str, Any], head: Mapping[str, Any]) -> KindResult | None:
-        """Return what a task's newest model shows; None where its kind shows nothing, or before its first model."""
-        page = self._page_of(task["model"]["kind"])
-        if page is None or self._organisation is None or not head["j"]:
-            return None
-        with self._lock:
-            if head["model"] in self._read:
-                return self._read[head["model"]]
-        record = Task.from_json(dict(task))
+    def of(self, reading: Reading, question: Question, *, is_brief: bool = False) -> Result:
+        """Return what a question has found so far.
+
+        Args:
+            reading: One moment of the copy.
+            question: The question.
+            is_brief: Leaves out the cautions that depend on earlier questions, which are slow to find.
+        """
+        ledger, task = mirrored_ledger(reading), question.task
+        if task is None:
+            return Result()
+        report = curves = benefit = None
+        problem = ""
         try:
-            result = KindResult(page.template, page.values(record, self._organisation.model(record, head["j"])))
+            report = self._report(ledger, task)
+            curves, benefit = self._report(ledger, question.curves), self._report(ledger, question.benefit)
         except FabricFLError as error:
-            return KindResult(problem=f"The newest model cannot be shown: {error.message}. {error.remedy}")
-        with self._lock:
-            while len(self._read) >= _KEPT:
-                del self._read[next(iter(self._read))]
-            self._read[head["model"]] = result
-        return result
+            problem = f"The newest model cannot be shown: {error.message}. {error.remedy}"
+        said: Headline | None
+        if report is not None:
+            context = Context(curves, look=look_of(ledger, task)) if is_brief else context_of(ledger, task, curves)
+            said = headline(task, report, context) or Headline(f"{report.title.rstrip('.')}.")
+        elif (measured := task_outcome(reading, task.to_json())) is None:
+            said = None
+        elif (terms := terms_of(task.data)) is None or terms.policy is not None:
+            said = Headline(measured.outcome.sentence)
+        else:
+            said = prediction_headline(terms, measured.outcome, benefit)
+        return Result(said, report, curves, benefit, problem)
+
+    def compared(self, task: str) -> str:
+        """Return what this organisation found when it compared a task's model with its own; "" if it has not."""
+        return "" if self.organisation is None else self.organisation.compared(task)
+
+    def not_created(self, question: str) -> str:
+        """Return why a question's task could not be created after its initial counts; "" if nothing has failed."""
+        return "" if self.organisation is None else self.organisation.not_created(question)
+
+    def _report(self, ledger: FLLedger, task: Task | None) -> Report | None:
+        if task is None or not kind_of(task.model.kind).results:
+            return None
+        head = ledger.head(task.id)
+        return self._remembered(task.encode(), head.j, head.model) if head.j else None
+
+    def _read(self, record: bytes, number: int, _digest: str) -> Report | None:
+        if self.organisation is None:
+            return None
+        task = Task.decode(record)
+        model = self.organisation.model(task, number)
+        report: Report = part_of(task.model.kind, "results")(TrainingTask.from_spec(task), model)
+        return report
+
+
+@dataclass(frozen=True)
+class Usage:
+    """How programs use a task's model.
+
+    Attributes:
+        command: Uses the model, or exports it.
+        file: The name of its file; "" unless it predicts for single records.
+        example: A record for which it can predict; None without a file.
+        validated: A sentence about the other organisations that have checked it; "" if it cannot be checked.
+    """
+
+    command: str
+    file: str
+    example: Any
+    validated: str
+
+
+def usage(ledger: FLLedger, task: Task) -> Usage | None:
+    """Return how programs use the model of a task; None before its first."""
+    if not ledger.head(task.id).j:
+        return None
+    record, model = task.to_json(), ledger.model(task.id, number_to_use(ledger, task.id))
+    return Usage(
+        command=use_command(record),
+        file=file_name(task.id, model.j) if predicts(record) else "",
+        example=example_record(record) if predicts(record) else None,
+        validated=checked_by_others(task, model.digest, ledger.validations(task.id)) if can_be_checked(record) else "",
+    )
 
 
 def use_command(task: Mapping[str, Any]) -> str:

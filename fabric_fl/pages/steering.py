@@ -1,4 +1,4 @@
-"""What an organisation may change about a task: its end, who goes on with it, who checks it."""
+"""What an organisation can change about a question: its end, who continues it, and who checks it."""
 
 from __future__ import annotations
 
@@ -8,48 +8,63 @@ from fabric_fl.explain.duties import Button, cancel_button
 from fabric_fl.explain.following import next_name
 from fabric_fl.learning.kinds import kind_of
 from fabric_fl.ledger import FLLedger, LedgerRefused
-from fabric_fl.ledger.mirror import Reading, mirrored_ledger
 from fabric_fl.ledger.status import TaskStatus
-from fl_chaincode.caller import Caller
+from fabric_fl.question import Question
 from fl_chaincode.records import ACTIVE
 
 
 @dataclass(frozen=True)
 class Steering:
-    """The choices that a task's page offers.
+    """The choices that a question's page offers.
 
     Attributes:
-        end: Asks for its end; None where this organisation has no say in it, or has asked already.
-        following: How the task would be called that goes on from its newest model; "" where none can.
-        repeats: Whether that one is the same study again, for new patients.
-        others: Who can take part in it, by MSP id.
-        checking: Who can check the next rounds, by MSP id; empty where this organisation does not elect them.
-        checks: Who does at present.
+        task: The ID of the task that they are about.
+        is_ours: Whether this organisation created it.
+        has_result: Whether the question has a committed model.
+        end: Asks for the task's end; None if this organisation has no say, or has asked already.
+        following: A name for a task that continues from its newest model; "" if none can.
+        repeats: Whether that task is the same analysis again, for new patients.
+        is_masked: Whether updates are masked.
+        trainers: Who takes part now, by MSP ID.
+        others: Who can take part in the next task.
+        checking: Who can check the next rounds; empty if this organisation does not elect them.
+        checks: Who checks them now.
         q: How many of them must agree.
     """
 
+    task: str
+    is_ours: bool
+    has_result: bool
     end: Button | None
     following: str
     repeats: bool
+    is_masked: bool
+    trainers: tuple[str, ...]
     others: tuple[str, ...]
     checking: tuple[str, ...]
     checks: tuple[str, ...]
     q: int
 
 
-def steering(reading: Reading, caller: Caller, task: str) -> Steering:
-    """Return what the page's organisation may change about a task."""
-    ledger, me = mirrored_ledger(reading, caller), caller.msp_id
-    status = ledger.status(task)
-    says = not status.finished and me in (status.task.sponsor, *status.round.validators)
+def steering(ledger: FLLedger, me: str, question: Question) -> Steering:
+    """Return what an organisation can change about a question."""
+    task = question.current
+    status, kind, is_ours = ledger.status(task.id), kind_of(task.model.kind), task.sponsor == me
+    has_result = question.task is not None and status.head.j > 0 and (status.finished or not kind.results)
     active = tuple(participant.msp_id for participant in ledger.participants() if participant.status == ACTIVE)
     elects = not status.finished and me in status.round.validators
+    ends = elects or (is_ours and not status.finished)
     return Steering(
-        end=cancel_button(task) if says and me not in status.cancel_wanted_by and not status.cancelled else None,
-        following=next_name(ledger, task) if _goes_on(status) else "",
-        repeats=not kind_of(status.task.model.kind).continues,
+        task=task.id,
+        is_ours=is_ours,
+        has_result=has_result,
+        end=cancel_button(task.id) if ends and me not in status.cancel_wanted_by and not status.cancelled else None,
+        following=next_name(ledger, task.id) if question.task is not None and _goes_on(status) else "",
+        repeats=not kind.continues,
+        is_masked=task.masking is not None,
+        trainers=task.trainers,
         others=active,
-        checking=tuple(who for who in _members(ledger) if who in active) if elects else (),
+        checking=tuple(who for who in _members(ledger) if who in active) if elects and question.task else (),
         checks=status.round.validators,
         q=status.round.q,
     )

@@ -13,9 +13,9 @@ from fabric_fl.learning.counting import counting_spec, describe_counts, totals_o
 from fabric_fl.learning.kinds import kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.models import CommittedModels
-from fabric_fl.question import Question, name_of
+from fabric_fl.question import Question
 from fabric_fl.questions.taskfile import TaskDraft
-from fl_chaincode.records import Task
+from fl_chaincode.records import CANCELLED, Task
 
 
 def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: TaskDraft) -> TaskDraft | None:
@@ -48,23 +48,25 @@ def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: Ta
             remedy="Give the task another id in its file: its data is then counted anew. Or take back the schema.",
         )
     newest = ledger.latest_model(name)
+    require_not_ended(ledger, task)
     if not newest.j:
-        require_not_ended(ledger, task)
         return None
     totals = totals_of(CommittedModels(ledger, reader, task).read(newest.j), len(newest.included), schema)
     return draft.with_terms(replace(terms, counts=totals, counted=name))
 
 
 def require_not_ended(ledger: FLLedger, counting: Task) -> None:
-    """Reject a question that was ended before its initial counts were added: its task will never be created.
+    """Reject a question that was ended or withdrawn before its task was created: it never will be.
 
     Raises:
         FabricFLError: FL-TASK-ENDED.
     """
-    status = ledger.status(counting.id)
-    if status.finished and not status.head.j:
+    question = Question.of(ledger, counting)
+    if question.task is None and question.state == CANCELLED:
         raise FabricFLError(
-            f"{name_of(counting)} was ended before all organisations had shared their initial counts",
+            f"{question.name} was withdrawn: “{question.withdrawal}”"
+            if question.withdrawal
+            else f"{question.name} was ended before all organisations had shared their initial counts",
             code="FL-TASK-ENDED",
             remedy="Its creator can ask the question again under another ID.",
         )

@@ -27,6 +27,7 @@ PAGES = {
     "task": "/tasks/heart",
     "data": "/tasks/heart/data",
     "running": f"/tasks/{RUNNING}",
+    "rounds": "/tasks/heart/rounds",
     "counting": "/tasks/stroke",
     "round": "/tasks/heart/rounds/2",
     "pay": "/tasks/heart/pay",

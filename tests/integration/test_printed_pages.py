@@ -36,7 +36,7 @@ def test_answer_and_approval_have_a_button_that_prints_them_on_two_pages(pages, 
         page.goto(pages.log_in().link)
         page.get_by_role("button", name="Continue").click()
         for path, kept, left_out in (
-            ("/tasks/risk", "What was agreed", "What next?"),
+            ("/tasks/risk", "With the data of", "What would you like to do?"),
             ("/tasks/risk/approval", asked.digest, "Decline"),
         ):
             page.goto(pages.url + path)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from fabric_fl.explain.marks import Worth, worth
@@ -39,6 +39,8 @@ class RoundLine:
         metrics: In millionths, the median of what the validators found; empty before they are opened.
         ended_ms: When its last transaction was made, as its client says: milliseconds since 1970.
         seconds: From its first transaction to the last.
+        checks: For each validator, and any other organisation that recomputed the round: whether it got the
+            committed result; None if it gave none. Empty unless the round made a model.
     """
 
     number: int
@@ -51,6 +53,7 @@ class RoundLine:
     metrics: dict[str, int]
     ended_ms: int | None
     seconds: float | None
+    checks: dict[str, bool | None] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -237,4 +240,14 @@ def _line(reading: Reading, task: str, round_: Round) -> RoundLine:
         metrics=dict(settlement.metrics) if settlement else {},
         ended_ms=last,
         seconds=(last - first) / 1000 if last and first else None,
+        checks={} if model is None else _checks(reading, round_, model),
     )
+
+
+def _checks(reading: Reading, round_: Round, model: Model) -> dict[str, bool | None]:
+    results = {
+        attestation["organisation"]: attestation["result"] == model.result
+        for attestation in under(reading, Attestation, round_.task, round_.number)
+        if attestation["attempt"] == model.attempt
+    }
+    return {**dict.fromkeys(round_.validators), **results}

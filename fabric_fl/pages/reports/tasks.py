@@ -11,6 +11,7 @@ from fabric_fl.ledger.mirror.database import MEDIAN
 from fabric_fl.ledger.waiting import Wait, declined, waits_or_stop
 from fabric_fl.pages.reports.pay import unpaid
 from fabric_fl.pages.reports.records import find_record, needed, needed_record
+from fabric_fl.pages.reports.rounds import PAGE as ROUNDS
 from fabric_fl.pages.reports.rounds import RoundLine, round_lines
 from fabric_fl.question import Question
 from fl_chaincode.caller import Caller
@@ -115,7 +116,9 @@ def has_ended(reading: Reading, task: str) -> bool:
     return Question(mirrored_ledger(reading), task).has_ended
 
 
-def task_report(reading: Reading, caller: Caller, task: str, before: int | None = None) -> TaskReport:
+def task_report(
+    reading: Reading, caller: Caller, task: str, before: int | None = None, limit: int = ROUNDS
+) -> TaskReport:
     """Return how a task is doing, with its newest rounds, or the newest before one of them.
 
     Raises:
@@ -123,7 +126,7 @@ def task_report(reading: Reading, caller: Caller, task: str, before: int | None 
     """
     ledger = mirrored_ledger(reading, caller)
     status = ledger.status(task)
-    rounds = round_lines(reading, task, before)
+    rounds = round_lines(reading, task, before, limit)
     return TaskReport(
         task=needed(reading, Task, task),
         head=needed(reading, Head, task),

@@ -6,11 +6,15 @@ import pytest
 
 pytest.importorskip("jinja2", reason="the extra web is not installed")
 
+from scenes import SCHEMA
+
+from fabric_fl.analyses.analysis import Headline, Undescribed
 from fabric_fl.analyses.report import Report
 from fabric_fl.cli.results import printed
+from fabric_fl.data import Terms
+from fabric_fl.pages.pictures import pictures
 from fabric_fl.pages.rendering import environment
 from fabric_fl.pages.reports.results import WIDTH, shown
-from fabric_fl.pages.results import KindResult
 
 NAMES = ("term", "per", "coefficient", "standard_error", "ratio", "low", "high", "p", "label", "why")
 
@@ -37,7 +41,9 @@ RATIOS = Report(
 
 
 def rendered(report):
-    return environment().get_template("study.html").render(answer=None, own=KindResult("study.html", shown(report)))
+    drawn = pictures(Undescribed("own", {}, Terms(SCHEMA)), report, Headline(""))
+    parts = environment().get_template("result_parts.html").module
+    return (parts.forest(drawn.forest) if drawn.forest else "") + parts.table(drawn.table, "Results", drawn.bars)
 
 
 def test_a_forest_plot_has_equal_steps_for_equal_ratios():
@@ -73,7 +79,7 @@ def test_names_stay_text_on_the_page():
     page = rendered(RATIOS)
     assert "&lt;b&gt;age&lt;/b&gt;" in page
     assert "<b>" not in page
-    assert page.count("<svg") == 3  # two rows and the axis
+    assert page.count("<svg") == 4  # three rows and the axis
 
 
 def test_curves_fall_at_their_events_and_say_who_was_watched():
@@ -91,7 +97,6 @@ def test_curves_fall_at_their_events_and_say_who_was_watched():
     heights = [float(corner.split()[1]) for corner in re.split("[ML]", first.path)[1:]]
     assert heights == sorted(heights)
     assert heights[0] == 10
-    assert "line-1" in rendered(report)
 
 
 def test_a_life_table_is_drawn_from_end_to_end_of_its_steps():

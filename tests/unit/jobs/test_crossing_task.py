@@ -17,13 +17,13 @@ from fabric_fl.analyses.report import Report
 from fabric_fl.audit import replay_task
 from fabric_fl.blobs import BlobReader
 from fabric_fl.errors import FabricFLError
+from fabric_fl.explain.headline import analysis_in, headline
 from fabric_fl.jobs import crossing
 from fabric_fl.jobs.participation import Participation
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.kinds import part_of
 from fabric_fl.ledger import FLLedger, LedgerRefused
-from fabric_fl.pages.reports.results import shown
-from fabric_fl.pages.results import page_of
+from fabric_fl.pages.pictures import pictures
 
 
 @pytest.fixture(scope="module")
@@ -51,9 +51,10 @@ def test_the_table_is_that_of_the_joined_records(worker: AggregationWorker, tmp_
         assert record["standard_error"] == pytest.approx(error, rel=0.0005)
     assert [record["from"] for record in report.records[1:]] == ["Bank"] * 2 + ["Insurer"] * 3 + ["Telecom"] * 2
     assert report.lines[0][0] == "income: 1,500 to 3,000 EUR, against below 1,500 EUR"
-    page = page_of(models[0].task.model.kind)  # the task's, in a browser
-    assert page is not None
-    assert page.values(models[0].task, models[0].weights) == shown(report)
+    analysis = analysis_in(models[0].task)
+    drawn = pictures(analysis, report, headline(models[0].task, report))  # as the task's page has them
+    assert drawn.main == "forest"
+    assert sum(len(rows) for _, rows in drawn.forest.groups) == len(report.records) - 1
     left = [path for store in tmp_path.glob("*/store") for path in store.rglob("*") if path.is_file()]
     assert max(path.stat().st_size for path in left) < 20_000  # messages are gone
     replayed = replay_task(

@@ -1,4 +1,4 @@
-"""A question whose answer is a ratio, and beside it curves: one page says both."""
+"""An earlier version computed a ratio in one task and curves in a second: one page shows both."""
 
 import re
 from dataclasses import replace
@@ -23,8 +23,8 @@ def pages(tmp_path_factory):
     folder = tmp_path_factory.mktemp("pages")
     scenario, store = RecordedScenario(), BlobStore(folder / "store")
     for name, kind, options in (
-        ("sooner", "cox", {"time": "days", "columns": ["stage", "age"]}),
-        (curves_id("sooner"), "survival", {"time": "days", "by": "stage"}),
+        ("sooner", "cox", {"time": "days", "columns": ["stage", "age"], "v": 3}),
+        (curves_id("sooner"), "survival", {"time": "days", "by": "stage", "v": 3}),
     ):
         made, numbers = study(kind, **options)
         made.terms = replace(made.terms, plan=PLAN)
@@ -43,21 +43,21 @@ def test_the_answer_says_it_of_100_people_and_draws_a_curve_for_each_group(pages
 
     assert re.search(r"time of \d+, \d+ in 100 with stage I, \d+ in 100 with stage II and \d+ in 100 with", text)
     assert "had no diabetes." in text
-    assert pages.get("/tasks/sooner").text.count('class="band ') == 3
+    assert pages.get("/tasks/sooner").text.count("<polyline ") == 3
 
 
 def test_people_see_one_question(pages):
     assert "sooner-curves" not in read(pages, "/tasks")
-    assert "Does stage change how soon diabetes comes?" in read(pages, "/tasks/sooner-curves")
+    assert "This task is one step of sooner" in read(pages, "/tasks/sooner-curves")
 
 
-def test_the_notes_below_the_curves_call_the_event_as_people_do(pages):
-    assert "Each cell: the share without diabetes by then" in read(pages, "/tasks/sooner")
+def test_the_curves_call_the_event_as_people_do(pages):
+    assert "The risk of diabetes up to each time" in read(pages, "/tasks/sooner")
 
 
 @pytest.mark.parametrize("path", ["/tasks/sooner/report", "/tasks/sooner/report.html"])
 def test_the_closing_report_has_the_curves_too(pages, path):
-    assert pages.get(path).text.count('class="band ') == 3
+    assert pages.get(path).text.count("<polyline ") == 3
     assert re.search(r"\d+ in 100 with stage I, .* had no diabetes\.", read(pages, path))
 
 

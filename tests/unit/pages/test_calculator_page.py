@@ -62,5 +62,7 @@ def test_a_cox_model_has_no_calculator_and_the_page_says_why(pages):
 
 def test_who_reads_an_answer_is_offered_a_report_and_no_program(pages):
     answer = pages.get("/tasks/sooner").text
-    card = answer[answer.index("What next?") :]
-    assert card.index("Read the closing report") < card.index("<summary>For programs") < card.index("fabric-fl ")
+    unfolded = re.sub(r"<summary>Use it in a program.*<h2 id=.actions", "", answer, flags=re.DOTALL)
+    assert re.findall(r'class="button ?" href="(.*?)"', unfolded) == ["/tasks/sooner/report"]
+    assert "--profile" in answer
+    assert "--profile" not in unfolded

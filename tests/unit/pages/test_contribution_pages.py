@@ -43,7 +43,7 @@ def test_contributions_are_drawn_over_the_rounds(pages, path):
 
 def test_the_table_has_each_contribution_and_leads_to_its_calculation(pages):
     page = pages.get(f"/tasks/{TASK}/pay").text
-    assert re.findall(r'data-label="Contribution" class="number"><b>(.*?)<', page) == ["1.50", "1.50", "0.00"]
+    assert re.findall(r'<span class="bar"><b>(.*?)<', page) == ["1.50", "1.50", "0.00"]
     assert f'href="/tasks/{TASK}/pay/{ORG3}"' in page
     assert "Training: 225 x 0.00 / 3 = 0 tokens." in pages.get(f"/tasks/{TASK}/pay/{ORG3}").text
 

@@ -47,10 +47,10 @@ def operations(description):
     ]
 
 
-@st.composite
-def requests(draw, description):
+def request(draw, description):
     """Return an operation, its address with parameters that may fit, and a body."""
-    path, method, operation = draw(st.sampled_from(operations(description)))
+    known = operations(description)  # too long for a strategy, which would print it
+    path, method, operation = known[draw(st.integers(0, len(known) - 1))]
     query = {}
     for parameter in operation.get("parameters", ()):
         value = draw(ANY)
@@ -63,11 +63,19 @@ def requests(draw, description):
     return operation, method.upper(), f"/api/v1{path}?{urllib.parse.urlencode(query)}", body
 
 
-@settings(max_examples=100, deadline=None, derandomize=True)
-@given(data=st.data())
-def test_every_request_is_answered_as_described(pages, description, data):
-    operation, method, address, body = data.draw(requests(description))
+def test_every_request_is_answered_as_described(pages, description):
+    @settings(max_examples=100, deadline=None, derandomize=True)
+    @given(data=st.data())
+    def check(data):
+        assert_as_described(pages, description, *request(data.draw, description))
 
+    check()
+    for path in ("/questions", "/questions/{task}"):
+        operation = description["paths"][path]["get"]
+        assert_as_described(pages, description, operation, "GET", "/api/v1" + path.format(task="t1"), None)
+
+
+def assert_as_described(pages, description, operation, method, address, body):
     answer = pages.ask(method, address, body, Content_Type="application/json")
 
     assert answer.status < 500, answer.text

@@ -15,13 +15,10 @@ from contract.contract_scenario import ORG1, ORG2, ORG3, TASK, Scenario
 from mirrored import RecordedLedger
 from scenes import RUNNING, Consortium, consortium
 from served_pages import ATTRIBUTES, ServedPages
-from specifications import specification
 from waiting import wait_for
 
-from fabric_fl.errors import FabricFLError
 from fabric_fl.explain.duties import duty_of
 from fabric_fl.ledger.status import Action
-from fabric_fl.pages.results import KindPage, KindResults
 from fabric_fl.pages.service import News
 from fl_chaincode import choices, duties
 from hlf.devnet.identity import Organization
@@ -109,7 +106,7 @@ def test_the_round_says_who_dissented_and_who_signed(pages):
 def test_pay_is_shown_with_its_calculation(pages):
     text = read(pages, f"/tasks/{TASK}/pay")
 
-    assert "150 of 300 tokens were paid, the most to Org1MSP: 94." in text
+    assert "150 of 300 tokens were paid." in text
     assert "Round 1: 150 tokens" in text
 
 
@@ -278,8 +275,8 @@ def test_a_task_begins_with_its_result(hospitals):
 
     assert "Predicts death from age, sex, systolic pressure and diabetes." in text
     assert "The model is right for 86 in 100 records; always saying “no” is right for 71." in text
-    assert "On the records of Lakeview Medical Centre the newest model is worse than the first one was." in text
-    assert text.index("right about 86") < text.index("fabric-fl models predict heart") < text.index("Round 39")
+    assert "On the records of Lakeview Medical Centre , the newest model is worse than the first." in text
+    assert text.index("right for 86") < text.index("fabric-fl models predict heart") < text.index("Round 39")
 
 
 def test_the_data_is_told_in_words_and_totals(hospitals):
@@ -293,13 +290,13 @@ def test_the_data_is_told_in_words_and_totals(hospitals):
 
 def test_counting_and_training_are_one_task(hospitals):
     listed = read(hospitals, "/tasks")
-    assert "stroke counting Everybody counts its data first." in listed
+    assert "stroke Waiting for two organisations" in listed
     assert "stroke-data" not in listed + read(hospitals, "/")
 
     text = read(hospitals, "/tasks/stroke")
-    assert "2 of 3 are still missing." in text
+    assert "Your question has been sent to two organisations." in text
     assert "fabric-fl participant run stroke --data FILE.csv --holdout 0.2 --profile FOLDER" in text
-    assert "The initial counts for stroke are collected in this task." in read(hospitals, "/tasks/stroke-data")
+    assert "This task is one step of stroke" in read(hospitals, "/tasks/stroke-data")
     assert hospitals.get("/api/v1/tasks").json["tasks"][0]["id"] == "stroke-data"
 
 
@@ -319,27 +316,6 @@ def test_organisations_that_share_a_name_are_told_apart(tmp_path):
     assert "City Hospital (Org1MSP)" in text
     assert "City hospital (Org2MSP)" in text
     assert "Lakeview Cardiology" in text  # its name alone, then what it does
-
-
-def test_a_kind_shows_its_own_results(hospitals):
-    asked = []
-
-    class Store:
-        def model(self, task, number):
-            asked.append((task.id, number))
-            if task.id == "far":
-                raise FabricFLError("no store has it", remedy="Ask again later.")
-            return "the model"
-
-    kinds = {"survival": KindPage("curve.html", lambda task, model: f"{model} of {task.id}")}
-    results = KindResults(Store(), kinds.get)
-    task = specification(id="near", model__kind="survival") | {"sponsor": ORG1}
-    head = {"j": 2, "model": "a digest"}
-
-    assert [results.of(task, head).values for _ in range(2)] == ["the model of near"] * 2
-    assert results.of(task | {"id": "far"}, {"j": 1, "model": "another"}).problem.endswith("Ask again later.")
-    assert results.of(task, {"j": 0, "model": "first"}) is results.of(specification(), head) is None
-    assert asked == [("near", 2), ("far", 1)]
 
 
 def test_a_report_stands_alone(hospitals):

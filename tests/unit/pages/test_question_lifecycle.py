@@ -58,7 +58,7 @@ def text(answer):
 
 def drafted(doctor, **said):
     address = doctor.send("/ask", file=doctor.add(table())).headers["Location"]
-    doctor.send(address, target="Relapse", **said)
+    doctor.send(address, target="Relapse", patients="Ward 3", **said)
     return f"{address}/plan"
 
 
@@ -121,8 +121,8 @@ def test_an_ended_question_says_so_and_keeps_no_table(pages, doctor, has_failed)
     taking.forget_ended(pages.service.has_ended)
 
     assert (taking.files.all(), taking.parts.wish(task), list(taking.desk.drafts.iterdir())) == ([], None, [])
-    assert "This question was ended before it started." in text(doctor.get(f"/tasks/{task}"))
-    assert f"{task} cancelled" in text(doctor.get("/tasks"))
+    assert "This question was ended before it had a result." in text(doctor.get(f"/tasks/{task}"))
+    assert "Ended without a result" in text(doctor.get("/tasks"))
     assert "This question has ended." in text(doctor.get(f"/tasks/{task}/part"))
     assert "models fetch" not in doctor.get(f"/tasks/{task}-data-2").text
     ledger = pages.acting.connected.ledger

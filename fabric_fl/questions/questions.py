@@ -24,6 +24,7 @@ from fabric_fl.data.population import Population
 from fabric_fl.data.schema import SPANS, Number, Schema
 from fabric_fl.data.schemafile import UNANSWERED
 from fabric_fl.data.spoken import spoken
+from fabric_fl.data.units import SECONDS
 from fabric_fl.ledger.names import capitalised
 from fabric_fl.question import CURVES
 from fabric_fl.questions.columns import OUTCOMES, TREATMENTS, Columns, LeftOut, guessed, has_word, parsed
@@ -37,6 +38,8 @@ _ADJUSTED = 8  # other columns up to which a comparison starts with all of them
 _MOST_COUNTED = 10  # if most numbers of a column are no larger, they count events
 _REMARKS = "remark remarks comment comments note notes bemerkung bemerkungen kommentar commentaire remarque"
 _OUTCOME_NEEDED = {SOON: "a yes-or-no outcome, a follow-up time and one more column", WHO: "a table"}
+_AUTOMATIC = "automatic"
+_HORIZONS = ((30, "days"), (90, "days"), (6, "months"), (1, "years"), (2, "years"), (3, "years"), (5, "years"))
 _TRIAL = (Option("yes", "Yes, this was a trial"), Option("no", "No"), Option("unknown", "I do not know"))
 
 
@@ -271,6 +274,9 @@ class _Understanding:
             labelled = replace(table, schema=schema, values={labels[name]: each for name, each in table.values.items()})
             plan, about_design = _designed(model, labelled, plan, said)
             needs += about_design
+        if self._columns.keeps_reading and said.kind == SOON:
+            needs.append(horizon := _horizon(table, said))
+            plan = replace(plan, at=None if horizon.chosen == _AUTOMATIC else float(horizon.chosen))
         if self._history is not None:
             who = patients(self._path, schema, reading, said, self._history)
             needs, reading, plan = [*needs, *who.needs], who.reading, replace(plan, population=who.population)
@@ -311,6 +317,22 @@ def _designed(model: Mapping[str, Any], table: Table, plan: Plan, said: Said) ->
     except StudyError as error:
         needs.append(Need("", f"{capitalised(error.message)}.", "Use other columns, or ask something else."))
     return plan, needs
+
+
+def _horizon(table: Table, said: Said) -> Need:
+    """Return the question when the groups are compared, with times for which a third of the people were followed."""
+    column = table.schema.column(said.time)
+    times = column.numbers(table.values[said.time][table.given(said.time)])
+    seconds = SECONDS.get(str(getattr(column, "unit", "")))
+    options = [Option(_AUTOMATIC, "As late as the follow-up allows")]
+    for count, unit in _HORIZONS if seconds else ():
+        at = count * SECONDS[unit] / (seconds or 1)
+        if 3 * (followed := int((times >= at).sum())) >= len(times):
+            text = f"{count} {unit if count > 1 else unit[:-1]}"
+            options.append(Option(f"{at:g}", text, f"{followed:,} followed that long"))
+    chosen = said.at if said.at in (option.value for option in options) else _AUTOMATIC
+    why = "This is fixed now, before anyone knows the result."
+    return Need("at", "After how long should the result compare the groups?", why, options, chosen=chosen, stays=True)
 
 
 def _curves(schema: Schema, time: str, by: str) -> dict[str, Any]:

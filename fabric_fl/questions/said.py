@@ -48,6 +48,7 @@ class Said:
             none counts for other columns.
         trees: Whether boosted trees predict.
         time: The column with the time until the outcome.
+        at: The time at which the groups are compared, in that column's unit; empty lets the follow-up decide.
         since: The header of the date from which that time is counted.
         until: The header of the date until which it is counted.
         born: The header of the date from which the age is counted; "-" if no age is counted.
@@ -69,6 +70,7 @@ class Said:
     design: Mapping[str, str] = field(default_factory=dict)
     trees: bool = False
     time: str = ""
+    at: str = ""
     since: str = ""
     until: str = ""
     born: str = ""
@@ -122,7 +124,20 @@ class Said:
         given, reading = by_kind(form), replied(self.reading, form)
         low, high, kinds = (given.get(name, {}) for name in ("low", "high", "kind"))
         ranges = {**self.ranges, **{name: (low[name], high[name]) for name in low if name in high}}
-        texts = ("kind", "target", "about", "trial", "time", "since", "until", "born", "aged", "population", "patients")
+        texts = (
+            "kind",
+            "target",
+            "about",
+            "trial",
+            "time",
+            "at",
+            "since",
+            "until",
+            "born",
+            "aged",
+            "population",
+            "patients",
+        )
         chosen: dict[str, Any] = {name: form[name].strip() for name in texts if name in form}
         changed = {name for name, value in chosen.items() if value != getattr(shown, name)}
         used = (*given.get("use", {}), *kinds) if "columns" in form else self.used

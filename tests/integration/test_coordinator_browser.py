@@ -12,7 +12,7 @@ from pathlib import Path
 import numpy as np
 import pandas as pd
 import pytest
-from browser import browser, needs_chromium
+from browser import browser, needs_chromium, unnamed_fields
 from coordinator_command import serving
 from organisations import FlippedBit, patients, task_specification
 from studies import lifelines, statsmodels
@@ -21,6 +21,7 @@ from fabric_fl import Participant
 from fabric_fl.audit import verify
 from fabric_fl.desk.folder import Desk
 from fabric_fl.desk.parts import Parts
+from fabric_fl.desk.people import House
 from fabric_fl.learning import NumpyTrainer
 from fabric_fl.pages.tickets import log_in
 from fabric_fl.testing import Network
@@ -76,6 +77,7 @@ def served(network):
 
 def test_a_task_from_the_form_to_the_audit_file(network, participants, first_task, served, tmp_path):
     identity = ConnectionProfile.load(network.organization("org1")).identity
+    House(Desk(network.organization("org1"))).mark_set_up()
     with browser(tmp_path / "browser") as window:
         page = window.new_page()
         page.goto(log_in(served, identity).link)
@@ -154,6 +156,7 @@ def test_a_doctor_asks_others_take_part_and_the_answer_stands_there(network, par
     for file, (_, table) in zip(files, wards, strict=True):
         file.write_text("HIV ward, export of Monday;;\n\n" + table.to_csv(index=False, sep=";"))
     identity = ConnectionProfile.load(network.organization("org1")).identity
+    House(Desk(network.organization("org1"))).mark_set_up()
     with browser(tmp_path / "browser") as window:
         page = window.new_page()
         page.set_default_timeout(300_000)  # pages let whatever trains on the same machine go first
@@ -165,9 +168,14 @@ def test_a_doctor_asks_others_take_part_and_the_answer_stands_there(network, par
         page.locator("input[type=file]").set_input_files(files[0])  # before the page's program is there
         held[0].continue_()
         page.unroute("**/page.js*")
-        page.get_by_label("Yes, it was a trial").check()
-        page.locator("button[name=next]:enabled").click()
-        page.get_by_text("Hospital 1 asks: Does new therapy change how soon relapse or death comes?").wait_for()
+        page.get_by_role("radio", name="Yes, this was a trial").press("Space")
+        page.get_by_role("group", name="Can anything else end").get_by_role("radio", name="No ").last.press("Space")
+        for asked in page.get_by_role("group", name=re.compile("known (for everyone|before randomisation)")).all():
+            asked.get_by_role("radio").first.press("Space")
+        page.get_by_role("textbox", name="Who are these patients?").press_sequentially("Adults with HIV")
+        assert unnamed_fields(page) == []
+        page.get_by_role("button", name="Next: choose organisations").press("Enter")
+        page.get_by_text("Hospital 1 asks: Does new therapy affect the time to relapse or death?").wait_for()
         page.get_by_role("button", name="Send the question").click()
         page.wait_for_url(f"{served}/tasks/new-therapy-relapse-or-death/part")
         page.locator("button[name=begin]").click()  # with the same table
@@ -194,4 +202,4 @@ def test_a_doctor_asks_others_take_part_and_the_answer_stands_there(network, par
                 process.kill()
             end_own_part(network.organization("org1"))
         page.goto(served)
-        page.get_by_text("New therapy makes relapse or death").wait_for()
+        page.get_by_text(result).first.wait_for()

@@ -12,7 +12,7 @@ import subprocess
 import sys
 
 import pytest
-from browser import browser, needs_chromium
+from browser import browser, needs_chromium, unnamed_fields
 from waiting import wait_for
 
 from fabric_fl.cli.session import open_session
@@ -144,18 +144,17 @@ def take_part(window, house, file, *, died="", yes=""):
     page.get_by_role("button", name="Continue").click()
     page.goto(f"{house.url}/tasks/heart/part")
     page.set_input_files("input[type=file]", file)
-    page.get_by_text("150 records.").wait_for()
+    page.get_by_text("150 records, 4 columns").wait_for()
     if died:
-        page.get_by_label("Your column for died").select_option(died)
-        page.get_by_role("button", name="Take part").click()
-        page.get_by_text("Something is still open below" if yes else "This is how your table is understood").wait_for()
+        page.get_by_role("combobox", name="Your column for died").press_sequentially(died)
+        page.get_by_role("button", name="Continue").press("Enter")
     if yes:
-        page.get_by_role("radio", name=yes).check()
-        page.get_by_role("button", name="Take part").click()
-        page.get_by_text("This is how your table is understood now.").wait_for()
-    page.get_by_role("button", name="Take part").click()
-    page.get_by_text("It runs by itself").wait_for()
-    page.get_by_role("button", name="Stop for now").wait_for()
+        page.get_by_role("radio", name=re.compile(f"^{yes} ")).press("Space")
+        page.get_by_role("button", name="Continue").press("Enter")
+    page.get_by_text("Your table fits.").wait_for()
+    assert unnamed_fields(page) == []
+    page.get_by_role("button", name="Take part").press("Enter")
+    page.get_by_role("button", name="Pause").wait_for()
     page.close()
 
 

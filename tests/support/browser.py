@@ -39,3 +39,12 @@ def browser(profile: Path) -> Iterator[Any]:
             yield context
         finally:
             context.close()
+
+
+def unnamed_fields(page: Any) -> list[str]:
+    """Return the roles of the fields, buttons and links for which a screen reader has no name."""
+    roles = {"textbox", "searchbox", "combobox", "checkbox", "radio", "button", "link"}
+    nodes = page.context.new_cdp_session(page).send("Accessibility.getFullAXTree")["nodes"]
+    fields = [node for node in nodes if not node["ignored"] and node["role"]["value"] in roles]
+    assert fields
+    return [node["role"]["value"] for node in fields if not node.get("name", {}).get("value")]

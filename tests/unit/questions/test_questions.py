@@ -97,6 +97,13 @@ def test_its_task_file_is_one_that_the_command_line_takes(table, tmp_path):
     assert "Patient" not in spec["data"]
 
 
+def test_the_analyst_can_fix_the_time_at_which_the_groups_are_compared(table):
+    path = table(records())
+
+    assert answered(path, Said(trial="no")).plan.at is None
+    assert answered(path, Said(trial="no"), at="365.25").plan.at == 365.25
+
+
 def without_dates(rows):
     return [{name: value for name, value in row.items() if name not in ("Surgery", "Last seen")} for row in rows]
 

@@ -123,7 +123,7 @@ def test_the_web_server_itself_reads_no_table(pages, monkeypatch):
 
     assert pages.ask("POST", "/tasks/new/columns?target=died", TABLE.replace(CELL, "40"), **token).json["schema"]
     draft = owner.send("/ask", file=owner.add(TABLE.replace(CELL, "40"))).headers["Location"]
-    owner.send(draft, kind="along", target="died")
+    owner.send(draft, kind="along", target="died", patients="Ward 3")
     assert [owner.get(draft).status, owner.get(f"{draft}/plan").status] == [200, 200]
     take_part(owner)
     assert pages.taking.approvals.asked("stroke").hands == (pages.people.person(owner.session).actor,)

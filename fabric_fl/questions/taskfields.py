@@ -70,8 +70,10 @@ FIELDS: Mapping[str, TaskField] = {
         otherwise="the model predicts a column",
     ),
     "plan": TaskField(
-        "what the others are asked: `question`, `about` which column, whether it was a `trial`, `until`, `message`; "
-        "and the `curves` that follow a `cox` model automatically, such as `{time: days, by: therapy}`",
+        "what the others are asked: `question`, the "
+        "[`population`](privacy-details.md#which-analyses-are-about-the-same-patients) such as `Heart failure`, "
+        "`about` which column, whether it was a `trial`, `until`, `message`; and the `curves` that follow a `cox` "
+        "model automatically, such as `{time: days, by: therapy}`",
         otherwise="no plan",
     ),
     "purpose": TaskField("trainers must have declared data for it", otherwise="any data"),

@@ -235,7 +235,7 @@ def test_a_linked_analysis_says_everywhere_what_two_others_can_read(tmp_path, wo
         assert ANY_TWO in text
     assert ANY_TWO in "".join(who_reads(four.task))  # what `task create` prints
     assert "The values of every record in claims and age, encrypted." in page.leaves
-    assert "No other computer reads it" not in "".join(page.stays)
+    assert "None of them is sent" not in "".join(page.stays)
 
     four.run()
     compare("linked", [page], four.ledgers[ME], four.chain, tmp_path / ME / "store")

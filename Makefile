@@ -12,7 +12,7 @@ SIDE_BY_SIDE := @tests/side_by_side
 KEEP_BYTECODE := env -u PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help python demo demo-plain demo-masked check check-changed test test-fabric chaos soak bench bench-scores lint network-up network-down network-status clean tff-platform
+.PHONY: help python demo demo-plain demo-masked check check-changed test test-rest test-all test-fabric chaos soak bench bench-scores lint network-up network-down network-status clean quick-tests tff-platform
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' Makefile
@@ -37,8 +37,14 @@ check: lint ## lint, types and the tests that start no process, in three minutes
 check-changed: lint ## the same with fewer tests: those of what has changed since main (SINCE=HEAD: since the last commit)
 	@$(KEEP_BYTECODE) $(BIN)/python tests/support/changed.py $(SINCE)
 
-test: lint ## lint, types and every test; says in a line what was skipped and why
-	@$(KEEP_BYTECODE) $(BIN)/python -m pytest $(SIDE_BY_SIDE) -p file_by_file
+test: $(STAMP) ## lint, types and the quick tests, in five minutes; says in a line what was skipped and why
+	@$(MAKE) --no-print-directory --jobs=2 lint quick-tests
+
+test-rest: $(STAMP) ## the slow tests, which `make test` leaves out: TensorFlow, packages, killed processes
+	@$(KEEP_BYTECODE) $(BIN)/python -m pytest $(SIDE_BY_SIDE) -p file_by_file -p parts --part=rest
+
+test-all: test ## `make test`, and then the rest
+	@$(MAKE) --no-print-directory test-rest
 
 test-fabric: $(STAMP) ## all of it on Fabric's own programs, into docs/compatibility.json; fails without them
 	@$(KEEP_BYTECODE) $(BIN)/python tests/compatibility.py
@@ -80,6 +86,9 @@ $(STAMP): pyproject.toml chaincode/pyproject.toml device/pyproject.toml uv.lock
 	@test -x $(BIN)/uv || $(BIN)/python -m pip install --quiet uv
 	@VIRTUAL_ENV=$(abspath $(VENV)) UV_PROJECT_ENVIRONMENT=$(abspath $(VENV)) $(BIN)/uv sync --python $(BIN)/python $$(test -t 2 || echo --quiet) --frozen --all-packages --all-extras --no-extra torch --compile-bytecode
 	@touch $@
+
+quick-tests: $(STAMP)
+	@$(KEEP_BYTECODE) $(BIN)/python -m pytest $(SIDE_BY_SIDE) -p file_by_file -p parts --part=quick
 
 # TensorFlow Federated publishes wheels for one platform; everything but the demos and training with it works elsewhere too.
 tff-platform:

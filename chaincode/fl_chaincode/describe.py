@@ -18,10 +18,7 @@ from fl_chaincode.codec import SCHEMA, Record, Value, is_required
 from fl_chaincode.errors import HELP
 from fl_chaincode.kinds import KINDS
 from fl_chaincode.probe import Schema
-from fl_chaincode.state import Reader
-
-if typing.TYPE_CHECKING:
-    from fl_chaincode.functions import Query, Write
+from fl_chaincode.signatures import Query, Write
 
 _META = "https://hyperledger.github.io/fabric-chaincode-node/main/api/contract-schema.json"
 _PLAIN: Mapping[Any, Schema] = {
@@ -34,13 +31,11 @@ _PLAIN: Mapping[Any, Schema] = {
 }
 
 
-def describe(_state: Reader) -> dict[str, Any]:
-    """Return the schema of all contracts: functions, arguments, roles, records and error codes."""
-    from fl_chaincode.functions import FUNCTIONS  # which names this function, too
-
+def describe(functions: Mapping[str, Query | Write]) -> dict[str, Any]:
+    """Return the schema of these functions, with all records and error codes."""
     contracts: dict[str, dict[str, Any]] = {}
     schemas: dict[str, Schema] = {}
-    for name, entry in FUNCTIONS.items():
+    for name, entry in functions.items():
         contract, _, function = name.partition(":")
         described = contracts.setdefault(contract, {"name": contract, "transactions": []})
         described["transactions"].append({"name": function, **_function(name, entry, schemas)})
@@ -55,9 +50,7 @@ def describe(_state: Reader) -> dict[str, Any]:
     }
 
 
-def _function(name: str, entry: "Query | Write", components: dict[str, Schema]) -> dict[str, Any]:
-    from fl_chaincode.functions import Write
-
+def _function(name: str, entry: Query | Write, components: dict[str, Schema]) -> dict[str, Any]:
     least = len(entry.arguments) - (entry.optional if isinstance(entry, Write) else 0)
     parameters = [
         {"name": argument, "schema": _argument(f"{name}.{argument}", decode, components), "required": index < least}
@@ -73,7 +66,7 @@ def _function(name: str, entry: "Query | Write", components: dict[str, Schema]) 
     return {**described, "tag": ["evaluate"]}
 
 
-def _standing(entry: "Write") -> str | None:
+def _standing(entry: Write) -> str | None:
     """Return what the caller's organisation must be, by its record on the ledger."""
     return "active" if entry.active else "not suspended" if entry.owner else None
 

@@ -1,7 +1,6 @@
 """Every function that can be called, with its arguments and who may call it. What is not here does not exist."""
 
-from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Any
 
@@ -41,57 +40,20 @@ from fl_chaincode import (
     validations,
 )
 from fl_chaincode.records import KINDS
-
-Decoder = Callable[[str, str], Any]
-
-
-@dataclass(frozen=True)
-class Query:
-    """A function that only reads. Anybody whom the channel lets read may call it.
-
-    Attributes:
-        rule: called with the state and the decoded arguments; returns the answer.
-        arguments: name and decoder of each, in order.
-        caller: whether the answer depends on the caller, whom the rule then gets before the arguments.
-    """
-
-    rule: Callable[..., Any]
-    arguments: Mapping[str, Decoder]
-    caller: bool = False
-
-
-@dataclass(frozen=True)
-class Write:
-    """A function that writes.
-
-    Attributes:
-        rule: called with the state, the caller and the decoded arguments; returns the record that it has written.
-        arguments: name and decoder of each, in order.
-        role: which the caller's certificate must have in its attribute fl.roles; None where the guard is ledger data
-            alone, so that anybody may call.
-        active: whether the caller's organisation must be registered and active.
-        owner: whether it must be registered and not suspended: one that has withdrawn still disposes of what it owns.
-        optional: how many of the last arguments may be left out.
-        configured: whether the rule also gets the operator's list of organisations.
-        ahead: called with the caller and the decoded arguments; returns keys that the rule reads in any case, so that
-            the peer is asked once.
-    """
-
-    rule: Callable[..., Any]
-    arguments: Mapping[str, Decoder]
-    role: str | None = None
-    active: bool = False
-    owner: bool = False
-    optional: int = 0
-    configured: bool = False
-    ahead: Callable[..., Iterable[str]] | None = None
-
+from fl_chaincode.signatures import Decoder, Query, Write
+from fl_chaincode.state import Reader
 
 _TASK: Mapping[str, Decoder] = {"task": args.identifier}
 _ROUND: Mapping[str, Decoder] = {"task": args.identifier, "round": args.number}
 _ORDER: Mapping[str, Decoder] = {"buyer": args.msp_id, "order": args.identifier}
 _OFFER: Mapping[str, Decoder] = {"seller": args.msp_id, "offer": args.identifier}
 _ROUND_OF: Mapping[str, Decoder] = {**_ROUND, "participant": args.msp_id}
+
+
+def _describe(_state: Reader) -> dict[str, Any]:
+    """Return the schema of all contracts: functions, arguments, roles, records and error codes."""
+    return describe.describe(FUNCTIONS)
+
 
 FUNCTIONS: Mapping[str, Query | Write] = MappingProxyType(
     {
@@ -263,6 +225,6 @@ FUNCTIONS: Mapping[str, Query | Write] = MappingProxyType(
         "records:Read": Query(reading.read, {"key": args.ledger_key}),
         "records:Page": Query(reading.page, {"query": reading.page_request}),
         "records:History": Query(reading.history, {"query": reading.history_request}),
-        "fl:Describe": Query(describe.describe, {}),
+        "fl:Describe": Query(_describe, {}),
     }
 )

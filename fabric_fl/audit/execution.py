@@ -15,8 +15,9 @@ from fabric_fl.audit.derived import SnapshotState
 from fl_chaincode import dispatch
 from fl_chaincode.caller import Caller
 from fl_chaincode.errors import FLError
-from fl_chaincode.functions import FUNCTIONS, Query
+from fl_chaincode.functions import FUNCTIONS
 from fl_chaincode.records import Consortium
+from fl_chaincode.signatures import Query
 from hlf.ledger.rwset import NsRWSet, TxRWSet, is_delete
 
 _log = logging.getLogger(__name__)

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import base64
 import datetime
-import io
 import secrets
 import shlex
 from dataclasses import asdict
@@ -23,7 +21,6 @@ from fabric_fl.network.consortium import INVITATION_DAYS
 from fabric_fl.network.home import shown
 
 if TYPE_CHECKING:
-    from fabric_fl.analyses.validation import Checked
     from fabric_fl.cli.session import Session
     from fabric_fl.data import ReadingOptions
     from fabric_fl.network.invitation import Invitation, Request
@@ -144,7 +141,9 @@ def join(
     require_files(invitation)
     invited = Invitation.from_bytes(invitation.read_bytes())
     if data is not None:
-        made, notes = tried(invited, data, reading)
+        from fabric_fl.cli.joinmodel import try_model
+
+        made, notes = try_model(invited, data, reading)
         lines = [made.sentence, *notes, "Nothing has left this computer."]
         out.text("\n".join(lines), {**asdict(made), "notes": list(notes)})
         return
@@ -179,26 +178,6 @@ def _serve_page(home: Path) -> None:
     listening = settle("127.0.0.1", 0)
     click.echo(f"Open this in your browser; it is good until you end this command:\n{listening.url}join/{word}")
     serve(create_join_app(FolderJoining(Path.cwd(), home), word), listening)
-
-
-def tried(invitation: Invitation, data: Path, reading: ReadingOptions | None = None) -> tuple[Checked, tuple[str, ...]]:
-    """Return how well the invitation's model does on a table of one's own, and notes about the table.
-
-    Raises:
-        FabricFLError: There is no model, or the table does not fit it.
-    """
-    from fabric_fl.learning.checking import check_model
-    from fabric_fl.learning.savedmodel import SavedModel
-    from fabric_fl.learning.trainer import TrainingTask
-
-    if not invitation.model:
-        raise FabricFLError(
-            "there is no model in this invitation",
-            code="FL-JOIN-MODEL",
-            remedy=f"Ask {invitation.host} for one with a model: `fabric-fl invite NAME --model TASK`.",
-        )
-    saved = SavedModel.load(io.BytesIO(base64.b64decode(invitation.model)))
-    return check_model(TrainingTask.from_spec(saved.task), saved.weights, data, reading)
 
 
 def _made(target: Path, invitation: Invitation) -> Request | None:

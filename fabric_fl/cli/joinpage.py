@@ -9,7 +9,7 @@ import threading
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from fabric_fl.cli.join import tried
+from fabric_fl.cli.joinmodel import try_model
 from fabric_fl.desk.apart import apart, seconds_for
 from fabric_fl.errors import FabricFLError
 from fabric_fl.network.home import shown
@@ -80,7 +80,7 @@ class FolderJoining:
 
     def tried(self, table: Path) -> str:
         """Return how well the invitation's model does on a table."""
-        made, notes = apart(tried, self._invited(), table, seconds=seconds_for(table.stat().st_size))
+        made, notes = apart(try_model, self._invited(), table, seconds=seconds_for(table.stat().st_size))
         return " ".join([made.sentence, *notes, "Nothing has left this computer."])
 
     def ask(self, name: str, contact: str, host: str, blobs: str) -> None:

@@ -238,7 +238,8 @@ def show(task: str, every: bool, profile: Path, out: Output) -> None:
     from fabric_fl.question import Question
 
     with open_session(profile) as session:
-        task = Question(session.ledger, task).current.id
+        question = Question(session.ledger, task)
+        task, state = question.current.id, question.state
         status = session.ledger.status(task)
         groups = Weights(session.ledger, task).of(status.round)
         best = None if kind_of(status.task.model.kind).answers else best_model(session.ledger.scores(task))
@@ -271,6 +272,8 @@ def show(task: str, every: bool, profile: Path, out: Output) -> None:
     if every or out.is_json:
         out.table(("FIELD", "VALUE"), rows, value)
         return
+    if question.task is None:
+        click.echo(f"{question.name} is {state}. It has only its initial counts:")
     if left:
         stuck = (all_of(left) + (" does" if len(left) == 1 else " do") + " not take part.", *stuck)
     for line in _told_of(status, best, noise, (*("It " + str(wait) + "." for wait in pending), *stuck), revoked):

@@ -24,7 +24,7 @@ from fabric_fl.aggregation import (
 from fabric_fl.data import Terms
 from fabric_fl.learning.arrays import Array
 from fabric_fl.learning.errors import ModelError
-from fabric_fl.learning.keras.trainer import build_keras_3_model, has_keras_3
+from fabric_fl.learning.keras.model import build_keras_3_model, has_keras_3
 from fabric_fl.learning.keras.versions import opened_by_both
 from fabric_fl.learning.kinds import part_of
 from fabric_fl.learning.named_inputs import with_named_inputs

@@ -121,7 +121,7 @@ def predict_arrays(task: TrainingTask, model: ModelBlob, features: Any, **option
 
 def keras_arrays(task: TrainingTask, model: ModelBlob, x: Array) -> Array:
     """Return a Keras model's outputs for features `[n, …]`. In a stateful model each example starts afresh."""
-    from fabric_fl.learning.keras.trainer import build_keras_3_model, has_keras_3
+    from fabric_fl.learning.keras.model import build_keras_3_model, has_keras_3
     from fabric_fl.learning.tff.model import build_keras_model
     from fabric_fl.learning.tff.stateful import without_state
 

@@ -14,8 +14,9 @@ from fl_chaincode import FLError, args, probe, reference
 from fl_chaincode.args import Fields
 from fl_chaincode.canonical import H
 from fl_chaincode.errors import HELP
-from fl_chaincode.functions import FUNCTIONS, Write
+from fl_chaincode.functions import FUNCTIONS
 from fl_chaincode.kinds import KINDS
+from fl_chaincode.signatures import Write
 
 
 @pytest.fixture(scope="module")

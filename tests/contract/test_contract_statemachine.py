@@ -19,9 +19,10 @@ from soaking import SOAKING, times
 from walk_calls import Block
 from walk_machine import explore
 
-from fl_chaincode.functions import FUNCTIONS, Write
+from fl_chaincode.functions import FUNCTIONS
 from fl_chaincode.memory import MemoryLedger
 from fl_chaincode.records import MOTIONS
+from fl_chaincode.signatures import Write
 
 ORG1, ORG2 = ORGANISATIONS[:2]
 CALLED = [name for name, entry in FUNCTIONS.items() if isinstance(entry, Write)]

@@ -20,7 +20,8 @@ from fabric_fl.explain.departed import SILENT, TELLING, departed, on_days
 from fabric_fl.ledger.mirror import mirrored_ledger
 from fabric_fl.questions.declaring import plain_digest
 from fl_chaincode.caller import Caller
-from fl_chaincode.functions import FUNCTIONS, Write
+from fl_chaincode.functions import FUNCTIONS
+from fl_chaincode.signatures import Write
 from hlf.devnet.identity import Organization
 
 

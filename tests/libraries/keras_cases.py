@@ -22,7 +22,7 @@ from fabric_fl.learning import (
 )
 from fabric_fl.learning.export import save_keras
 from fabric_fl.learning.keras.answers import require_same_answers
-from fabric_fl.learning.keras.trainer import build_keras_3_model
+from fabric_fl.learning.keras.model import build_keras_3_model
 from fl_chaincode.records import PrivacySpec
 
 LOSS = "sparse_categorical_crossentropy_from_logits"

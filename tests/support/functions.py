@@ -13,8 +13,9 @@ from typing import Any
 from specifications import ORGANISATIONS, TASK, specification
 
 from fl_chaincode.canonical import H
-from fl_chaincode.functions import FUNCTIONS, Write
+from fl_chaincode.functions import FUNCTIONS
 from fl_chaincode.records import Model, Update
+from fl_chaincode.signatures import Write
 
 OK = "accepted"
 ORG1, ORG2, _, ORG4, _ = ORGANISATIONS

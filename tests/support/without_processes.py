@@ -1,6 +1,6 @@
 """A pytest plugin for `make check`: a test is left out at the moment in which it would start a process.
 
-So nobody marks such tests, and none is forgotten. `make test` runs them all.
+So nobody marks such tests, and none is forgotten. `make test-all` runs them all.
 """
 
 from __future__ import annotations

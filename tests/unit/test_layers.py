@@ -10,6 +10,7 @@ import subprocess
 import sys
 from collections.abc import Iterable, Iterator
 from functools import cache
+from graphlib import TopologicalSorter
 from pathlib import Path
 
 import pytest
@@ -74,6 +75,37 @@ def test_a_part_imports_nothing_of_what_stands_above_it(part: str) -> None:
 @pytest.mark.parametrize("part", WITHOUT_FABRIC)
 def test_what_needs_no_ledgers_protocol_takes_files_alone_from_the_kit(part: str) -> None:
     assert parts((name for source, name in imports() if source == part), "hlf") <= {"machine"}
+
+
+KNOWN_CIRCLES = [
+    # For type checkers only: an error carries the transaction or commit to try again, as in Fabric's own clients.
+    {f"hlf.gateway.{name}" for name in ("client", "commit", "errors", "rpc_status", "signable", "transaction")},
+    {"fabric_fl.analyses.groups", "fabric_fl.analyses.table1"},
+    {"fabric_fl.analyses.describe", "fabric_fl.analyses.described"},
+    {"fabric_fl.analyses.first.coefficients", "fabric_fl.analyses.first.regression"},
+    {"fabric_fl.analyses.scorecard", "fabric_fl.analyses.trees"},
+]
+
+
+@pytest.mark.text
+def test_no_modules_import_each_other_in_a_circle() -> None:
+    """Imports inside functions and for type checkers count, too."""
+    packages = [ROOT / name for name in ("fabric_fl", "hlf", "chaincode/fl_chaincode", "device/fl_device")]
+    files = {
+        ".".join(path.relative_to(package.parent).with_suffix("").parts).removesuffix(".__init__"): path
+        for package in packages
+        for path in package.rglob("*.py")
+    }
+    graph = {
+        module: {name if name in files else name.rpartition(".")[0] for name in imported_names(path)} - {module}
+        for module, path in files.items()
+    }
+    for circle in KNOWN_CIRCLES:
+        for module in circle:
+            graph[module] -= circle
+
+    TopologicalSorter(graph).prepare()  # raises an error that lists the modules of a circle
+    assert "fabric_fl.jobs.loop" in graph["fabric_fl.jobs.sequence"]
 
 
 @pytest.mark.text

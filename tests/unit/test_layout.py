@@ -9,6 +9,7 @@ import sys
 import tomllib
 from pathlib import Path
 
+import parts
 import pytest
 from locked_extras import EXTRAS, listed, shipped
 
@@ -53,7 +54,10 @@ def test_all_distributions_have_one_version_and_the_sdk_needs_what_its_parts_nee
 
 
 def test_make_help_lists_every_target():
-    targets = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)) - {"tff-platform"}
+    targets = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)) - {
+        "quick-tests",
+        "tff-platform",
+    }
 
     shown = subprocess.run(["make"], cwd=ROOT, env=BY_HAND, capture_output=True, text=True, check=True).stdout
 
@@ -67,9 +71,14 @@ def test_continuous_integration_runs_what_a_developer_runs():
 
     assert [line.strip() for line in commands if line.strip().startswith("make ")] == [
         "make test",
+        "make test-rest",
         "make check PYTHON=python3.13 VENV=.venv313",
     ]
     assert "set -eu" in commands
+
+
+def test_the_quick_tests_name_only_files_that_exist():
+    assert [name for name in (*parts.NETWORKS, *parts.SLOW) if not (ROOT / "tests" / name).is_file()] == []
 
 
 def test_a_python_that_is_not_there_is_asked_for_in_one_sentence():

@@ -5,26 +5,22 @@ Batches, order and optimizers are those of `TFFTrainer`, so that both take part 
 
 from __future__ import annotations
 
-import importlib.util
 import threading
-from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
-from functools import cache, partial
-from importlib.metadata import PackageNotFoundError, version
+from functools import partial
 from typing import Any
 
 import numpy as np
 
 from fabric_fl.aggregation import Layout, ModelBlob, Tensors
 from fabric_fl.data import ReadingOptions
-from fabric_fl.learning.architecture import LAYERS, check_architecture
 from fabric_fl.learning.arrays import Array
-from fabric_fl.learning.errors import DataError, LearningUnavailableError, ModelError, TrainingError
+from fabric_fl.learning.errors import DataError, ModelError, TrainingError
 from fabric_fl.learning.holding import Holding
 from fabric_fl.learning.keras.answers import require_same_answers
+from fabric_fl.learning.keras.model import build_keras_3_model, keras_3, require_keras_3
 from fabric_fl.learning.keras.private import PrivateSteps, require_noise
-from fabric_fl.learning.keras.versions import HANDS_MASKS_ON, HARD_SIGMOID, as_keras_3
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.optimizers import settings_of
 from fabric_fl.learning.tff.data import Clients, client_seed
@@ -34,7 +30,6 @@ from fabric_fl.learning.tff.stateful import without_state
 from fabric_fl.learning.tff.trainer import weighted_mean
 from fabric_fl.learning.trainer import TrainingTask, TrainResult, require_kind
 from fl_device.network import batches_of
-from hlf.machine.installing import package_command
 
 OPTIMIZERS: Mapping[str, tuple[str, Mapping[str, float]]] = {
     "sgd": ("SGD", {}),
@@ -45,51 +40,6 @@ OPTIMIZERS: Mapping[str, tuple[str, Mapping[str, float]]] = {
     "rmsprop": ("RMSprop", {"rho": 0.9}),
 }
 _EVALUATED = 1024
-_building = threading.Lock()
-
-
-def has_keras_3() -> bool:
-    """Whether Keras 3 is installed, without loading it."""
-    return int(_installed().partition(".")[0] or 0) >= 3 and importlib.util.find_spec("keras") is not None
-
-
-def require_keras_3() -> None:
-    """Refuse an environment without Keras 3, without loading it.
-
-    Raises:
-        LearningUnavailableError: In one sentence, with the command that installs it.
-    """
-    if not has_keras_3():
-        instead = _installed()
-        raise LearningUnavailableError(
-            "Keras 3 is not installed here" + (f", but Keras {instead}." if instead else "."),
-            remedy=f"Install it, with a backend: {package_command('keras>=3.9', 'jax')}; then set KERAS_BACKEND=jax.",
-        )
-
-
-def _installed() -> str:
-    try:
-        return version("keras")
-    except PackageNotFoundError:
-        return ""
-
-
-@cache
-def keras_3() -> Any:
-    """Import Keras 3 with its backend.
-
-    Raises:
-        LearningUnavailableError: It is not installed, or its backend is not.
-    """
-    require_keras_3()
-    try:
-        import keras
-    except ImportError as error:  # its backend, which KERAS_BACKEND names
-        raise LearningUnavailableError(
-            f"Keras 3 has no backend here: {error}",
-            remedy=f"Install one, and name it in KERAS_BACKEND: {package_command('jax')}; KERAS_BACKEND=jax.",
-        ) from error
-    return keras
 
 
 class KerasTrainer(Holding):
@@ -254,37 +204,6 @@ class KerasTrainer(Holding):
         return np.concatenate(x), np.concatenate(y)
 
 
-def build_keras_3_model(architecture: str, weights: ModelBlob | None = None) -> Any:
-    """Build a model of Keras 3 from a task's data; nothing that the data says is imported or run.
-
-    Args:
-        architecture: The task's.
-        weights: What the model starts with; by its own initialisers where they are not given.
-
-    Raises:
-        ModelError: The architecture is refused, or the weights do not belong to it.
-    """
-    check_architecture(architecture)
-    text, expected = as_keras_3(architecture), None if weights is None else list(weights.tensors.shapes)
-    try:
-        with _building, nullcontext() if expected is None else _only(expected):
-            own = {HARD_SIGMOID["config"]: hard_sigmoid_2}
-            model = keras_3().models.model_from_json(text, custom_objects=own)
-    except ModelError:
-        raise
-    except Exception as error:  # Keras raises whatever its layers do
-        raise ModelError(f"Keras 3 cannot build the architecture: {error}", code="FL-MODEL-SHAPE") from error
-    if expected is not None and [tuple(variable.shape) for variable in model.weights] != expected:
-        raise ModelError("the architecture has weights of other shapes than the tensors", code="FL-MODEL-SHAPE")
-    for layer in _layers(model):
-        kind = type(layer).__name__
-        if kind in LAYERS - {"Embedding"}:  # which makes masks
-            layer.supports_masking = kind in HANDS_MASKS_ON
-    if weights is not None:
-        model.set_weights(weights.tensors.arrays())
-    return model
-
-
 @contextmanager
 def _against_drift(network: Any, task: TrainingTask, model: ModelBlob) -> Iterator[None]:
     """Add FedProx's or SCAFFOLD's term to each weight's regularizer until the block ends, which all backends honour."""
@@ -303,43 +222,6 @@ def _against_drift(network: Any, task: TrainingTask, model: ModelBlob) -> Iterat
     finally:
         for variable, own in zip(network.weights, before, strict=True):
             variable.regularizer = own
-
-
-def hard_sigmoid_2(x: Any) -> Any:
-    """Return the `hard_sigmoid` of Keras 2.14."""
-    return keras_3().ops.clip(x * 0.2 + 0.5, 0, 1)
-
-
-def _layers(model: Any) -> Iterator[Any]:
-    """Yield the layers of a model and of the models inside it."""
-    for layer in model.layers:
-        yield layer
-        if hasattr(layer, "layers"):
-            yield from _layers(layer)
-
-
-@contextmanager
-def _only(shapes: Iterable[tuple[int, ...]]) -> Iterator[None]:
-    """Let this thread make weights of these shapes alone, so that it takes no more memory than a few times theirs.
-
-    Keras 3 makes some weights of wrapped layers again.
-    """
-    layer, left, mine = keras_3().layers.Layer, Counter([*shapes] * 3), threading.get_ident()
-    make = layer.add_weight
-
-    def guarded(self: Any, shape: Any = None, *others: Any, **options: Any) -> Any:
-        if threading.get_ident() == mine and shape:
-            known = tuple(shape)
-            if not left[known]:
-                raise ModelError(f"no weight has the shape {list(known)}", code="FL-MODEL-SHAPE")
-            left[known] -= 1
-        return make(self, shape, *others, **options)
-
-    layer.add_weight = guarded
-    try:
-        yield
-    finally:
-        layer.add_weight = make
 
 
 def _loss(name: str) -> Any:

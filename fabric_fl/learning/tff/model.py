@@ -14,6 +14,7 @@ from fabric_fl.aggregation import BlobError, ModelBlob, Tensors
 from fabric_fl.learning.architecture import check_architecture
 from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.keras.answers import answers_in, distance_between, with_answers
+from fabric_fl.learning.keras.model import build_keras_3_model
 from fabric_fl.learning.keras.versions import as_keras_2, is_of_keras_3
 from fabric_fl.learning.metrics import warn_of_logits
 from fabric_fl.learning.model import ModelDescription
@@ -129,8 +130,6 @@ def _rebuilt(architecture: str, model: Any) -> Any:
     try:
         if not is_of_keras_3(json.loads(model.to_json())):
             return _from_json(architecture)
-        from fabric_fl.learning.keras.trainer import build_keras_3_model  # which imports this module
-
         return build_keras_3_model(architecture)
     except ModelError as error:
         logger.warning("a task can have this model, but not every trainer can build it: %s", error.message)

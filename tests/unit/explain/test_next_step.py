@@ -55,10 +55,17 @@ def test_a_task_of_tables_is_joined_with_a_table_and_everybody_learns_who_is_mis
 
 
 def test_who_has_counted_for_a_task_has_time_to_join_it(clients):
-    for task in ("heart-data", "heart"):
-        create(clients, id=task)
-    assert [step.task for step in next_steps(clients["Org1MSP"], "Org1MSP", quiet_s=lambda _: 29)] == ["heart-data"] * 2
-    assert "heart" in [step.task for step in next_steps(clients["Org1MSP"], "Org1MSP", quiet_s=lambda _: 31)]
+    create(clients, id="heart-data", model__kind="counts")
+    create(clients, id="heart")
+    for client in clients.values():
+        client.join_task("heart-data")
+
+    def joining(quiet_s):
+        steps = next_steps(clients["Org1MSP"], "Org1MSP", quiet_s=lambda _: quiet_s)
+        return [step.why for step in steps if "to join" in step.why]
+
+    assert joining(29) == []
+    assert joining(31) == ["heart waits for Org1MSP to join.", "heart waits for Org2MSP and Org3MSP to join."]
 
 
 def test_a_participant_that_runs_needs_nobody(clients):

@@ -1,0 +1,37 @@
+"""A pytest plugin that divides the files of tests in two: `--part=quick` for `make test`, and `--part=rest`.
+
+Each file is in exactly one part.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+TESTS = Path(__file__).parents[1]
+NETWORKS = (
+    "integration/test_buttons_browser.py",
+    "integration/test_masked_network.py",
+    "integration/test_network_tables.py",
+    "integration/test_sdk_tff.py",
+    "released/test_released_files.py",
+)
+"""Files that start real networks and are among the quick tests all the same."""
+SLOW: tuple[str, ...] = ()
+"""Files outside of `integration` and `conformance` that take long, mostly because they start processes."""
+
+
+def is_quick(path: Path) -> bool:
+    name = path.relative_to(TESTS).as_posix()
+    return name in NETWORKS or not (name in SLOW or name.startswith(("integration/", "conformance/")))
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--part", choices=("quick", "rest"), required=True, help="which files of tests to run")
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    if collection_path.match("test_*.py") and is_quick(collection_path) != (config.option.part == "quick"):
+        return True
+    return None

@@ -9,12 +9,10 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from fabric_fl.commandline import command_line
-from fabric_fl.countingtask import KIND as COUNTS
-from fabric_fl.countingtask import in_threes, main_task
 from fabric_fl.learning.kinds import kind_of
 from fabric_fl.ledger.names import called, organisations
 from fabric_fl.ledger.status import Action
-from fabric_fl.worthtask import KIND as WORTH
+from fabric_fl.question import BENEFIT, COUNTS, has_rounded_counts, question_name
 from fl_chaincode.records import ADMIT, CANCEL, ON_THE_CHANNEL, Declaration
 
 _PROCESS = {
@@ -190,7 +188,7 @@ def run_command(task: Mapping[str, Any], me: str | None = None) -> str:
     Who counts for a task takes part in the task itself: its participant counts first, then trains.
     """
     kind = task["model"]["kind"]
-    name = main_task(task["id"], kind, task.get("data"))
+    name = question_name(task["id"], kind, task.get("data"))
     brings = brought(task, me)
     if brings == PROGRAM:
         return PROGRAM
@@ -217,7 +215,7 @@ def brought(task: Mapping[str, Any], me: str | None = None) -> str:
 def holds_out(task: Mapping[str, Any]) -> bool:
     """Return whether records of a table are kept for scoring: a study learns from all, also where it is counted for."""
     kind = task["model"]["kind"]
-    return not in_threes(task["id"]) if kind == COUNTS else kind_of(kind).holds_out or kind == WORTH
+    return not has_rounded_counts(task["id"]) if kind == COUNTS else kind_of(kind).holds_out or kind == BENEFIT
 
 
 def learns_from_logs(task: Mapping[str, Any]) -> bool:

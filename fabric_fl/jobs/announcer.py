@@ -5,12 +5,12 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterable
 
-from fabric_fl.countingtask import name_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.names import called, joined, named
 from fabric_fl.ledger.refusals import Refusal, last_refusals
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.waiting import NewPatients, Standstill, Stopped, Wait, stopped, waits
+from fabric_fl.question import name_of
 
 Listener = Callable[[str], None]
 """Is given a sentence such as "heart waits for Hospital 2 (Org2MSP) to join"."""

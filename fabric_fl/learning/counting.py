@@ -15,7 +15,6 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, Tensors
-from fabric_fl.countingtask import KIND, counted_task, counting_id
 from fabric_fl.data import Schema, TableError, Terms
 from fabric_fl.data.counts import Counts, count, count_in_threes, join, split, width
 from fabric_fl.data.threes import chance_of
@@ -27,28 +26,29 @@ from fabric_fl.learning.ownkey import own_key
 from fabric_fl.learning.populations import patients_of
 from fabric_fl.learning.tables import OwnTable, learns_from_logs
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, offered
+from fabric_fl.question import COUNTS, counts_id
 from hlf.machine.wholefile import write_whole
 
 __all__ = [
-    "KIND",
+    "COUNTS",
     "CountingTrainer",
     "CountsTrainer",
     "counted_task",
-    "counting_id",
     "counting_spec",
+    "counts_id",
     "describe_counts",
     "totals_model",
     "totals_of",
 ]
 
-_F = KINDS[KIND].task["quantisation"]["f"]
+_F = KINDS[COUNTS].task["quantisation"]["f"]
 
 
 def describe_counts(schema: Schema, version: int = 1) -> ModelDescription:
-    """Describe the model of a counting task: zeros. The version is that of `counting_id`."""
+    """Describe the model of a counting task: zeros. The version is that of `counts_id`."""
     length = sum(width(column) for column in schema.columns)
     architecture = {"length": length} | ({"v": version} if version > 1 else {})
-    return ModelDescription(KIND, json.dumps(architecture), "none", totals_model([0] * length, 1))
+    return ModelDescription(COUNTS, json.dumps(architecture), "none", totals_model([0] * length, 1))
 
 
 def counting_spec(
@@ -64,8 +64,8 @@ def counting_spec(
     """
     shared = ("schema", "trainers", "validators", "q", "patience_s", "horizon_rounds", "purpose", "start")
     return {name: spec[name] for name in shared if name in spec} | {
-        **KINDS[KIND].fixed(len(spec["trainers"])),
-        "id": counting_id(spec["id"], version),
+        **KINDS[COUNTS].fixed(len(spec["trainers"])),
+        "id": counts_id(spec["id"], version),
         "model": dict(model),
         "data": Terms(schema).to_text(),
         **({"masking": {"groups": 1}} if spec.get("masking") else {}),

@@ -15,12 +15,12 @@ from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.studies import STUDIES, analysis_class, new_study, read_study
 from fabric_fl.analyses.study import Model, Study
 from fabric_fl.analyses.trees import Trees
-from fabric_fl.countingtask import in_threes
 from fabric_fl.data import Table, Terms
 from fabric_fl.learning.arrays import Array
 from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.model import ModelDescription, ModelRequest
 from fabric_fl.learning.trainer import TrainingTask
+from fabric_fl.question import has_rounded_counts
 from fl_chaincode.records import Task
 
 
@@ -66,7 +66,7 @@ def describe_again(task: Task, organisations: int) -> ModelDescription:
     if isinstance(study, Trees):  # those of earlier versions look like new ones with `strict: false`
         noted, made = study.strict, f"the trees of {task.id} are not strict, as in earlier versions"
     else:
-        noted, made = "v" in options or in_threes(terms.counted), f"{task.id} was made by an earlier version"
+        noted, made = "v" in options or has_rounded_counts(terms.counted), f"{task.id} was made by an earlier version"
     if not noted:
         raise StudyError(
             f"{made}, which kept no notes of whom a study has read: nobody can tell who is new",

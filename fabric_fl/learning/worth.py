@@ -31,7 +31,7 @@ from fabric_fl.learning.ownkey import secret_bytes
 from fabric_fl.learning.populations import Patients
 from fabric_fl.learning.studies import committed_numbers
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult
-from fabric_fl.worthtask import KIND, worth_id
+from fabric_fl.question import BENEFIT, benefit_id
 from fl_chaincode.records import Task
 from hlf.machine.wholefile import PRIVATE, write_whole
 
@@ -78,12 +78,12 @@ def worth_spec(task: Task, number: int) -> dict[str, Any]:
         number: Which of its models.
     """
     architecture = json.dumps({"model": number, "organisations": len(task.trainers)}, separators=(",", ":"))
-    described, _ = ModelDescription(KIND, architecture, "none", _nothing_yet()).encoded()
+    described, _ = ModelDescription(BENEFIT, architecture, "none", _nothing_yet()).encoded()
     record = task.to_json()
     return {name: record[name] for name in SHARED if record.get(name) is not None} | {
-        **KINDS[KIND].fixed(len(task.trainers)),
+        **KINDS[BENEFIT].fixed(len(task.trainers)),
         "schema": 1,
-        "id": worth_id(task.id),
+        "id": benefit_id(task.id),
         "model": described,
         "data": task.data,
     }

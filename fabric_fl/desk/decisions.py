@@ -44,7 +44,7 @@ _KEYED = (
 )
 _OLD = (
     "An earlier version has declared this file, and the declaration stays valid. Its digest is the file's SHA-256: "
-    "whoever knows all but one record can try out what that one says."
+    "anyone who knows all records but one can guess that one."
 )
 _NO_MAJORITY = "FL-MARKET-VOTES"
 

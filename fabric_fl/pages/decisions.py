@@ -77,7 +77,7 @@ class Given:
         text = self.text(name)
         if not (text.isascii() and text.isdigit() and len(text) < 16):
             message = f"{text} is not a whole number, which {name.replace('_', ' ')} needs"
-            raise FabricFLError(message, code="FL-PAGE-FIELD", remedy="Go back, and write it with digits alone.")
+            raise FabricFLError(message, code="FL-PAGE-FIELD", remedy="Go back, and write it with digits only.")
         return int(text)
 
     def several(self, name: str) -> tuple[str, ...]:
@@ -124,7 +124,7 @@ def members_of(organisation: Organisation, *, signs: bool = True) -> Members:
         raise FabricFLError(
             "the network was not started from here, so this page cannot change who belongs to it",
             code="FL-PAGE-MEMBERS",
-            remedy="Whoever runs your organisation's peer does it, or name the network's directory with --home.",
+            remedy="Ask the operator of your organisation's peer to do it, or pass the network's folder with --home.",
         )
     return organisation.members
 
@@ -161,7 +161,7 @@ def _dismiss(members: Members, who: str) -> Done[Motion]:
 
 def _rest(motion: Motion, needed: int) -> str:
     if motion.carried:
-        return "That was enough: the rest happens by itself."
+        return "That was enough: the rest happens automatically."
     return f"{len(motion.votes)} of {needed} have agreed."
 
 

@@ -45,7 +45,8 @@ def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: Ta
         raise FabricFLError(
             f"{name} has counted other columns than {draft.spec['id']} now has",
             code="FL-DATA-COUNTED",
-            remedy="Give the task another id in its file: its data is then counted anew. Or take back the schema.",
+            remedy="Give the task another id in its file: the records are then counted again. Or restore the earlier "
+            "schema.",
         )
     newest = ledger.latest_model(name)
     require_not_ended(ledger, task)

@@ -60,8 +60,8 @@ class TaskFileError(FabricFLError):
 
     code = "FL-TASK-FILE"
     remedy = (
-        "Correct the file or its name. docs/tasks.md describes every field, and `fabric-fl task draft` writes a task "
-        "file."
+        "Correct the file or its name. docs/tasks.md describes every field, and examples/task.yaml is a complete "
+        "example."
     )
 
 

@@ -76,7 +76,7 @@ def test_a_member_invites_compares_the_words_and_agrees(pages, scenario):
     assert f'href="/members/asks/{request.motion}"' not in pages.get("/members", **cookie).text  # we have agreed
     assert "Agree that it leaves" in pages.get(f"/participants/{ORG2}", **cookie).text
     gone = send("/decide/dismiss", who="Org3MSP", back="/members")
-    assert "That was enough: the rest happens by itself." in pages.get(gone.headers["Location"], **cookie).text
+    assert "That was enough: the rest happens automatically." in pages.get(gone.headers["Location"], **cookie).text
     assert scenario.read("consortium:Read")["organisations"] == [ORG1, ORG2]
 
 

@@ -24,7 +24,7 @@ def study(tmp_path, worker):
     return made
 
 
-def test_curves_follow_the_answer_and_are_those_of_all_records_together(study):
+def test_curves_follow_the_answer_and_are_near_those_of_all_records_together(study):
     study.create()
     study.run()
     ledger = study.consortium.ledgers["Org1MSP"]
@@ -41,4 +41,4 @@ def test_curves_follow_the_answer_and_are_those_of_all_records_together(study):
         expected = lifelines.KaplanMeierFitter().fit(people["week"], people["arrest"])
         group = f"fin: {('no', 'yes')[given]}"
         told = {record["time"]: record["survival"] for record in report.records if record["group"] == group}
-        assert told[52] == pytest.approx(float(expected.predict(52)), rel=1e-9)
+        assert told[52] == pytest.approx(float(expected.predict(52)), abs=9 / 432)  # Three organisations round.

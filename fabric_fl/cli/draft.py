@@ -106,7 +106,7 @@ def draft(
     written = {name: file.parent / name for name in ("schema.yaml", "task.yaml")}
     _require_new(*written.values())
     if ask is not None:
-        _draft_question(file, ask, target or "", about, options, trainers, profile, out, trial=trial)
+        _draft_question(file, ask, target or "", about, options, trainers, profile, out, trial=trial, named=population)
         return
     if about or trial:
         raise click.UsageError("--about and --trial belong to --ask soon and --ask often.")
@@ -133,6 +133,7 @@ def _draft_question(
     out: Output,
     *,
     trial: bool,
+    named: str | None,
 ) -> None:
     """Write the files of a question, which are those that the pages write, and say what it could show."""
     from fabric_fl.questions.questions import task_file, understand
@@ -147,7 +148,8 @@ def _draft_question(
             code="FL-DATA-QUESTION",
             remedy="Answer that, and run the command again.",
         )
-    text = task_file(asked, trainers or _asked_trainers(profile), lambda _: False)
+    population = chosen_population(named, file, asked.schema, asked.reading, profile, is_question=True)
+    text = task_file(asked, trainers or _asked_trainers(profile), lambda _: False, population=population)
     written = {"schema.yaml": asked.schema, "task.yaml": text}
     for name, content in written.items():
         with file.with_name(name).open("x", encoding="utf-8") as new:

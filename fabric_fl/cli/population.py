@@ -48,7 +48,7 @@ def chosen_population(
         return population
     if proposed is not None:
         _say(f"The plan names “{proposed.name}”. If these are other patients, draft again with --population NAME.")
-    elif known or is_question:
+    elif known or (is_question and profile is not None):
         names = f" Earlier questions were about: {'; '.join(each.name for each in known)}." if known else ""
         _say(f"The plan names no patients, so it is compared with all similar analyses. Use --population NAME.{names}")
     return proposed

@@ -2,12 +2,14 @@
 
 import numpy as np
 import pytest
+import yaml
 from hospitals import Hospitals, at_each
 from living import HOSPITALS
 from organisations import ORGANISATIONS
 
 from fabric_fl.learning.notes import Notes
 from fabric_fl.learning.populations import SamePatientsError
+from fabric_fl.ledger.populations import populations_on
 from fabric_fl.ledger.shown import ShownError
 from fabric_fl.question import Question
 from fl_chaincode.records import Masking
@@ -103,3 +105,23 @@ def test_an_analysis_is_repeated_after_one_about_other_columns(hospitals):
     hospitals.again("hearts", "hearts-2")
 
     assert hospitals.result("hearts-2").flow.analysed == 135
+
+
+def test_a_draft_names_the_population_that_is_given_or_proposed(call, hospitals, tmp_path, monkeypatch):
+    tables = at_each(60, 1, *HEARTS)
+    hospitals.ask("first", "Heart failure", tables)
+    (tmp_path / "private-Org1MSP").rename(tmp_path / "org1" / "private")
+    monkeypatch.setattr("fabric_fl.ledger.populations.populations_on", lambda _: populations_on(hospitals.ledger))
+
+    def drafted(folder, table, *options):
+        (tmp_path / folder).mkdir()
+        table.to_csv(tmp_path / folder / "t.csv", index=False)
+        said = call("task", "draft", tmp_path / folder / "t.csv", "--target", "stay", "--trainer", "A", *options)
+        assert said.exit_code == 0, said.output
+        return yaml.safe_load((tmp_path / folder / "task.yaml").read_text()).get("plan", {}).get("population")
+
+    hearts, others = {"id": "heart-failure", "name": "Heart failure"}, at_each(60, 2, *HEARTS)["Org1MSP"]
+    assert drafted("same", tables["Org1MSP"][2:], "--ask", "along") == hearts
+    assert drafted("unanswered", others, "--ask", "along") is None
+    assert drafted("named", others, "--population", "heart FAILURE") == hearts
+    assert drafted("new", others, "--ask", "along", "--population", "Stroke") == {"id": "stroke", "name": "Stroke"}

@@ -136,12 +136,17 @@ def name_of(task: Task) -> str:
 def question_name(task: str, kind: str, data: str | None = None) -> str:
     """Return the name of the question to which a task belongs, from the task's ID, kind of model and `data`."""
     if kind == COUNTS:
-        return task.removesuffix(next((ending for ending in _COUNTS_ENDINGS.values() if task.endswith(ending)), ""))
+        return counted_task(task)
     if kind == BENEFIT:
         return task.removesuffix(_BENEFIT_ENDING)
     if kind == CURVES and task.endswith(_CURVES_ENDING) and _plans_curves(data):
         return task.removesuffix(_CURVES_ENDING)
     return task
+
+
+def counted_task(counting: str) -> str:
+    """Return the name of the question whose initial counts have this ID."""
+    return counting.removesuffix(next((ending for ending in _COUNTS_ENDINGS.values() if counting.endswith(ending)), ""))
 
 
 def follows_result(task: Task) -> bool:

@@ -159,7 +159,7 @@ def run(
     from fabric_fl.learning import LogTrainer, NoData
     from fabric_fl.learning.kinds import CROSSED, kind_of
     from fabric_fl.participant import Participant
-    from fabric_fl.question import COUNTS, question_name
+    from fabric_fl.question import COUNTS, counted_task
     from hlf.profile import ConnectionProfile
 
     if sum(source is not None for source in (data, log, devices)) > 1:
@@ -232,7 +232,7 @@ def run(
         text = "".join(f", {name} {value:.4f}" for name, value in sorted(metrics.items()))
         value = {"task": task, "model": model.number, "digest": model.digest, "metrics": metrics}
         if kind == COUNTS:
-            follows = question_name(task, COUNTS)
+            follows = counted_task(task)
             out.text(f"{task} has ended: the data is counted. To train, run this command for {follows}.", value)
             return
         said = _worth(me, task, lines)  # without a holdout, too: the others wait for all

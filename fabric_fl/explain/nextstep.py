@@ -35,7 +35,7 @@ from fabric_fl.ledger.names import all_of, called, organisations
 from fabric_fl.ledger.refusals import last_refusals
 from fabric_fl.ledger.status import Action, TaskStatus
 from fabric_fl.ledger.waiting import Standstill, declined, stopped, waits, who_left
-from fabric_fl.question import COUNTS, Question, name_of, question_name
+from fabric_fl.question import COUNTS, Question, counted_task, name_of
 from fl_chaincode.groups import LEAST
 from fl_chaincode.records import (
     ABORTED,
@@ -308,7 +308,7 @@ def _stalled(ledger: FLLedger, status: TaskStatus) -> Iterator[Step]:
 def _counted(ledger: FLLedger, heads: Mapping[str, Head]) -> Iterator[Step]:
     """Yield the tasks for which everybody's data was counted, and which nobody has created since."""
     for counting, head in heads.items():
-        name = question_name(counting, COUNTS)
+        name = counted_task(counting)
         if name == counting or name in heads or not head.j:
             continue
         task = ledger.task(counting)

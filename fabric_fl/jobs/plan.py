@@ -13,7 +13,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.studies import requested_study
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.names import date_in_words, organisations
-from fabric_fl.question import BENEFIT, COUNTS, CURVES, follows_result, name_of, question_name
+from fabric_fl.question import BENEFIT, COUNTS, CURVES, counted_task, follows_result, name_of
 from fl_chaincode.records import Task
 
 
@@ -67,7 +67,7 @@ def _require_unchanged(task: Task, changes: Iterator[str]) -> None:
 def _counted_for(ledger: FLLedger, terms: Terms, task: Task) -> Task | None:
     """Return the task in which data was counted for this one: everybody agreed to the plan there."""
     counted = terms.counted or ""
-    return ledger.find_task(counted) if counted and question_name(counted, COUNTS) == name_of(task) else None
+    return ledger.find_task(counted) if counted and counted_task(counted) == name_of(task) else None
 
 
 def _changes(terms: Terms, before: Plan | None, task: Task, agreed: Task | None) -> Iterator[str]:

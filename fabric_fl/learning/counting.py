@@ -26,21 +26,22 @@ from fabric_fl.learning.ownkey import own_key
 from fabric_fl.learning.populations import patients_of
 from fabric_fl.learning.tables import OwnTable, learns_from_logs
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, offered
-from fabric_fl.question import COUNTS, counts_id
+from fabric_fl.question import COUNTS, counted_task, counts_id
 from hlf.machine.wholefile import write_whole
 
 __all__ = [
-    "COUNTS",
+    "KIND",
     "CountingTrainer",
     "CountsTrainer",
     "counted_task",
+    "counting_id",
     "counting_spec",
-    "counts_id",
     "describe_counts",
     "totals_model",
     "totals_of",
 ]
 
+KIND, counting_id = COUNTS, counts_id  # the names that released programs import
 _F = KINDS[COUNTS].task["quantisation"]["f"]
 
 

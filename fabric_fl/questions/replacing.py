@@ -13,7 +13,7 @@ from fabric_fl.data import Terms
 from fabric_fl.explain.following import following_name, newest_of
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.client import with_newest_masks
-from fabric_fl.question import COUNTS, question_name
+from fabric_fl.question import counted_task
 from fabric_fl.questions.counting import count_data
 from fabric_fl.questions.creating import create_task
 from fabric_fl.questions.ending import end_task
@@ -104,7 +104,7 @@ def counted_again(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft:
     if old is None or old.data is None or "data" not in draft.spec:
         return count_data(ledger, store, reader, draft)
     before, now = Terms.from_text(old.data), Terms.from_text(draft.spec["data"])
-    known = question_name(before.counted, COUNTS) if before.counted is not None else old.id
+    known = counted_task(before.counted) if before.counted is not None else old.id
     name = known if before.schema == now.schema else following_name(old.id, draft.spec["id"])
     ready = count_data(ledger, store, reader, replace(draft, spec=draft.spec | {"id": name}))
     return None if ready is None else replace(ready, spec=ready.spec | {"id": draft.spec["id"]})

@@ -14,7 +14,6 @@ from fabric_fl.aggregation import BlobError, decode_model, digest
 from fabric_fl.analyses.analysis import Analysis
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.studies import analysis_of, new_study
-from fabric_fl.curvestask import KIND as CURVES
 from fabric_fl.data import Terms
 from fabric_fl.data.crossing import TRUSTED, read_parts
 from fabric_fl.data.plan import plan_of
@@ -34,6 +33,7 @@ from fabric_fl.learning.kinds import (
 )
 from fabric_fl.learning.metrics import check_metrics
 from fabric_fl.learning.model import ModelDescription, ModelRequest
+from fabric_fl.question import CURVES
 from fabric_fl.questions.earlier import Fetch, earlier_model, names_earlier_model
 from fabric_fl.questions.noise import read_privacy
 from fabric_fl.questions.taskfields import FIELDS, HEAVIEST, RECOMMENDED_SCORING, with_defaults

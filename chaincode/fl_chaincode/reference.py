@@ -1,6 +1,6 @@
 """The reference page, written from what fl:Describe answers.
 
-``python -m fl_chaincode.reference > docs/reference.md``
+``python -m fl_chaincode.reference`` prints it.
 """
 
 import json
@@ -14,8 +14,6 @@ from fl_chaincode.memory import MemoryLedger
 
 _HEAD = """\
 # Reference of the contract
-
-<!-- Written by `python -m fl_chaincode.reference > docs/reference.md` from what fl:Describe answers: do not edit. -->
 
 Every function of the chaincode, every record that it writes and every code that it refuses with. `fl:Describe` returns
 the same as JSON (Fabric's contract metadata, arguments as JSON Schema):

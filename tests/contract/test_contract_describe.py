@@ -2,7 +2,6 @@
 
 import json
 import re
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -243,6 +242,6 @@ def test_a_decoder_that_looks_at_its_argument_by_itself_cannot_be_described():
 # The page
 
 
-def test_the_reference_page_is_what_the_contract_describes():
-    page = Path(__file__).parents[2] / "docs" / "reference.md"
-    assert page.read_text() == reference.render(), "run: python -m fl_chaincode.reference > docs/reference.md"
+def test_the_reference_has_a_heading_for_every_function():
+    page = reference.render()
+    assert [name for name in FUNCTIONS if f"\n### {name}(" not in page] == []

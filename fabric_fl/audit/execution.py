@@ -38,7 +38,7 @@ def unexplained(
     own = [part for part in rwset.namespaces if part.namespace == state.chaincode]
     if invoked != state.chaincode:
         if any(map(_writes, own)):
-            return f"{invoked} was called, and wrote what the contract alone writes: {_keys(own)}"
+            return f"{invoked} was called, and wrote what only the contract may write: {_keys(own)}"
         return None
     if elsewhere := [part.namespace for part in rwset.namespaces if part not in own and _writes(part)]:
         return f"the contract was called, and {', '.join(elsewhere)} was written, which it never writes"

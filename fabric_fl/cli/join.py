@@ -30,9 +30,17 @@ if TYPE_CHECKING:
 @click.argument("guest")
 @click.option("--contact", default="", help="Whom the newcomer may call: a name and a number.")
 @click.option("--model", "task", help="A task whose best model they can try on their own patients; they then have it.")
-@click.option("--page", default="", help="Address of your own pages, if the newcomer can reach them: it answers there.")
 @click.option(
-    "--days", default=INVITATION_DAYS, show_default=True, type=click.IntRange(1, 365), help="How long it is good."
+    "--page",
+    default="",
+    help="Address of your web interface, if the newcomer can reach it. Its request is then sent there.",
+)
+@click.option(
+    "--days",
+    default=INVITATION_DAYS,
+    show_default=True,
+    type=click.IntRange(1, 365),
+    help="How long the invitation is valid.",
 )
 @click.option(
     "--out",
@@ -54,7 +62,7 @@ def invite(
     profile: Path,
     out: Output,
 ) -> None:
-    """Write an invitation for GUEST, a new organisation: one file, good for one newcomer."""
+    """Write an invitation file for the new organisation GUEST. It is valid for one newcomer."""
     from fabric_fl.network.admitting import Members
 
     with new_file(target) as file, open_session(profile) as session:
@@ -112,7 +120,7 @@ def _model(session: Session, task: str) -> bytes:
     help="Only try their model on this table of your own patients. Nothing leaves this computer.",
 )
 @with_reading
-@click.option("--no-wait", is_flag=True, help="Do not wait for the members; the same command goes on later.")
+@click.option("--no-wait", is_flag=True, help="Do not wait for the members; the same command continues later.")
 @home_option("Directory for your part of the network.")
 @with_output
 def join(
@@ -128,9 +136,9 @@ def join(
     home: Path,
     out: Output,
 ) -> None:
-    """Join the network to which the file INVITATION invites. Your keys are made here, and stay here.
+    """Join a network with the file INVITATION. Your keys are made here, and stay here.
 
-    It can be ended at any time: the same command goes on. Without INVITATION it opens a page on which you do all this.
+    You can stop at any time: the same command continues. Without INVITATION it opens a page on which you do all this.
     """
     if invitation is None:
         _serve_page(home)
@@ -176,7 +184,7 @@ def _serve_page(home: Path) -> None:
 
     word = secrets.token_urlsafe(16)
     listening = settle("127.0.0.1", 0)
-    click.echo(f"Open this in your browser; it is good until you end this command:\n{listening.url}join/{word}")
+    click.echo(f"Open this in your browser; it works until you end this command:\n{listening.url}join/{word}")
     serve(create_join_app(FolderJoining(Path.cwd(), home), word), listening)
 
 

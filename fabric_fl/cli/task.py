@@ -37,7 +37,7 @@ with_plain = click.option(
 with_accept = click.option(
     "--accept",
     is_flag=True,
-    help="Create it although it and other tasks show somebody's update, or a column names the organisations.",
+    help="Create it although it and other tasks together reveal an update, or a column names the organisations.",
 )
 
 
@@ -51,17 +51,17 @@ task.add_command(draft)
 
 @task.command()
 @click.argument("file", type=click.Path(path_type=Path))
-@click.option("--wait", is_flag=True, help="Wait until everybody's data is counted, then create the task itself.")
+@click.option("--wait", is_flag=True, help="Wait for the initial counts, then create the task.")
 @with_plain
 @with_accept
 @with_allow
 @with_profile
 @with_output
 def create(file: Path, wait: bool, plain: bool, accept: bool, profile: Path, out: Output) -> None:
-    """Publish the initial model and create the task that FILE describes; repeating it changes nothing.
+    """Create the task in FILE and publish its initial model. It is safe to repeat.
 
-    Where the file names a schema, the participants first count their data in a task of its own: the same command again
-    creates the task itself.
+    If FILE names a schema, the organisations first share initial counts, in a separate task. Run the same command again
+    afterwards to create the task itself.
     """
     from fabric_fl.coordinator import count_data, create_task
     from fabric_fl.explain.budgets import noise_told
@@ -119,9 +119,16 @@ def _tell_created(created: Task, out: Output, noise: str = "", read: Iterable[st
 @task.command(name="next")
 @click.argument("task")
 @click.argument("name")
-@click.option("--without", multiple=True, metavar="ORG", help="Who has left, by name or MSP id; repeat it for several.")
-@click.option("--with", "including", multiple=True, metavar="ORG", help="Who trains from now on.")
-@click.option("--plain", is_flag=True, help="Let validators read updates from now on, where the old task was masked.")
+@click.option(
+    "--without",
+    multiple=True,
+    metavar="ORG",
+    help="An organisation that has left, by name or MSP ID; repeat it for several.",
+)
+@click.option("--with", "including", multiple=True, metavar="ORG", help="An organisation that joins as a trainer.")
+@click.option(
+    "--plain", is_flag=True, help="Let validators read updates from now on, although the old task was masked."
+)
 @with_accept
 @with_profile
 @with_output
@@ -135,9 +142,9 @@ def next_(
     profile: Path,
     out: Output,
 ) -> None:
-    """Create the task NAME, which goes on from the newest model of TASK, also with other trainers.
+    """Create the task NAME, which continues from the newest model of TASK, also with other trainers.
 
-    A study begins anew, with new patients: NAME is the same study again.
+    An analysis is repeated from the start, with new patients.
     """
     from fabric_fl.desk import decisions
     from fabric_fl.explain.budgets import noise_told
@@ -157,9 +164,9 @@ def next_(
 @with_profile
 @with_output
 def replace(file: Path, plain: bool, accept: bool, profile: Path, out: Output) -> None:
-    """Cancel the task that was made of FILE, and create the next one of what FILE says now.
+    """Cancel the task that was created from FILE, and create a new one from the file as it is now.
 
-    After `cancer` comes `cancer-2`: a task never changes. Where FILE says nothing new, nothing happens.
+    After `cancer` comes `cancer-2`: a task never changes. If FILE has not changed, nothing happens.
     """
     from fabric_fl.coordinator import replace_task
     from fabric_fl.explain.following import newest_of
@@ -185,10 +192,10 @@ def replace(file: Path, plain: bool, accept: bool, profile: Path, out: Output) -
 @with_profile
 @with_output
 def list_(profile: Path, out: Output) -> None:
-    """List the tasks and where each stands.
+    """List the tasks and their status.
 
-    The data of one with the status `counting` is counted before it starts. One diverges whose newest model has more
-    than three times the loss of the best before it, or a loss beyond all bounds.
+    A task with the status `counting` is waiting for its initial counts. A task diverges if its newest loss is infinite,
+    or more than three times its best earlier loss.
     """
     from fabric_fl.explain.best import diverges
     from fabric_fl.question import Question, name_of
@@ -285,7 +292,7 @@ def show(task: str, every: bool, profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def start(task: str, profile: Path, out: Output) -> None:
-    """Start TASK, as its sponsor, without the trainers who have not joined yet; they can still come later."""
+    """Start TASK, as its creator, without the trainers who have not joined yet; they can still come later."""
     from fabric_fl.desk import decisions
 
     with open_session(profile) as session:
@@ -298,9 +305,9 @@ def start(task: str, profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def cancel(task: str, profile: Path, out: Output) -> None:
-    """Ask for the end of TASK: its sponsor decides alone, its validators by their quorum.
+    """Cancel TASK, as its creator, or vote to cancel it, as one of its validators.
 
-    It comes with the end of the round that runs; committed rounds are paid, and the rest of the budget returns. A task
+    It ends with the running round. Committed rounds are paid, and the rest of the reward budget is returned. A task
     that still waits for its trainers ends at once.
     """
     from fabric_fl.desk import decisions
@@ -380,7 +387,7 @@ def _stuck(ledger: FLLedger, status: TaskStatus, stop: Stopped | None) -> Iterat
     command = without_command(task, following, absent, accept=bool(disclosed))
     if command is not None:
         read = "; validators then read each update" if "--plain" in command else ""
-        yield "To go on without " + all_of(absent) + f"{read}:"
+        yield "To continue without " + all_of(absent) + f"{read}:"
         yield _COMMAND + runnable(command).removeprefix(_COMMAND.lstrip())
     if disclosed:
         yield disclosed

@@ -126,8 +126,8 @@ def own_part(task: TrainingTask, table: OwnTable, private: Path, studies: Studie
         told.append(_told_alone(alone, marks, study))
     if isinstance(study, Trees) and not study.strict:
         told.append(
-            "Who subtracts two sums of these trees can find out something about single patients. `strict: true` in the "
-            "task's file ends that, and the trees are worse."
+            "The difference of two sums of these trees can reveal something about single patients. `strict: true` in "
+            "the task's file ends that, and the trees are worse."
         )
     if begun is None:
         told += _newcomers(task, records, read, marks, studies)
@@ -143,8 +143,8 @@ def changed_since() -> DataError:
     return DataError(
         "these are not the records with which this organisation began the task",
         code="FL-DATA-CHANGED",
-        remedy="Give the first file again: the difference of two rounds would tell of what has changed. "
-        "For new records the sponsor creates a new task.",
+        remedy="Give the first file again: the difference of two rounds would reveal what has changed. For new "
+        "records the sponsor creates a new task.",
     )
 
 
@@ -263,7 +263,7 @@ def _told_alone(alone: int, marks: Sequence[str], study: Study) -> str:
     else:
         which = f"alone in their combination of {_listed(marks)}"
     are = "1 of your patients is" if alone == 1 else f"{alone:,} of your patients are"
-    return f"{are} {which}. Who reads the ledger can find that out, and perhaps their {more}."
+    return f"{are} {which}. A reader of the ledger can find that out, and perhaps their {more}."
 
 
 def _newcomers(task: TrainingTask, records: Table, read: Read, marks: Sequence[str], studies: Studies) -> Iterator[str]:
@@ -284,8 +284,8 @@ def _newcomers(task: TrainingTask, records: Table, read: Read, marks: Sequence[s
     ]
     if rare:
         yield (
-            f"Only one or two of your {count} new patients have {_listed(rare)}. Who subtracts {earlier.task} from "
-            "this study can find out more about them."
+            f"Only one or two of your {count} new patients have {_listed(rare)}. Comparing this analysis with "
+            f"{earlier.task} can reveal more about them."
         )
 
 

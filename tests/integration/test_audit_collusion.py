@@ -178,7 +178,7 @@ def test_what_a_call_of_another_chaincode_writes_among_the_contracts_records_is_
     path = payment.with_another(tmp_path / "minted.tar", payment.signed(transaction))
     assert balances(path)["Org3MSP"] == 10**6
     message = only_finding(verify(path), payment)
-    assert message == f"_lifecycle was called, and wrote what the contract alone writes: {mint.key}"
+    assert message == f"_lifecycle was called, and wrote what only the contract may write: {mint.key}"
 
 
 def test_what_a_call_of_the_contract_writes_elsewhere_is_found(payment: Payment, tmp_path: Path) -> None:

@@ -84,7 +84,7 @@ class KerasTrainer(Holding):
                 raise ModelError(
                     f"Keras 3 has no optimizer {task.optimizer!r}; known are {', '.join(OPTIMIZERS)}",
                     code="FL-MODEL-OPTION",
-                    remedy="Train with TFFTrainer, or ask the sponsor for a task with one of these.",
+                    remedy="Train with TFFTrainer, or ask the creator for a task with one of these.",
                 )
             if task.privacy is not None:
                 require_noise(task, keras_3().config.backend())

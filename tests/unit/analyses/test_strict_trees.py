@@ -125,7 +125,7 @@ def test_an_organisation_and_the_tasks_page_read_what_can_be_told(tmp_path):
     for strict in (False, True):
         task = hospital.task(f"strict-{strict}", "trees", strict=strict, trees=2)
         part = hospital.trainer(people(1))._own_part(task)
-        told[strict] = any("Who subtracts two sums of these trees" in sentence for sentence in part.told)
+        told[strict] = any("The difference of two sums of these trees" in sentence for sentence in part.told)
         (reveals,) = analysis_of(task.kind, task.architecture, Terms.from_text(task.data)).reveals()
         assert ("can reveal single ones" in reveals) == (not strict)
     assert told == {False: True, True: False}

@@ -37,8 +37,8 @@ def test_who_is_alone_is_told_before_joining(tmp_path, caplog):
     study = hospital.task("risk", "logistic", columns=["age", *MARKS])
     hospital.trainer(people())._records(study)
     assert caplog.messages == [
-        "2 of your patients are alone in their combination of smoker, diabetes and dialysis. Who reads the ledger can "
-        "find that out, and perhaps their age."
+        "2 of your patients are alone in their combination of smoker, diabetes and dialysis. A reader of the ledger "
+        "can find that out, and perhaps their age."
     ]
 
 
@@ -72,6 +72,6 @@ def test_rare_properties_of_new_patients_are_told(tmp_path, caplog):
     caplog.clear()
     hospital.send(table, hospital.task("autumn", "logistic", columns=["age", "smoker"]))
     assert caplog.messages[-1] == (
-        "Only one or two of your 15 new patients have smoker: yes. Who subtracts spring from this study can find out "
+        "Only one or two of your 15 new patients have smoker: yes. Comparing this analysis with spring can reveal "
         "more about them."
     )

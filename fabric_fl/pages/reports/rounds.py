@@ -6,12 +6,13 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from fabric_fl.explain.marks import Worth, worth
-from fabric_fl.ledger.mirror import Reading
+from fabric_fl.ledger.mirror import Reading, mirrored_ledger
 from fabric_fl.ledger.mirror.records import typed
 from fabric_fl.ledger.refusals import refusals
 from fabric_fl.pages.reports.records import find, find_record, needed, records_under, under
 from fl_chaincode.records import (
     COMMITTED,
+    OPEN,
     Attestation,
     Model,
     Reveal,
@@ -127,7 +128,13 @@ def round_lines(reading: Reading, task: str, before: int | None = None, limit: i
     """Return a task's newest rounds, or the newest before one of them."""
     start, end = span(Round, task)
     lines = reading.newest(start, Round.key_of(task, before) if before else end, limit)
-    return tuple(_line(reading, task, typed(Round, line)) for line in lines)
+    return tuple(_line(reading, task, _as_it_stands(reading, line)) for line in lines)
+
+
+def _as_it_stands(reading: Reading, record: dict[str, Any]) -> Round:
+    """Return a round as the contract reports it: a record that says open is sealed once all updates are in."""
+    round_ = typed(Round, record)
+    return mirrored_ledger(reading).status(round_.task).round if round_.status == OPEN else round_
 
 
 def round_report(reading: Reading, task: str, number: int) -> RoundReport:
@@ -138,7 +145,7 @@ def round_report(reading: Reading, task: str, number: int) -> RoundReport:
     """
     specification = Task.from_json(needed(reading, Task, task))
     record = needed(reading, Round, task, number)
-    round_ = typed(Round, record)
+    round_ = _as_it_stands(reading, record)
     model = find(reading, Model, task, round_.j) if round_.status == COMMITTED else None
     committed = typed(Model, model) if model else None
     settlement = find(reading, Settlement, task, number)

@@ -204,8 +204,8 @@ def test_a_question_that_was_cancelled_before_its_counts(tmp_path, worker, views
     state = {
         "task show": groups(r"release is (\w+)", views.command("task", "show", "release"))[0],
         "task list": groups(r"release +(\w+)", views.command("task", "list"))[0],
-        "API": views.answer("/api/v1/questions/release").json["question"]["progress"]["stage"],
-        "page": groups(r"(cancelled|counting|running)", views.page("/tasks/release"))[0],
         "page of the data": groups(r"(cancelled|counting|running)", views.page("/tasks/release/data"))[0],
     }
     all_equal(state, "cancelled")
+    assert views.answer("/api/v1/questions/release").json["question"]["progress"]["stage"] == "ended"
+    assert "This question was ended before it had a result." in views.page("/tasks/release")

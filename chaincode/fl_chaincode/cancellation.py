@@ -15,16 +15,21 @@ from fl_chaincode.standings import Standings
 from fl_chaincode.state import Points, Writer
 
 
-def cancel(state: Writer, caller: Caller, task_id: str) -> Cancellation:
-    """Ask for the end of a task: as its sponsor, which decides alone, or as one of q validators."""
+def cancel(state: Writer, caller: Caller, task_id: str, reason: str | None = None) -> Cancellation:
+    """Ask for the end of a task: as its sponsor, which decides alone, or as one of q validators.
+
+    With a reason, the sponsor also withdraws the task's results. It can do so after the end, but only once.
+    """
     task = lookup.task(state, task_id)
+    if reason is not None:
+        return _withdraw(state, caller, task, reason)
     wanted = Cancellation(task_id, caller.msp_id)
     if caller.msp_id == task.sponsor:
         access.check_role(caller, "coordinator")
     else:
         access.check_role(caller, "validator")
-    if state.get(Cancellation, task_id, caller.msp_id) is not None:
-        return wanted
+    if (earlier := state.get(Cancellation, task_id, caller.msp_id)) is not None:
+        return earlier
     head = lookup.head(state, task_id)
     if head.status != RUNNING:
         raise FLError("FL-TASK-ENDED", f"task {task_id} is {head.status}")
@@ -33,6 +38,18 @@ def cancel(state: Writer, caller: Caller, task_id: str) -> Cancellation:
         raise FLError("FL-TASK-OUTSIDE", f"{caller.msp_id} is neither sponsor nor validator of task {task_id}")
     state.put(wanted)
     return wanted
+
+
+def _withdraw(state: Writer, caller: Caller, task: Task, reason: str) -> Cancellation:
+    if caller.msp_id != task.sponsor:
+        raise FLError("FL-TASK-SPONSOR", f"the sponsor of task {task.id} is {task.sponsor}")
+    access.check_role(caller, "coordinator")
+    earlier = state.get(Cancellation, task.id, task.sponsor)
+    if earlier is not None and earlier.reason is not None:
+        return earlier
+    withdrawn = Cancellation(task.id, task.sponsor, reason)
+    state.put(withdrawn)
+    return withdrawn
 
 
 def keys(task: Task, round_: Round) -> list[str]:

@@ -100,7 +100,9 @@ FUNCTIONS: Mapping[str, Query | Write] = MappingProxyType(
         "tasks:Join": Write(joining.join, {**_TASK, "approval": args.digest}, role="trainer", active=True, optional=1),
         "tasks:Decline": Write(joining.decline, _TASK, role="trainer", active=True),
         "tasks:Start": Write(joining.start, _TASK, role="coordinator", active=True),
-        "tasks:Cancel": Write(cancellation.cancel, _TASK, active=True),
+        "tasks:Cancel": Write(
+            cancellation.cancel, {**_TASK, "reason": args.line(300, shortest=1)}, active=True, optional=1
+        ),
         "validators:Vote": Write(
             elections.vote, {**_TASK, "election": elections.election_claim}, role="validator", active=True
         ),

@@ -319,6 +319,23 @@ def cancel(task: str, profile: Path, out: Output) -> None:
 
 @task.command()
 @click.argument("task")
+@click.option("--reason", required=True, help="Why, in one line. All members can read it.")
+@with_profile
+@with_output
+def withdraw(task: str, reason: str, profile: Path, out: Output) -> None:
+    """Withdraw TASK, as its creator. This cannot be undone.
+
+    If it still runs, it ends. Its result stays readable, with a warning and the reason.
+    """
+    from fabric_fl.desk import decisions
+
+    with open_session(profile) as session:
+        done = decisions.withdraw_question(session.ledger, task, reason)
+    out.text(done.said, done.record.to_json())
+
+
+@task.command()
+@click.argument("task")
 @with_profile
 @with_output
 def validators(task: str, profile: Path, out: Output) -> None:

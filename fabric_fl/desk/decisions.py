@@ -14,9 +14,11 @@ from fabric_fl.explain.leaving import after_revocation, after_withdrawal
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.budgets import spent_of
 from fabric_fl.ledger.names import called, is_direction_mark, listed, organisations
+from fabric_fl.question import Question
 from fl_chaincode.codec import Record
 from fl_chaincode.records import (
     CANCEL,
+    RUNNING,
     WAITING,
     Budget,
     Cancellation,
@@ -180,6 +182,37 @@ def cancel(ledger: FLLedger, task: str) -> Done[Cancellation]:
     else:
         effect = "goes on until more of them want it"
     return Done(f"{task} is to end for " + organisations(status.cancel_wanted_by) + f": it {effect}.", record)
+
+
+def withdraw_question(ledger: FLLedger, task: str, reason: str) -> Done[Cancellation]:
+    """Withdraw a question, as its creator: its tasks end, and its result is marked with the reason.
+
+    Args:
+        ledger: In the creator's name.
+        task: The question's name, or the ID of one of its tasks.
+        reason: One line of up to 300 characters, which all members can read.
+    """
+    from fabric_fl.questions.ending import end_task
+
+    question = Question.of(ledger, task)
+    current = question.current
+    try:
+        record = ledger.withdraw_task(current.id, " ".join(reason.split()))
+    except LedgerRefused as error:
+        if error.code != "FL-ARGUMENT-COUNT":
+            raise
+        if ledger.head(current.id).status == RUNNING:  # An earlier contract can end it, but stores no reason.
+            return cancel(ledger, current.id)
+        raise FabricFLError(
+            "the contract on this channel is too old to record that a result is withdrawn",
+            code=error.code,
+            remedy="Ask the members to upgrade it: see docs/operations.md.",
+        ) from error
+    for part in question.tasks:
+        if part.sponsor == current.sponsor and ledger.head(part.id).status == RUNNING:
+            ledger.cancel_task(part.id)
+            end_task(ledger, part.id)
+    return Done("The question is withdrawn. All members can read the reason.", record)
 
 
 def go_on(

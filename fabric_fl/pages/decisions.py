@@ -239,6 +239,10 @@ DECISIONS: Mapping[str, Decision] = {
     ),
     "start": Decision(ASKER, lambda own, given: decisions.start(own.connected.ledger, given.text("task"))),
     "cancel": Decision(ASKER, lambda own, given: decisions.cancel(own.connected.ledger, given.text("task"))),
+    "withdraw_question": Decision(
+        ASKER,
+        lambda own, given: decisions.withdraw_question(own.connected.ledger, given.text("task"), given.text("reason")),
+    ),
     "go_on": Decision(ASKER, _go_on),
     "elect": Decision(
         ADMINISTRATOR,

@@ -10,7 +10,7 @@ from fabric_fl.learning.kinds import kind_of
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.question import Question
-from fl_chaincode.records import ACTIVE
+from fl_chaincode.records import ACTIVE, CANCELLED
 
 
 @dataclass(frozen=True)
@@ -21,7 +21,8 @@ class Steering:
         task: The ID of the task that they are about.
         is_ours: Whether this organisation created it.
         has_result: Whether the question has a committed model.
-        end: Asks for the task's end; None if this organisation has no say, or has asked already.
+        can_withdraw: Whether this organisation can withdraw the question.
+        end: Asks for the task's end; None if this organisation has no say, has asked already, or should withdraw.
         following: A name for a task that continues from its newest model; "" if none can.
         repeats: Whether that task is the same analysis again, for new patients.
         is_masked: Whether updates are masked.
@@ -35,6 +36,7 @@ class Steering:
     task: str
     is_ours: bool
     has_result: bool
+    can_withdraw: bool
     end: Button | None
     following: str
     repeats: bool
@@ -53,11 +55,13 @@ def steering(ledger: FLLedger, me: str, question: Question) -> Steering:
     has_result = question.task is not None and status.head.j > 0 and (status.finished or not kind.results)
     active = tuple(participant.msp_id for participant in ledger.participants() if participant.status == ACTIVE)
     elects = not status.finished and me in status.round.validators
-    ends = elects or (is_ours and not status.finished)
+    # A creator ends a training to keep its models. Anything else has no result yet, so it is withdrawn with a reason.
+    ends = (not status.finished and question.task is not None and not kind.results) if is_ours else elects
     return Steering(
         task=task.id,
         is_ours=is_ours,
         has_result=has_result,
+        can_withdraw=is_ours and not question.withdrawal and (has_result or question.state != CANCELLED),
         end=cancel_button(task.id) if ends and me not in status.cancel_wanted_by and not status.cancelled else None,
         following=next_name(ledger, task.id) if question.task is not None and _goes_on(status) else "",
         repeats=not kind.continues,

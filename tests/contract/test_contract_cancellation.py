@@ -152,3 +152,24 @@ def test_the_consortium_settles_what_a_finished_task_left_open_and_nothing_twice
         "FL-TASK-ENDED", ORG2, "consortium:Vote", {"request_id": "again", "kind": "cancel", "subject": TASK}
     )
     assert scenario.all_tokens() == (300, 300)
+
+
+def test_the_sponsor_withdraws_a_finished_task_once_and_it_stays_finished():
+    scenario = Scenario()
+    scenario.create(rounds=1)
+    scenario.play(1)
+    scenario.refused("FL-TASK-ENDED", ORG1, "tasks:Cancel", TASK)
+    scenario.refused("FL-TASK-SPONSOR", ORG2, "tasks:Cancel", TASK, "It is not ours.")
+
+    for reason in ("Months were read as days.", "Another reason."):
+        assert scenario.call(ORG1, "tasks:Cancel", TASK, reason)["reason"] == "Months were read as days."
+    assert state(scenario) == "finished"
+
+
+def test_a_reason_cancels_a_running_task_and_can_follow_a_cancellation(scenario):
+    scenario.create(id="other")
+    scenario.call(ORG1, "tasks:Cancel", "other", "A wrong column.")
+    assert scenario.read("tasks:Status", "other")["cancel"]["decided"]
+
+    assert "reason" not in scenario.call(ORG1, "tasks:Cancel", TASK)
+    assert scenario.call(ORG1, "tasks:Cancel", TASK, "A wrong unit.")["reason"] == "A wrong unit."

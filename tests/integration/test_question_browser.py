@@ -89,3 +89,20 @@ def test_a_training_task_leads_from_its_curve_to_the_round_that_differed(pages, 
     tab_to(page, row.get_by_role("link", name="2", exact=True))
     page.keyboard.press("Enter")
     page.wait_for_url("**/tasks/heart/rounds/2")
+
+
+@pytest.mark.parametrize(("name", "what"), [("later", "question"), ("no-difference", "result")])
+def test_a_question_is_withdrawn_with_a_reason_that_a_refresh_does_not_erase(pages, page, name, what):
+    page.goto(f"{pages.url}/tasks/{name}")
+    tab_to(page, page.locator("summary", has_text="Withdraw th"))
+    page.keyboard.press("Enter")
+    tab_to(page, page.get_by_role("textbox", name="Why?"))
+    page.keyboard.type("A <b>unit</b>")
+    with page.expect_response(f"{pages.url}/tasks/{name}"):
+        pages.service.news.tell(at_once=True)
+    page.keyboard.type(" was wrong.", delay=20)
+    page.keyboard.press("Enter")
+
+    page.get_by_role("heading", name=f"This {what} has been withdrawn.").wait_for()
+    assert "“A <b>unit</b> was wrong.”" in page.get_by_role("main").text_content()
+    assert pages.service.has_ended(name)

@@ -115,7 +115,7 @@ def test_an_ended_question_says_so_and_keeps_no_table(pages, doctor, has_failed)
             raise PlanError("it is not what was planned")
     taking.forget_ended(pages.service.has_ended)
     assert len(taking.files.all()) == 1
-    assert "End this question" in text(doctor.get(f"/tasks/{task}"))
+    assert "Withdraw the question" in text(doctor.get(f"/tasks/{task}"))
 
     doctor.send("/decide/cancel", task=f"{task}-data-2")
     taking.forget_ended(pages.service.has_ended)

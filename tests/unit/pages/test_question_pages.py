@@ -131,10 +131,11 @@ def test_a_question_without_a_valid_result_says_why(scene, name, sentence):
     assert pages.get(f"/api/v1/questions/{name}").json["question"]["name"] == name
 
 
-def test_only_the_creator_is_offered_a_correction(scene):
+def test_only_the_creator_can_withdraw_or_correct(scene):
     pages, doctor = scene
     assert 'href="/ask?replaces=trial"' in doctor.get("/tasks/trial").text
-    assert "/ask?replaces=" not in pages.get("/tasks/trial").text
+    assert "withdraw_question" not in pages.get("/tasks/trial").text + doctor.get("/tasks/yours").text
+    assert "FL-TASK-SPONSOR" in doctor.send("/decide/withdraw_question", task="yours", reason="No.").text
 
 
 def test_a_result_that_cannot_be_fetched_is_explained_and_the_list_tries_only_once(scene):

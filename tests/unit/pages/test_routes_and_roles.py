@@ -89,6 +89,7 @@ ROUTES = {
     "POST /tasks": ASKER,
     "POST /decide/start": ASKER,
     "POST /decide/cancel": ASKER,
+    "POST /decide/withdraw_question": ASKER,
     "POST /decide/go_on": ASKER,
     "POST /decide/revoke": APPROVER,
     "POST /decide/set_budget": APPROVER,

@@ -1,7 +1,9 @@
 """The list of questions, and a question's page in each of its states."""
 
 import html
+import io
 import re
+import zipfile
 from types import SimpleNamespace
 
 import pytest
@@ -152,3 +154,9 @@ def test_a_result_that_cannot_be_fetched_is_explained_and_the_list_tries_only_on
         assert {entry.result for entry in questions_page(view).answered} == {""}
         assert len(asked) == 1
         assert question_page(view, "trial").problem.endswith("no store has it. Try again later.")
+
+
+def test_the_files_for_a_paper_come_as_one_archive(scene):
+    pages, _ = scene
+    with zipfile.ZipFile(io.BytesIO(pages.get("/tasks/yes-or-no/paper.zip").body)) as archive:
+        assert {"yes-or-no-paper/paper.html", "yes-or-no-paper/tables.xlsx"} <= set(archive.namelist())

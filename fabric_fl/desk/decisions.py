@@ -171,8 +171,10 @@ def cancel(ledger: FLLedger, task: str) -> Done[Cancellation]:
 
     It comes with the end of the round that runs. A task that still waits for its trainers ends at once.
     """
+    from fabric_fl.question import Question
     from fabric_fl.questions.ending import end_task
 
+    task = Question(ledger, task).current.id  # its initial counts, if the task has not been created yet
     record = ledger.cancel_task(task)
     status = ledger.status(task)
     if status.cancelled and status.round.status == WAITING and end_task(ledger, task):

@@ -21,7 +21,7 @@ from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.cli import main, paper, report, results, scores, task
 from fabric_fl.cli.session import Session
 from fabric_fl.coordinator import counted, read_task_file
-from fabric_fl.question import Question
+from fabric_fl.desk import decisions
 from fl_chaincode import memory
 from hlf.devnet.identity import Organization
 from hlf.profile import ConnectionProfile
@@ -198,7 +198,7 @@ def test_a_question_that_was_cancelled_before_its_counts(tmp_path, worker, views
     for msp_id, ledger in ledgers.items():
         ledger.register(msp_id)
     counted(ledgers[ME], stores[ME], BlobReader(stores[ME], dict(stores)), read_task_file(study.task_file))
-    ledgers[ME].cancel_task(Question(ledgers[ME], "release").counts.id)
+    decisions.cancel(ledgers[ME], "release")
     views = views_of(study.consortium)
 
     state = {

@@ -6,9 +6,10 @@ import base64
 import io
 from pathlib import Path
 
+from fabric_fl.analyses.validation import Checked
 from fabric_fl.data import ReadingOptions
 from fabric_fl.errors import FabricFLError
-from fabric_fl.learning.checking import Checked, check_model
+from fabric_fl.learning.checking import check_model
 from fabric_fl.learning.savedmodel import SavedModel
 from fabric_fl.learning.trainer import TrainingTask
 from fabric_fl.network.invitation import Invitation

@@ -1,4 +1,4 @@
-"""Which sentence states a result. The first rule that applies decides, and docs/statistics.md lists them in order."""
+"""Which sentence states a result. The first rule that applies decides, and docs/results.md lists them in order."""
 
 from __future__ import annotations
 

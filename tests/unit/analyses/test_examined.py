@@ -112,7 +112,7 @@ def test_a_ratio_that_does_change_is_told():
 
 
 def test_the_area_under_the_curve_and_the_tenths_are_those_of_single_people():
-    _, fit, report, pooled, sites = found("logistic", ["age", "shock", "ward"])
+    _, fit, report, pooled, sites = found("logistic", ["age", "shock", "ward"], v=3)
     design = apart(pooled.assign(s=pooled.ward == "south", w=pooled.ward == "west"), ["age", "shock", "s", "w"], sites)
     risk = statsmodels.Logit(pooled.died.astype(float), design).fit(disp=False).predict(design)
     yes, no = risk[pooled.died], risk[~pooled.died]

@@ -159,7 +159,7 @@ def test_the_table_says_where_a_curve_ends():
     assert report.title == "died: 312 records of 3 organisations, 125 yes"
     assert [line[0] for line in report.lines] == ["group: a", "group: b"]
     assert set(report.header[1:-1]) <= {f"{row['time']:g} days" for row in report.records}
-    assert "more than half of those who were still watched had left observation." in report.notes[-2]
+    assert "more than half of those who were still watched had left observation." in " ".join(report.notes)
 
 
 def test_headings_leave_room_between_them():

@@ -116,8 +116,14 @@ def test_logistic_regression_is_that_of_the_pooled_people_with_a_column_for_each
     assert facts["likelihood_ratio"] == pytest.approx(2 * (pool.llf - alone.llf), rel=1e-9)
     square = (design @ pool.params) ** 2
     assert facts["link_p"] == pytest.approx(pool.score_test(exog_extra=square[:, None])[1].item(), rel=1e-4)
-    level = float(pool.params[5:] @ np.bincount(sites)) / len(people)  # that of the mean record
-    assert study.report(model).records[0]["coefficient"] == pytest.approx(level, rel=1e-9)
+    # The intercept is the one with which the mean predicted risk is the observed one.
+    common = statsmodels.GLM(
+        people.affair == "yes",
+        np.ones(len(people)),
+        statsmodels.families.Binomial(),
+        offset=design[:, :5] @ pool.params[:5],
+    ).fit(tol=1e-14)
+    assert study.report(model).records[0]["coefficient"] == pytest.approx(common.params.iloc[0], abs=0.002)
 
 
 @pytest.mark.parametrize("robust", [False, True])

@@ -264,7 +264,7 @@ def test_a_full_disk_is_a_clear_error_and_loses_nothing(tmp_path, monkeypatch):
         for data in (DATA, journal):
             with pytest.raises(StoreFullError, match=r"FL-STORE-FULL.*No space left") as refusal:
                 store.put(data, DIGEST)
-            assert "Free space" in refusal.value.remedy
+            assert "Free some space" in refusal.value.remedy
     assert len(list((tmp_path / "store").iterdir())) == 1
     assert journal.read_bytes() == DATA
     assert store.put(journal, DIGEST) == StoredBlob(DIGEST, SIZE)

@@ -63,7 +63,7 @@ def test_a_passkey_that_has_signed_no_more_often_is_a_copy(house):
     house.count(anna.id, KEY.id, 0)  # devices that do not count
     house.count(anna.id, KEY.id, 7)
     for copied in (7, 3, 0):
-        with pytest.raises(PeopleError, match="copy"):
+        with pytest.raises(PeopleError, match="may have been copied"):
             house.count(anna.id, KEY.id, copied)
 
 

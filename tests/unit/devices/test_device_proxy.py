@@ -82,4 +82,4 @@ def test_the_proxy_of_the_environment_leads_to_the_service(
     first, *headers = proxy.asked[0].split("\r\n")
     assert first.startswith("CONNECT plant.example:8443 HTTP/1.")
     assert "Proxy-Authorization: Basic cHJlc3M6c2VAY3JldA==" in headers  # press:se@cret
-    assert plant._member.trainer._gathering.register.ready() == {"far": 5}
+    assert plant._trainer._gathering.register.ready() == {"far": 5}

@@ -131,7 +131,7 @@ def test_the_task_after_a_member_has_left_starts_from_the_newest_model(joined: C
     assert (replaced["validators"], replaced["q"]) == (["Org1MSP", "Org2MSP"], 2)
     assert replaced["model"]["initial"] == status.head.model
     created = ledger.create_task(plain)
-    assert "differ by Org3MSP alone" in difference(status.task, created)
+    assert "differ by Org3MSP only" in difference(status.task, created)
 
 
 def with_a_fourth_one(joined: Consortium) -> dict[str, Any]:

@@ -311,11 +311,11 @@ def _notes(study: Agreed, fit: Fit, facts: dict[str, float]) -> Iterator[str]:
     for name, rows, p in _categories(study, fit):
         yield f"{name} as a whole, {rows} rows: {equals_p(p)}."
     if "link_p" in facts:
-        missing = "Where it is small, a square (age:age) or a product may be missing."
+        missing = "A small p suggests that a square (age:age) or an interaction is missing."
         yield f"Link test: {equals_p(facts['link_p'])}. {missing}"
     yield from _holds(study, fit, facts)
     if study.kind == COX:
-        yield "Each organisation has a baseline of its own (strata); ties by Efron's method."
+        yield "Stratified by organisation. Ties are handled by Efron's method."
     elif not study.common:
         yield "Each organisation has its own intercept."
     columns, least = len(fit.rows) - len(fit.why), study.terms.schema.least

@@ -207,7 +207,7 @@ def _asked(request: Request, invitation: Invitation, target: Path, *, sent: bool
     contact = f" ({invitation.contact})" if invitation.contact else ""
     first = f"{invitation.host} has your request{contact}." if sent else f"Send {target} to {invitation.host}{contact}."
     return (
-        f"{first} Whoever is to agree calls you, and you read these words:\n"
+        f"{first} Each member that votes calls you, and you read out these words:\n"
         f"  {' '.join(request.words)}\n"
-        "As soon as a majority has agreed, this command goes on by itself. You may end it, and run it again later."
+        "Once a majority has agreed, this command continues automatically. You can stop it, and run it again later."
     )

@@ -30,7 +30,7 @@ class Plan:
         model: The kind of model that answers it, and its options, as a task file has them.
         curves: Options of the survival study that is made after it from the same tables; none where none is.
         about: The column that was asked about; "" where it was asked about all.
-        trial: Whether that column was given by lot.
+        trial: Whether that column was randomised.
         until: The last day on which somebody joins who has not yet, as 2026-01-31; "" for any day.
         message: What the sponsor writes to the others.
         replaces: The ID of an earlier question that this one corrects. It counts only if both have the same creator.

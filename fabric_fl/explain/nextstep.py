@@ -133,7 +133,7 @@ def next_steps(
     steps += _votes(ledger, actions, msp_id, left, declines)
     if not steps and not heads:
         command = command_line("task", "draft", "FILE.csv")
-        why = "There is none yet. A table of yours says what it may be about; nothing of it is sent."
+        why = "There is no task yet. Draft one from a table of yours; nothing from the table is sent."
         steps.append(Step("draft the first task", (msp_id,), why, command, must=False))
     return tuple(sorted(steps, key=lambda step: (not step.must, msp_id not in step.who)))
 

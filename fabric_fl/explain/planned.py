@@ -29,7 +29,7 @@ def _sentences(task: Task, terms: Terms, plan: Plan) -> Iterator[str]:
     begins = f"It begins when all {in_words(len(task.trainers))} have joined" if task.joined else "It begins at once"
     lapses = f", and lapses if that is not by {date_in_words(plan.until)}" if plan.until and task.joined else ""
     yield all_of(task.trainers) + f" are asked. {begins}{lapses}"
-    yield f"Each brings a table with a line for each record: {listed([_told(column) for column in schema.columns])}"
+    yield f"Each prepares a table with one row per record: {listed([_told(column) for column in schema.columns])}"
     analysis, kind = analysis_in(task), plan.model.get("kind", task.model.kind)
     yield f"a model of the kind {kind} learns from these columns" if analysis is None else analysis.planned()
     if plan.looks > 1:
@@ -47,7 +47,8 @@ def _sentences(task: Task, terms: Terms, plan: Plan) -> Iterator[str]:
     if terms.crossing is None and analysis is not None:
         yield f"no record leaves its organisation, only totals over its records, such as {_summed(schema)}"
     yield from who_reads(task)
-    yield f"{in_words(task.q)} of {in_words(len(task.validators))} must compute the same answer, and all read it"
+    quorum = f"{in_words(task.q)} of {in_words(len(task.validators))}"
+    yield f"{quorum} must compute the same result, and all members can read it"
     if plan.message:
         yield called(task.sponsor) + f" writes: {plan.message}"
 

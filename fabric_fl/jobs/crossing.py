@@ -89,7 +89,7 @@ class CrossingRole:
             return self._go_on(round_)
         except CrossingError as error:
             self.fault = error
-            self._tell(f"{status.task.id} cannot go on: {error.message}")
+            self._tell(f"{status.task.id} cannot continue: {error.message}")
         except MessageError as error:
             authors = [seats(round_)[seat] for seat in error.seats]
             self._dispute(round_, f"{error.message}: the fault is with " + all_of(authors))

@@ -41,7 +41,7 @@ class Paper:
         methods: How it was done: headings and paragraphs.
         limits: What may be wrong with it.
         open: What only the authors know.
-        trial: Whether groups were given by lot.
+        trial: Whether groups were randomised.
         files: Further ones, by their names.
     """
 

@@ -64,6 +64,6 @@ def _written(address: Address, version: int) -> str:
     if version == 6 and host.version == 4:
         host = ipaddress.ip_address(f"::ffff:{host}")
     if host.version != version:
-        raise ValueError(f"{host} does not stand in the table of IPv{version}")
+        raise ValueError(f"{host} is not in the table of IPv{version}")
     words = (host.packed[start : start + 4] for start in range(0, len(host.packed), 4))
     return f"{''.join(f'{int.from_bytes(word, sys.byteorder):08X}' for word in words)}:{address[1]:04X}"

@@ -111,7 +111,7 @@ def errand(view: View, line: QuestionLine) -> Errand | None:
     name, me, own, progress = line.name, view.caller.msp_id, view.own, line.progress
     part, approval = f"/tasks/{name}/part", f"/tasks/{name}/approval"
     if name in own.to_approve:
-        return Errand("It needs your approval.", "Read it and decide", approval) if APPROVER in view.roles else None
+        return Errand("It needs your approval.", "Review the request", approval) if APPROVER in view.roles else None
     if DATA_MANAGER in view.roles:
         if name in own.declined:
             return Errand("Your approver has declined it.", "Read why", approval)

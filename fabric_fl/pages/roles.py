@@ -23,7 +23,7 @@ class RoleMissing(FabricFLError):  # noqa: N818 -- what it is
     """Somebody may not do on a page what he asked for."""
 
     code = "FL-PAGE-ROLE"
-    remedy = "An administrator of your organisation gives roles at /people."
+    remedy = "Ask an administrator of your organisation for the role. Administrators assign roles under More, People."
 
 
 def held(request: Request) -> frozenset[str]:

@@ -263,7 +263,7 @@ def known(parts: Parts, seat: int) -> UInt64:
     """Return a part that this seat does not lack."""
     part = parts[seat]
     if part is None:
-        raise ValueError(f"this seat lacks part {seat}")
+        raise ValueError(f"this party lacks part {seat}")
     return part
 
 

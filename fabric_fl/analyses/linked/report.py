@@ -198,7 +198,7 @@ def _notes(facts: Mapping[str, float], fit: Fit) -> Iterator[str]:
         columns = int(fit.kept.sum()) - 1
         text = f"F({columns}, {fit.people - columns - 1}) = {facts['f']:.2f}, {equals_p(facts['f_p'])}"
         yield f"All columns together: {text}. R² = {facts['r_squared']:.3f}."
-    yield "Nobody saw anybody's columns. That each organisation's columns are true rests on its word."
+    yield "No single organisation saw another's columns. Nothing proves that an organisation's columns are correct."
 
 
 def _formula(joint: Joint, fit: Fit, names: Mapping[str, str]) -> str:

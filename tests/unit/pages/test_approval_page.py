@@ -71,11 +71,11 @@ def test_who_asked_reads_on_the_first_page_that_it_was_refused(tmp_path, desk):
     with ServedPages(scenario.ledger, tmp_path, ORGANISATION, desk=desk) as pages:
         anna, manager = Visitor(pages).come_in("Anna", "approver"), Visitor(pages).come_in("Max", "data manager")
         Approvals(desk).refuse("heart", asked.digest, "Anna", "with a passkey", "The ethics vote is missing.")
-        assert "Anna has refused it: The ethics vote is missing." in manager.get("/").text
-        assert "has refused it" not in anna.get("/").text
+        assert "Anna has declined it: The ethics vote is missing." in manager.get("/").text
+        assert "has declined it" not in anna.get("/").text
 
         Approvals(desk).approve("heart", asked.digest, "Anna", "with a passkey")
-        assert "has refused it" not in manager.get("/").text
+        assert "has declined it" not in manager.get("/").text
 
 
 def test_what_was_signed_is_good_for_one_page_and_once(pages, desk):

@@ -42,4 +42,4 @@ def pages(tmp_path_factory):
 def test_the_closing_report_says_which_curves_were_drawn_and_what_was_tested(pages, name):
     text = re.sub(r"\s+", " ", unescape(re.sub(r"<[^>]+>", " ", pages.get(f"/tasks/{name}/report").text)))
 
-    assert f"Methods, to be quoted {TOLD[name][1]} The results of three organisations" in text
+    assert f"Methods, for publication {TOLD[name][1]} The results of three organisations" in text

@@ -79,7 +79,7 @@ def test_each_kind_of_question_passes_its_rehearsal_with_an_equals_sign_in_a_hea
     take_part(doctor, task)
 
     words = pages.taking.parts.wish(task).words
-    assert reading_in(Path(words[words.index("--reading") + 1])).columns[MUTATION] == MUTATION
+    assert reading_in(Path(words[words.index("--reading") + 1])).columns[MUTATION] == "Mutation"  # its label
     assert {file.name for file in (pages.taking.settings.private / "studies").glob("*")} <= {
         "key"
     }  # a rehearsal begins nothing

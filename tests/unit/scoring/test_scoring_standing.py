@@ -45,7 +45,7 @@ def test_a_trainer_without_gradients_scores_the_same_from_differences(
     consortium.create_task(k=3, min_updates=3, rounds=2, scoring=STANDING)
     participants = [consortium.participant(organisation) for organisation in ORGANISATIONS]
     plain = Plain(trainer(2))
-    monkeypatch.setattr(participants[2], "_trainer", plain)
+    monkeypatch.setattr(participants[2]._member, "trainer", plain)
     consortium.run(participants)
     ledger = consortium.ledgers["Org1MSP"]
     assert plain.measured == 1 + 2 * (1 + 3 * 4)  # a trainer of somebody's own is tried once before the first round

@@ -159,9 +159,9 @@ def has_rounded_counts(counts: str | None) -> bool:
     return counts is not None and counts.endswith(_COUNTS_ENDINGS[2])
 
 
-def counts_id(name: str, version: int = 1) -> str:
+def counts_id(task: str, version: int = 1) -> str:
     """Return the ID for a question's initial counts. Version 1 publishes small counts as 0; version 2 rounds all."""
-    return name + _COUNTS_ENDINGS[version]
+    return task + _COUNTS_ENDINGS[version]
 
 
 def curves_id(name: str) -> str:

@@ -63,6 +63,11 @@ class MovedModules:
         spec = module.__spec__
         assert spec is not None
         module.__spec__ = spec.loader_state
+        # Python would otherwise set each submodule on the package again, over a function of the same name.
+        for name, loaded in list(sys.modules.items()):
+            old = spec.name + name.removeprefix(module.__name__)
+            if name.startswith(f"{module.__name__}.") and self.present(old) == name:
+                sys.modules.setdefault(old, loaded)
 
     def get_code(self, fullname: str) -> CodeType | None:
         """Return what ``python -m`` runs."""

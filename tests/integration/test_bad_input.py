@@ -147,7 +147,7 @@ def test_a_full_disk_stops_an_organisation_until_space_is_freed(step: str, tasks
         with tasks.running(task, "Org1MSP", "Org3MSP"):
             with pytest.raises(FabricFLError, match=FULL[step]) as failure:
                 me.run(task)
-            assert "ree space" in failure.value.remedy
+            assert "ree some space" in failure.value.remedy
             disk.free()
             me.run(task)
         assert tasks.digests(task) == undisturbed(task, tmp_path)

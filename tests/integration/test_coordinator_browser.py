@@ -9,13 +9,12 @@ import threading
 from contextlib import suppress
 from pathlib import Path
 
-import numpy as np
 import pandas as pd
 import pytest
 from browser import browser, needs_chromium, unnamed_fields
 from coordinator_command import serving
 from organisations import FlippedBit, patients, task_specification
-from studies import lifelines, statsmodels
+from studies import lifelines
 
 from fabric_fl import Participant
 from fabric_fl.audit import verify
@@ -99,7 +98,7 @@ def test_a_task_from_the_form_to_the_audit_file(network, participants, first_tas
             thread.start()
         page.locator("#rounds summary").click()  # and it stays open while the page follows the ledger
         page.get_by_role("link", name="Round 3").wait_for(timeout=60_000)
-        page.locator(".path .chip, h1 .chip", has_text="finished").wait_for(timeout=60_000)
+        page.get_by_role("heading", name="3 of 3 models finished").wait_for(timeout=60_000)
         assert page.evaluate("window.opened")  # it was never loaded again
         for thread in running:
             thread.join(120)
@@ -133,13 +132,13 @@ def ward(hospital):
     )
 
 
-def hazard_ratio(wards):
-    """Return what another program finds in all records together, with a baseline for each hospital."""
-    people = pd.concat([people.assign(site=site) for site, (people, _) in enumerate(wards)])
-    columns = people[["treat", "age", "symptom"]].astype(float)
-    return np.exp(
-        statsmodels.PHReg(people.days, columns, people.cens, strata=people.site, ties="efron").fit().params[0]
-    )
+def risks_after_three_years(wards):
+    """Return what another program finds in all records together, in 100 with and without the new therapy."""
+    people = pd.concat([people for people, _ in wards])
+    groups = (people[people.treat == treat] for treat in (1, 0))
+    return [
+        100 * (1 - lifelines.KaplanMeierFitter().fit(group.days, group.cens).predict(3 * 365.25)) for group in groups
+    ]
 
 
 def end_own_part(profile):
@@ -191,12 +190,12 @@ def test_a_doctor_asks_others_take_part_and_the_answer_stands_there(network, par
         ]
         try:
             page.goto(f"{served}/tasks/new-therapy-relapse-or-death")
-            result = re.compile(r"relapse or death.* with new therapy", re.IGNORECASE)
+            result = "new therapy and the risk of relapse or death changes over time"
             page.get_by_role("heading", name=result, level=1).wait_for(timeout=300_000)
             assert [process.wait(120) for process in running] == [0, 0]  # when the curves are drawn, too
             page.reload()
-            page.get_by_text("in 100 with new therapy").first.wait_for()
-            assert f"Hazard ratio {hazard_ratio(wards):.2f} (95% interval" in page.content()
+            risks = re.search(r"After three years: (\d+) in 100 with new therapy, (\d+) in 100", page.content())
+            assert [*map(int, risks.groups())] == pytest.approx(risks_after_three_years(wards), abs=2)
         finally:
             for process in running:
                 process.kill()

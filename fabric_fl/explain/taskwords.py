@@ -6,7 +6,6 @@ from typing import Any
 
 from fabric_fl.analyses.studies import analysis_of
 from fabric_fl.explain.duties import learns_from_logs
-from fabric_fl.explain.outcome import terms_of
 from fabric_fl.explain.validators import together
 from fabric_fl.learning.kinds import kind_of
 from fabric_fl.ledger.names import capitalised
@@ -48,8 +47,12 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
         work.append(
             f"Each update is weighted by its number of records, up to {_count(heaviest, 'time')} the median number."
         )
-    terms = terms_of(task.get("data"))
-    analysis = terms and analysis_of(task["model"]["kind"], task["model"]["architecture"], terms)
+    analysis = None
+    if task.get("data"):
+        from fabric_fl.explain.outcome import terms_of  # which loads numpy, and `task show` should not wait for that
+
+        terms = terms_of(task["data"])
+        analysis = terms and analysis_of(task["model"]["kind"], task["model"]["architecture"], terms)
     if kind_of(task["model"]["kind"]).results:
         work = [f"Each adds up its own records ({task['model']['kind']}). The result follows from the combined totals."]
     if task.get("crossing"):

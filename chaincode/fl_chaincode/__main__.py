@@ -14,11 +14,15 @@ CONSORTIUM = "FL_CONSORTIUM"
 HELP = """\
 Serve the chaincode fl to an organisation's peers, until SIGTERM.
 
-Everything is set in the environment: CHAINCODE_ID the package id that the peers installed, label:hash
-CHAINCODE_SERVER_ADDRESS host:port to listen on, as 0.0.0.0:9999 FL_CONSORTIUM the MSP ids of the organisations that
-decide together, separated by commas; the same at every organisation CHAINCODE_TLS_DISABLED true or false; without it
-TLS is on as soon as a key is set CHAINCODE_TLS_KEY file with this server's private key CHAINCODE_TLS_CERT file with its
-certificate CHAINCODE_CLIENT_CA_CERT file with the authorities whose clients may connect; without it any client may
+Everything is set in the environment:
+  CHAINCODE_ID              the package id that the peers installed, label:hash
+  CHAINCODE_SERVER_ADDRESS  host:port to listen on, as 0.0.0.0:9999
+  FL_CONSORTIUM             the MSP ids of the organisations that decide together, separated by commas;
+                            the same at every organisation
+  CHAINCODE_TLS_DISABLED    true or false; without it TLS is on as soon as a key is set
+  CHAINCODE_TLS_KEY         file with this server's private key
+  CHAINCODE_TLS_CERT        file with its certificate
+  CHAINCODE_CLIENT_CA_CERT  file with the authorities whose clients may connect; without it any client may
 """
 
 

@@ -42,7 +42,7 @@ def cancel(state: Writer, caller: Caller, task_id: str, reason: str | None = Non
 
 def _withdraw(state: Writer, caller: Caller, task: Task, reason: str) -> Cancellation:
     if caller.msp_id != task.sponsor:
-        raise FLError("FL-TASK-SPONSOR", f"the sponsor of task {task.id} is {task.sponsor}")
+        raise FLError("FL-TASK-SPONSOR", f"the creator of task {task.id} is {task.sponsor}")
     access.check_role(caller, "coordinator")
     earlier = state.get(Cancellation, task.id, task.sponsor)
     if earlier is not None and earlier.reason is not None:

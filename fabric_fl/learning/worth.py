@@ -31,7 +31,7 @@ from fabric_fl.learning.ownkey import secret_bytes
 from fabric_fl.learning.populations import Patients
 from fabric_fl.learning.studies import committed_numbers
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult
-from fabric_fl.question import BENEFIT, benefit_id
+from fabric_fl.question import BENEFIT, benefit_id, question_name
 from fl_chaincode.records import Task
 from hlf.machine.wholefile import PRIVATE, write_whole
 
@@ -169,7 +169,7 @@ class WorthTrainer:
             raise DataError(
                 "the models were not compared here yet",
                 code="FL-DATA-FILE",
-                remedy=f"As before, run `fabric-fl participant run {task.id.removesuffix('-worth')} --data FILE`.",
+                remedy=f"As before, run `fabric-fl participant run {question_name(task.id, BENEFIT)} --data FILE`.",
             ) from error
         return written
 

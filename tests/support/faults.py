@@ -209,8 +209,8 @@ class Forger(Participant):
         super().__init__(*arguments, **options)
         honest = self._member.participation
 
-        def forging(task: str, accept: bool = False, approval: str | None = None) -> Participation:
-            part = honest(task, accept, approval)
+        def forging(task: str, accept: bool = False) -> Participation:
+            part = honest(task, accept)
             part.journal = ForgingJournal(self._member.private, task)
             part.journal.forge = self.forge
             return part

@@ -18,8 +18,47 @@ NETWORKS = (
     "released/test_released_files.py",
 )
 """Files that start real networks and are among the quick tests all the same."""
-SLOW: tuple[str, ...] = ()
-"""Files outside of `integration` and `conformance` that take long, mostly because they start processes."""
+SLOW = (
+    "contract/test_choices_as_buttons.py",
+    "contract/test_contract_conflicts_devnet.py",
+    "contract/test_contract_hostile.py",
+    "contract/test_contract_mutants.py",
+    "contract/test_contract_statemachine.py",
+    "contract/test_our_data.py",
+    "released/test_released_kinds.py",
+    "unit/aggregation/test_robust_rules.py",
+    "unit/analyses/test_recomputing.py",
+    "unit/analyses/test_rounds.py",
+    "unit/analyses/test_study_rounds.py",
+    "unit/analyses/test_trees.py",
+    "unit/blobs/test_blob_bomb.py",
+    "unit/blobs/test_object_stores.py",
+    "unit/data/test_typed_reading.py",
+    "unit/desk/test_what_leaves.py",
+    "unit/explain/test_headline.py",
+    "unit/jobs/test_buckets.py",
+    "unit/jobs/test_crossing_task.py",
+    "unit/jobs/test_horizon.py",
+    "unit/jobs/test_living_differences.py",
+    "unit/jobs/test_populations.py",
+    "unit/jobs/test_worth_left_out.py",
+    "unit/learning/test_same_people.py",
+    "unit/network/test_network_docker_compose.py",
+    "unit/pages/test_approval_page.py",
+    "unit/pages/test_coordinator_access.py",
+    "unit/pages/test_coordinator_creation.py",
+    "unit/pages/test_part_page.py",
+    "unit/pages/test_question_lifecycle.py",
+    "unit/pages/test_question_pages.py",
+    "unit/pages/test_routes_and_roles.py",
+    "unit/pages/test_second_person.py",
+    "unit/pages/test_secrets.py",
+    "unit/questions/test_questions.py",
+    "unit/questions/test_task_rules.py",
+    "unit/test_changed.py",
+    "unit/test_soak_report.py",
+)
+"""Files outside of `integration` and `conformance` that take over six seconds; see build/test-durations.json."""
 
 
 def is_quick(path: Path) -> bool:

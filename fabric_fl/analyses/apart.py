@@ -34,7 +34,7 @@ def are_enough(some: npt.ArrayLike, many: npt.ArrayLike) -> Mask:
 
 def smallest_group(people: npt.NDArray[np.int64], members: npt.NDArray[np.int64], groups: int) -> int:
     """Return how many people the smallest group has, given the number of each record's person and of its group."""
-    return min(np.count_nonzero(np.bincount(people[members == group])) for group in range(groups))
+    return int(min(np.count_nonzero(np.bincount(people[members == group])) for group in range(groups)))
 
 
 def of_enough_people(table: Table) -> Table:

@@ -263,9 +263,8 @@ def _most_common(numbers: npt.NDArray[np.float64], term: Term, table: Table) -> 
     if len(term.factors) == 1:  # The numbers follow from one column's integers, which can be counted without sorting.
         column = distinct(table.values[term.factors[0].column.name])
         values, places = np.unique(numbers[column.rows], return_inverse=True)
-        counts = np.bincount(places, column.counts)
-    else:
-        values, counts = np.unique(numbers, return_counts=True)
+        return float(values[np.bincount(places, column.counts).argmax()])
+    values, counts = np.unique(numbers, return_counts=True)
     return float(values[counts.argmax()])
 
 

@@ -46,7 +46,7 @@ def detectable(model: str, table: Table, about: str, adjusted: Sequence[str], la
         per = float(f"{asked.std():.1g}")
         asked, between = asked / per, f"for each {per:g} {column.unit or ''}".rstrip() + f" more of {spoken(label)}"
     others = np.column_stack([np.zeros((len(table), 0)), *(_values(table, schema.column(name)) for name in numbers)])
-    size = smallest(model, answers, asked, others, table.by_group())
+    size = smallest(model, answers, np.asarray(asked, np.float64), others, table.by_group())
     if not math.isfinite(size):  # the column follows from the others
         return ""
     together, alone = (_difference(model, size / math.sqrt(sites), answers, target) for sites in (SITES, 1))

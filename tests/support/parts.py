@@ -32,7 +32,7 @@ SLOW = (
     "unit/aggregation/test_aggregate_variants.py",
     "unit/aggregation/test_robust_rules.py",
     "unit/aggregation/test_worker.py",
-    "unit/analyses/test_kinds.py",
+    "unit/analyses/test_kinds_of_analysis.py",
     "unit/analyses/test_lifetable.py",
     "unit/analyses/test_recomputing.py",
     "unit/analyses/test_regression.py",

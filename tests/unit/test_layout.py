@@ -77,6 +77,13 @@ def test_continuous_integration_runs_what_a_developer_runs():
     assert "set -eu" in commands
 
 
+def test_no_two_files_of_tests_have_the_same_name():
+    """One process cannot import both, and which files share a process differs from run to run."""
+    names = [path.name for path in (ROOT / "tests").rglob("test_*.py") if "node_modules" not in path.parts]
+
+    assert sorted(name for name in set(names) if names.count(name) > 1) == []
+
+
 def test_the_quick_tests_name_only_files_that_exist():
     assert [name for name in (*parts.NETWORKS, *parts.SLOW) if not (ROOT / "tests" / name).is_file()] == []
 

@@ -198,8 +198,9 @@ class Trial:
                 assert attestation.organisation not in model.attested_by
                 yield "contract (proof does not open)", f"attestation of {attestation.organisation}, not counted"
         for voters in self.ledger.status(self.task).votes.get(ABORT, {}).values():
-            lying = [voter for voter in voters if voter in self.fault.lies]  # the honest vote where a machine is slow
-            if lying and len(voters) < q:
+            # On a slow machine the honest vote, too, and so does an organisation whose fault is not about votes.
+            lying = [voter for voter in voters if voter in self.fault.lies]
+            if lying and len(voters) < q and "votes" in self.fault.name:
                 yield "contract (fewer than q votes)", f"votes of {', '.join(lying)}"
         if round_.attempt > 1:
             attested = [record for who in ORGANISATIONS for record in self._attested(number, who)]

@@ -24,6 +24,7 @@ MOVED = {
     "fabric_fl.coordinator.web.pages": "fabric_fl.pages.site",
     "fabric_fl.crossing": "fabric_fl.analyses.linked",
     "fabric_fl.data.problem": "fabric_fl.data.errors",
+    "fabric_fl.desk.looking": "fabric_fl.data.looking",
     "fabric_fl.devnet": "hlf.devnet",
     "fabric_fl.fabric": "hlf",
     "fabric_fl.gateway": "hlf.gateway",

@@ -129,7 +129,7 @@ def _draw_curves(member: Member, task: Task, choices: Choices) -> None:
 
 
 class _Patience(threading.Event):
-    """Stop waiting for others to join a task once it has taken as long as the task is patient."""
+    """A stop signal that is set if trainers have still not joined after the task's `patience_s`."""
 
     def __init__(self, ledger: FLLedger, task: Task, also: threading.Event | None = None) -> None:
         super().__init__()
@@ -137,7 +137,7 @@ class _Patience(threading.Event):
         self._ends = time.monotonic() + task.patience_s
 
     def is_set(self) -> bool:
-        """Return whether nothing is to be waited for any more."""
+        """Return whether the job should stop: the time is up, or the caller's own signal is set."""
         if not super().is_set() and time.monotonic() > self._ends:
             with contextlib.suppress(GatewayError):  # the job waits for the ledger, and then asks again
                 if self._ledger.status(self._task.id).absent:

@@ -1,4 +1,4 @@
-"""The contract's own queries, answered from the copy; and its own judgement on what somebody means to write."""
+"""Run the contract over the copy of the ledger: to answer queries, and to try a call before it is submitted."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class MirrorState:
 
 
 class _KnownState(MirrorState):
-    """The same without the fields that only a newer contract knows, which this program's contract would reject."""
+    """The copy's records without fields that a newer contract added. This program's contract would reject those."""
 
     def get(self, key: str) -> bytes | None:
         value = super().get(key)

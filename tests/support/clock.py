@@ -1,7 +1,10 @@
 """A clock that tests turn forward, for behaviour that depends on how long a job has waited."""
 
-import sys
 import time
+
+from loading import modules_of
+
+from fabric_fl import jobs
 
 
 class Clock:
@@ -9,8 +12,8 @@ class Clock:
 
     def __init__(self, monkeypatch):
         self._ahead = 0.0
-        for name, module in list(sys.modules.items()):
-            if name.startswith("fabric_fl.jobs.") and getattr(module, "time", None) is time:
+        for module in modules_of(jobs):
+            if getattr(module, "time", None) is time:
                 monkeypatch.setattr(module, "time", self)
 
     def monotonic(self):

@@ -1,20 +1,16 @@
 """Every error of the SDK: drawn in one place, with a code and a remedy."""
 
-import importlib
-import pkgutil
 import re
 import traceback
 
 import pytest
+from loading import subclasses
 
 import fabric_fl
 import fabric_fl.errors
 import hlf
 from fabric_fl.errors import FabricFLError
 from hlf.gateway import GatewayError
-
-# Importing these starts TensorFlow or a program, or needs PyTorch.
-LEFT_OUT = re.compile(r"\.tff|__main__|examples\.take_part")
 
 
 def drawn():
@@ -29,20 +25,9 @@ def drawn():
     return tree
 
 
-def all_errors(base=FabricFLError):
-    for error in base.__subclasses__():
-        if error.__module__.startswith(("fabric_fl.", "hlf.")):
-            yield error
-            yield from all_errors(error)
-
-
 @pytest.fixture(scope="module")
 def errors():
-    ours = [*pkgutil.walk_packages(fabric_fl.__path__, "fabric_fl."), *pkgutil.walk_packages(hlf.__path__, "hlf.")]
-    for module in ours:
-        if not LEFT_OUT.search(module.name):
-            importlib.import_module(module.name)
-    return list(all_errors())
+    return subclasses(FabricFLError, fabric_fl, hlf)
 
 
 def test_the_tree_in_the_docstring_is_the_tree_of_classes(errors):

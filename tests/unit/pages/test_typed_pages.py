@@ -9,19 +9,14 @@ from itertools import pairwise
 
 import pytest
 from jinja2 import meta, nodes
+from loading import subclasses
 
-from fabric_fl.pages import app  # noqa: F401 -- it imports all pages
+from fabric_fl import pages
 from fabric_fl.pages.rendering import Page, environment
 from fabric_fl.pages.site import Frame
 
 TEMPLATES = environment()
-
-
-def subclasses(base):
-    return [each for direct in base.__subclasses__() for each in (direct, *subclasses(direct))]
-
-
-PAGES = [page for page in subclasses(Page) if hasattr(page, "template")]
+PAGES = [page for page in subclasses(Page, pages) if hasattr(page, "template")]
 
 
 def fields(kind):
@@ -61,9 +56,10 @@ def defined(template):
 def test_a_template_uses_all_fields_of_its_class_and_nothing_else(page):
     used = {name for template in tree(page.template) for name in read(template)}
     own = {name for template in tree(page.template) for name in defined(template)}
+    in_frame = "base.html" in tree(page.template)
 
-    assert used - own - fields(Frame) - fields(page) == set()
-    assert fields(page) - used == set()
+    assert used - own - fields(page) <= (fields(Frame) if in_frame else set())
+    assert fields(page) - used == (set() if in_frame else fields(Page))  # only the frame reads what all pages have
     assert fields(page) & fields(Frame) == set()
 
 
@@ -77,4 +73,4 @@ def test_each_field_has_a_line_of_help(page):
 
 def test_each_template_with_the_frame_has_a_class():
     framed = {name for name in TEMPLATES.list_templates(["html"]) if "base.html" in tree(name)}
-    assert framed - {"base.html"} == {page.template for page in PAGES}
+    assert framed - {"base.html"} == {page.template for page in PAGES} - {"newcomer.html"}

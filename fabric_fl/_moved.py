@@ -39,7 +39,7 @@ MOVED = {
     "fabric_fl.record_calls": "fabric_fl.ledger.records",
     "fabric_fl.roles": "fabric_fl.jobs",
     "fabric_fl.statistics": "fabric_fl.analyses",
-    "fabric_fl.statistics.coefficients": "fabric_fl.analyses.first.coefficients",
+    "fabric_fl.statistics.coefficients": "fabric_fl.analyses.first.regression",
     "fabric_fl.statistics.regression": "fabric_fl.analyses.first.regression",
     "fabric_fl.statistics.summary": "fabric_fl.analyses.first.summary",
     "fabric_fl.statistics.survival": "fabric_fl.analyses.first.survival",

@@ -6,7 +6,7 @@ Where only a few lack a value, they count with the mean of their organisation, s
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import cached_property
 from itertools import combinations
 
@@ -17,33 +17,15 @@ from fabric_fl.analyses.agreed import VERSION
 from fabric_fl.analyses.alike import BITS, Reader, Repeating
 from fabric_fl.analyses.apart import People, Told
 from fabric_fl.analyses.columns import Float64
-from fabric_fl.analyses.design import Design, Verdicts
+from fabric_fl.analyses.described import Counted, described
+from fabric_fl.analyses.design import Design
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.likelihood import parts
 from fabric_fl.analyses.options import COLUMNS, Options
 from fabric_fl.analyses.report import Report
-from fabric_fl.analyses.study import Model
+from fabric_fl.analyses.study import Model, too_few
 from fabric_fl.data.block import Mask
 from fabric_fl.data.table import Table
-
-
-@dataclass(frozen=True)
-class Counted:
-    """What the first round has opened.
-
-    Attributes:
-        records: How many there are.
-        verdicts: Which columns of numbers are added up.
-        lacking: How many lack a value, by column of the table, in threes; 0 only for nobody.
-        filled: Where so few lack it that they count with the mean, by column of the table.
-        together: Of which two columns of the table sums over the same people may tell, `[columns, columns]`.
-    """
-
-    records: int
-    verdicts: Verdicts
-    lacking: Float64
-    filled: Mask
-    together: Mask
 
 
 class Description(Repeating):
@@ -139,7 +121,8 @@ class Description(Repeating):
                 cell = next(cells_fine)
                 if not (filled[other] or (fine[other] if filled[one] else cell)):
                     together[first, second] = together[second, first] = False
-        return Counted(records, verdicts, gaps.sizes.astype(np.float64), filled, together)
+        lacking = gaps.sizes.astype(np.float64)
+        return Counted(self.terms, self.columns, self.design, records, verdicts, lacking, filled, together)
 
     def _sums(self, table: Table, counts: Counted) -> sums.Integers:
         """Return the sums of those columns that are left, over the records that have a value in both of each two."""
@@ -178,6 +161,10 @@ class Description(Repeating):
 
     def report(self, model: Model) -> Report:
         """Return the table of columns, with the correlation of each with each."""
-        from fabric_fl.analyses.described import described
-
-        return described(self, model)
+        alike, opened = self.parts_of(model)
+        if not alike.any():
+            return Report("The data are counted, and not added up yet (round 1).", (), (), ())
+        counts = self.counted(alike)
+        if not counts.records:
+            raise too_few("no records are left")
+        return described(counts, sums.from_steps(opened, BITS), self.flow(model, counts.records))

@@ -7,8 +7,7 @@ organisation reads the ranks of its own patients from these cells, and adds thei
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Sequence
 
 import numpy as np
 import numpy.typing as npt
@@ -23,7 +22,8 @@ from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.onerecord import one_per_patient
 from fabric_fl.analyses.options import COLUMNS, Options
 from fabric_fl.analyses.report import Report
-from fabric_fl.analyses.study import Model
+from fabric_fl.analyses.study import Model, too_few
+from fabric_fl.analyses.table1 import Found, table1
 from fabric_fl.data.block import Mask
 from fabric_fl.data.schema import CELLS, Column, Number
 from fabric_fl.data.table import Table
@@ -34,29 +34,6 @@ OF_PATIENTS = 3
 
 COUNTING, ADDING, RANKING = range(3)
 """What a round opens."""
-
-
-@dataclass(frozen=True)
-class Found:
-    """What all rounds have opened.
-
-    Attributes:
-        there: Of which groups and values is told, `[groups, values]`: a number has one value, a category its levels.
-        moments: Of each number and group how many there are, Σx and Σx² of scaled values, `[numbers, groups, 3]`.
-        counts: How many of each group have each level, `[groups, values]`; 0 of numbers.
-        cells: How many of each number and group are in each cell, in threes, `[numbers, groups, cells]`.
-        ranks: Of each number Σ of ranks in each group, and Σ of their squares in all, `[numbers, groups + 1]`.
-        edges: For each number, where its cells begin and where the last one ends, in its unit.
-        are_independent: False if it is known that some patients are in more than one group.
-    """
-
-    there: Mask
-    moments: Float64
-    counts: Float64
-    cells: Float64
-    ranks: Float64
-    edges: tuple[Float64, ...]
-    are_independent: bool
 
 
 class Groups(Repeating):
@@ -289,28 +266,33 @@ class Groups(Repeating):
                     told[index, -1] += (chosen * chosen).sum()
         return told.reshape(-1)
 
-    def found(self, model: Model) -> Found | None:
-        """Return what the rounds have opened; None before the last one."""
-        alike, opened = self.parts_of(model)
-        if alike[0] != RANKING:
-            return None
-        groups, numbers = levels(self.by), len(self.numbers)
-        reader = Reader(alike[1 + self._sizes[0] :])
-        moments = reader.take(3 * numbers * groups).reshape(numbers, groups, 3)
-        counts = reader.take(groups * len(self.values)).reshape(groups, -1)
-        ranks = sums.from_steps(opened[: self._sizes[2]], BITS).reshape(numbers, groups + 1)
-        edges = tuple(self._edges(column, alike) for column in self.numbers)
-        are_independent = self.version < OF_PATIENTS or not alike[self._sizes[0]]
-        return Found(self._there(alike), moments, counts, self._cells(alike), ranks, edges, are_independent)
-
-    def sizes(self, model: Model) -> Iterator[int]:
-        """Yield about how many people each group has, in threes."""
-        alike, _ = self.parts_of(model)
-        counted = Told.of(alike[1 : 1 + self._told].astype(np.int64).astype(object))
-        yield from counted.sizes.reshape(levels(self.by), -1)[:, 0].tolist()
-
     def report(self, model: Model) -> Report:
         """Return the table of groups."""
-        from fabric_fl.analyses.table1 import table1
+        alike, opened = self.parts_of(model)
+        if alike[0] != RANKING:
+            return Report("The groups are counted, and not described yet.", (), (), ())
+        found = self._found(alike, opened)
+        if not sum(found.sizes):
+            raise too_few("no records are left")
+        return table1(found, self.flow(model, sum(found.sizes)))
 
-        return table1(self, model)
+    def _found(self, alike: Float64, opened: sums.Integers) -> Found:
+        """Return what the rounds have opened, after the last one."""
+        groups, numbers = levels(self.by), len(self.numbers)
+        counted = Told.of(alike[1 : 1 + self._told].astype(np.int64).astype(object))
+        reader = Reader(alike[1 + self._sizes[0] :])
+        return Found(
+            terms=self.terms,
+            by=self.by,
+            columns=self.columns,
+            values=self.values,
+            is_of_patients=self.version >= OF_PATIENTS,
+            sizes=tuple(counted.sizes.reshape(groups, -1)[:, 0].tolist()),
+            there=self._there(alike),
+            moments=reader.take(3 * numbers * groups).reshape(numbers, groups, 3),
+            counts=reader.take(groups * len(self.values)).reshape(groups, -1),
+            cells=self._cells(alike),
+            ranks=sums.from_steps(opened[: self._sizes[2]], BITS).reshape(numbers, groups + 1),
+            edges=tuple(self._edges(column, alike) for column in self.numbers),
+            are_independent=self.version < OF_PATIENTS or not alike[self._sizes[0]],
+        )

@@ -26,7 +26,6 @@ from fabric_fl.analyses.ratios import baseline
 from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.rounds import Rounds
 from fabric_fl.analyses.samemix import SameMix
-from fabric_fl.analyses.scorecard import base_and_scale, places
 from fabric_fl.analyses.stages import Known, Stages
 from fabric_fl.analyses.study import Model, Study
 from fabric_fl.analyses.trees import BITS, Trees
@@ -166,7 +165,7 @@ def _description(study: Description, model: Model, _report: Report) -> dict[str,
         "how": "summary",
         "length": study.length,
         "columns": len(study.design),
-        "rows": summed_rows(study, study.counted(study.parts_of(model)[0])),
+        "rows": summed_rows(study.counted(study.parts_of(model)[0])),
     }
 
 
@@ -179,15 +178,14 @@ def _trees(study: Trees, model: Model, report: Report) -> dict[str, Any]:
     }
     if study.depth > 1:
         return made | {"rows": [record["column"] for record in report.records]}
-    center, scale = base_and_scale(study)
+    scorecard = study.scorecard(study.grown(model))
     numbers = [feature.is_number for feature in study.features]
-    rows = [None, *places(study, study.grown(model))]
     return made | {
-        "rows": rows,
+        "rows": [None, *scorecard.places()],
         "numbers": numbers,
         "start": study.start * 2.0**-BITS,
-        "center": center,
-        "scale": scale,
+        "center": scorecard.center,
+        "scale": scorecard.scale,
     }
 
 

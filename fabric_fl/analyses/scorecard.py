@@ -4,78 +4,79 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
+from dataclasses import dataclass
 from typing import Any
 
-import numpy as np
-
+from fabric_fl.analyses.bins import Feature
+from fabric_fl.analyses.columns import Float64
 from fabric_fl.analyses.report import Report, counted, measured
-from fabric_fl.analyses.trees import BITS, Feature, Grown, Trees
-from fabric_fl.data.schema import Number
+from fabric_fl.data.schema import Column, Number
 
 DOUBLING = 20
 """How many more points double the odds of yes."""
+POINTS = (0.0, DOUBLING / math.log(2))
+"""The center and scale that turn the logarithm of the odds into points."""
 
 
-def scorecard(study: Trees, grown: Grown) -> Report:
-    """Return the scorecard that so many trees of depth 1 make."""
-    number = isinstance(study.target, Number)
-    center, scale = base_and_scale(study)
-    added, base = _added(study, grown)
-    rows: list[dict[str, Any]] = []
-    for feature, values in zip(study.features, added, strict=True):
-        least = float(values.min()) if feature.is_number else float(values[1])
-        base += least
-        rows += [{**row, "adds": row["adds"] * scale} for _, row in _rows(feature, values - least)]
-    rows.insert(0, {"term": "base", "column": None, "from": None, "to": None, "adds": base * scale + center})
-    unit = study.target.unit if isinstance(study.target, Number) else None
-    spread = max(abs(row["adds"]) for row in rows[1:]) if len(rows) > 1 else 1.0
-    lines = [(row["term"], measured(row["adds"], spread / 10) if number else f"{row['adds']:.0f}") for row in rows]
-    trees = counted(grown.levels, "tree")
-    note = f"0 points in all are odds of 1 to 1; each {DOUBLING} more double the odds of {study.target.name}."
-    return Report(
-        title=f"{study.target.name}: a scorecard of {trees}, grown by {counted(study.organisations, 'organisation')}",
-        header=("", f"adds{f', {unit}' if unit else ''}" if number else "points"),
-        lines=lines,
-        records=rows,
-        facts={"trees": grown.levels},
-        notes=("Add the points for each of a record's values to the base.", *(() if number else (note,))),
-    )
+@dataclass(frozen=True)
+class Scorecard:
+    """What trees of depth 1 add up to.
+
+    Attributes:
+        target: What they predict.
+        features: What they predict it from.
+        added: What each bin of each feature adds, `[features, bins]`.
+        base: What is added for every record.
+        center: With `scale`, turns a sum into the target's unit or into points.
+    """
+
+    target: Column
+    features: tuple[Feature, ...]
+    added: Float64
+    base: float
+    center: float
+    scale: float
+
+    def report(self, trees: int, organisations: int) -> Report:
+        """Return the scorecard as a table."""
+        name, is_number, base = self.target.name, isinstance(self.target, Number), self.base
+        rows: list[dict[str, Any]] = []
+        for feature, values in zip(self.features, self.added, strict=True):
+            least = _least(feature, values)
+            base += least
+            rows += [{**row, "adds": row["adds"] * self.scale} for _, row in _rows(feature, values - least)]
+        spread = max((abs(row["adds"]) for row in rows), default=1.0)
+        rows.insert(
+            0, {"term": "base", "column": None, "from": None, "to": None, "adds": base * self.scale + self.center}
+        )
+        unit = self.target.unit if isinstance(self.target, Number) else None
+        note = f"0 points in all are odds of 1 to 1; each {DOUBLING} more double the odds of {name}."
+        return Report(
+            title=f"{name}: a scorecard of {counted(trees, 'tree')}, grown by {counted(organisations, 'organisation')}",
+            header=("", f"adds{f', {unit}' if unit else ''}" if is_number else "points"),
+            lines=[
+                (row["term"], measured(row["adds"], spread / 10) if is_number else f"{row['adds']:.0f}") for row in rows
+            ],
+            records=rows,
+            facts={"trees": trees},
+            notes=("Add the points for each of a record's values to the base.", *(() if is_number else (note,))),
+        )
+
+    def places(self) -> list[tuple[int, int]]:
+        """Return the feature and the bin of each row of the table, except the base."""
+        return [
+            (index, bin_)
+            for index, (feature, values) in enumerate(zip(self.features, self.added, strict=True))
+            for bin_, _ in _rows(feature, values - _least(feature, values))
+        ]
 
 
-def base_and_scale(study: Trees) -> tuple[float, float]:
-    """Return what is added to each sum of leaves, and how much a leaf of 1 is, in units or points."""
-    if not isinstance(study.target, Number):
-        return 0.0, DOUBLING / math.log(2)
-    center, scale = map(float, study.terms.scaling[study.target.name])
-    return center, scale
+def _least(feature: Feature, values: Float64) -> float:
+    """Return the part of a feature that goes into the base: the least of a number, and otherwise what "no" adds."""
+    return float(values.min() if feature.is_number else values[1])
 
 
-def places(study: Trees, grown: Grown) -> list[tuple[int, int]]:
-    """Return for each row but the base whose bin says what it adds: the places of feature and bin."""
-    added, _ = _added(study, grown)
-    return [
-        (index, bin_)
-        for index, (feature, values) in enumerate(zip(study.features, added, strict=True))
-        for bin_, _ in _rows(feature, values - (values.min() if feature.is_number else values[1]))
-    ]
-
-
-def _added(study: Trees, grown: Grown) -> tuple[np.ndarray[Any, np.dtype[np.float64]], float]:
-    """Return what each bin of each feature adds, `[features, bins]`, and what everybody has."""
-    added = np.zeros((len(study.features), study.bins))
-    base = study.start * 2.0**-BITS
-    for tree in range(grown.levels):
-        left, right = (float(leaf) * 2.0**-BITS for leaf in grown.leaves[tree])
-        code = int(grown.splits[tree, 0])
-        if not code:
-            base += left
-            continue
-        feature, last = divmod(code - 1, study.bins)
-        added[feature] += np.where(np.arange(study.bins) <= last, left, right)
-    return added, base
-
-
-def _rows(feature: Feature, values: np.ndarray[Any, np.dtype[np.float64]]) -> Iterator[tuple[int, dict[str, Any]]]:
+def _rows(feature: Feature, values: Float64) -> Iterator[tuple[int, dict[str, Any]]]:
     """Yield a row for each range of values that add the same, with a bin of it; nothing of what never adds."""
     if not values.any():
         return

@@ -11,85 +11,115 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
+from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
 
 from fabric_fl.analyses.columns import Float64, level_name, levels
 from fabric_fl.analyses.distributions import chi_squared_p, f_p
-from fabric_fl.analyses.groups import OF_PATIENTS, Found, Groups
+from fabric_fl.analyses.flow import Flow
 from fabric_fl.analyses.report import Report, measured, p_value
-from fabric_fl.analyses.study import Model, too_few
+from fabric_fl.data.block import Mask
 from fabric_fl.data.schema import Column, Number, YesNo
+from fabric_fl.data.terms import Terms
 
 _QUARTERS = (0.25, 0.5, 0.75)
 
 
-def table1(study: Groups, model: Model) -> Report:
-    """Return what a committed model says of the groups."""
-    summed = study.found(model)
-    if summed is None:
-        return Report("The groups are counted, and not described yet.", (), (), ())
-    sizes = list(study.sizes(model))
-    if not sum(sizes):
-        raise too_few("no records are left")
-    names = [level_name(study.by, level) for level in range(levels(study.by))]
-    plan = study.terms.plan
-    trial = plan is not None and plan.trial and plan.about == study.by.name
-    is_tested, records, lines = summed.are_independent and not trial, [], []
-    for column in study.columns:
-        for told, record in _rows(study, summed, column, names, tested=is_tested):
+@dataclass(frozen=True)
+class Found:
+    """What all rounds have opened.
+
+    Attributes:
+        terms: The task's terms.
+        by: The column whose levels are the groups.
+        columns: The columns that are described.
+        values: Each number with None, and each other column with each of its levels.
+        is_of_patients: Whether patients were counted; earlier versions counted records.
+        sizes: How many people each group has, rounded.
+        there: Of which groups and values is told, `[groups, values]`: a number has one value, a category its levels.
+        moments: Of each number and group how many there are, Σx and Σx² of scaled values, `[numbers, groups, 3]`.
+        counts: How many of each group have each level, `[groups, values]`; 0 of numbers.
+        cells: How many of each number and group are in each cell, in threes, `[numbers, groups, cells]`.
+        ranks: Of each number Σ of ranks in each group, and Σ of their squares in all, `[numbers, groups + 1]`.
+        edges: For each number, where its cells begin and where the last one ends, in its unit.
+        are_independent: False if it is known that some patients are in more than one group.
+    """
+
+    terms: Terms
+    by: Column
+    columns: tuple[Column, ...]
+    values: tuple[tuple[Column, int | None], ...]
+    is_of_patients: bool
+    sizes: tuple[int, ...]
+    there: Mask
+    moments: Float64
+    counts: Float64
+    cells: Float64
+    ranks: Float64
+    edges: tuple[Float64, ...]
+    are_independent: bool
+
+
+def table1(found: Found, flow: Flow) -> Report:
+    """Return the table of groups."""
+    names = [level_name(found.by, level) for level in range(levels(found.by))]
+    plan = found.terms.plan
+    trial = plan is not None and plan.trial and plan.about == found.by.name
+    is_tested, records, lines = found.are_independent and not trial, [], []
+    for column in found.columns:
+        for told, record in _rows(found, column, names, tested=is_tested):
             lines.append(told)
             records += record
-    groups = [f"{study.by.name}: {name} (about {size:,})" for name, size in zip(names, sizes, strict=True)]
-    flow = study.flow(model, sum(sizes))
+    groups = [f"{found.by.name}: {name} (about {size:,})" for name, size in zip(names, found.sizes, strict=True)]
     return Report(
-        title=f"{'' if flow.is_recorded else 'About '}{flow.summary}, by {study.by.name}",
+        title=f"{'' if flow.is_recorded else 'About '}{flow.summary}, by {found.by.name}",
         flow=flow,
         header=("", *groups, *(["p"] if is_tested else [])),
         lines=lines,
         records=records,
-        facts={"records": sum(sizes)},
-        notes=(*_notes(study, summed, trial=trial), *flow.notes),
+        facts={"records": sum(found.sizes)},
+        notes=(*_notes(found, trial=trial), *flow.notes),
     )
 
 
-def _notes(study: Groups, summed: Found, *, trial: bool) -> Iterator[str]:
-    cells = "rounded counts" if study.version >= OF_PATIENTS else "64 cells"
+def _notes(found: Found, *, trial: bool) -> Iterator[str]:
+    cells = "rounded counts" if found.is_of_patients else "64 cells"
     yield f"Numbers: mean (standard deviation), and median (quartiles), which are read from {cells}. Others: how many."
-    if study.version >= OF_PATIENTS and study.terms.schema.group is not None:
-        which = "first period" if study.terms.schema.start else "mean of each number and the first value of the others"
+    if found.is_of_patients and found.terms.schema.group is not None:
+        which = "first period" if found.terms.schema.start else "mean of each number and the first value of the others"
         yield f"A patient with several records counts once in a group, with the {which}."
     if trial:
-        yield f"There are no tests, because {study.by.name} was randomised (CONSORT)."
-    elif not summed.are_independent:
+        yield f"There are no tests, because {found.by.name} was randomised (CONSORT)."
+    elif not found.are_independent:
         yield "There are no tests, because some patients are in more than one group."
     else:
         yield "Tests: Welch's, of ranks (Kruskal and Wallis), and of shares Pearson's or, for two by two, Fisher's."
 
 
 def _rows(
-    study: Groups, found: Found, column: Column, names: list[str], *, tested: bool
+    found: Found, column: Column, names: list[str], *, tested: bool
 ) -> Iterator[tuple[tuple[str, ...], list[dict[str, Any]]]]:
     """Yield the lines of a column, each with its records for programs."""
     if isinstance(column, Number):
-        yield from _of_number(study, found, column, names, tested=tested)
+        yield from _of_number(found, column, names, tested=tested)
         return
-    places = [place for place, (other, _) in enumerate(study.values) if other is column]
+    places = [place for place, (other, _) in enumerate(found.values) if other is column]
     counts, there = found.counts[:, places], found.there[:, places]
     known = there.any(axis=0)
     p = _shares_p(counts[:, known][there.any(axis=1)]) if known.any() and tested else None
     totals = counts.sum(axis=1)
     shown = places[1:] if isinstance(column, YesNo) else places
     for number, place in enumerate(shown):
-        level = level_name(column, int(study.values[place][1] or 0))
+        level = level_name(column, int(found.values[place][1] or 0))
         inside = places.index(place)
         cells, made = [], []
         for group, name in enumerate(names):
             count = float(counts[group, inside]) if there[group, inside] else None
             share = None if count is None or not _whole(known) else count / totals[group]
             cells.append(
-                _few(study) if count is None else f"{count:,.0f}" + ("" if share is None else f" ({share:.1%})")
+                _few(found) if count is None else f"{count:,.0f}" + ("" if share is None else f" ({share:.1%})")
             )
             made.append(_record(f"{column.name}: {level}", name, people=count, share=share, p=p))
         yield (f"{column.name}: {level}", *cells, *([p_value(p) if not number else ""] if tested else [])), made
@@ -100,8 +130,8 @@ def _whole(known: np.ndarray[tuple[int], np.dtype[np.bool_]]) -> bool:
     return bool(known.all())
 
 
-def _few(study: Groups) -> str:
-    return f"fewer than {2 * study.terms.schema.least} in a group"
+def _few(found: Found) -> str:
+    return f"fewer than {2 * found.terms.schema.least} in a group"
 
 
 def _record(term: str, group: str, **values: float | None) -> dict[str, Any]:
@@ -110,12 +140,12 @@ def _record(term: str, group: str, **values: float | None) -> dict[str, Any]:
 
 
 def _of_number(
-    study: Groups, found: Found, column: Number, names: list[str], *, tested: bool
+    found: Found, column: Number, names: list[str], *, tested: bool
 ) -> Iterator[tuple[tuple[str, ...], list[dict[str, Any]]]]:
-    index = study.numbers.index(column)
+    index = [each for each in found.columns if isinstance(each, Number)].index(column)
     people, total, squares = found.moments[index].T
     there = people > 1
-    center, scale = map(float, study.terms.scaling[column.name])
+    center, scale = map(float, found.terms.scaling[column.name])
     with np.errstate(all="ignore"):
         means = total / people
         deviations = np.sqrt(np.maximum(squares - total * means, 0) / (people - 1))
@@ -124,13 +154,13 @@ def _of_number(
     first, second, made = [], [], []
     for group, name in enumerate(names):
         if not there[group]:
-            first.append(_few(study))
+            first.append(_few(found))
             second.append("")
             made.append(_record(column.name, name))
             continue
         mean, deviation = float(means[group]) * scale + center, float(deviations[group]) * scale
         quarters = _quarters(found.edges[index], found.cells[index, group])
-        if study.version >= OF_PATIENTS:
+        if found.is_of_patients:
             quarters = tuple(round(value, column.decimals) for value in quarters)
         first.append(f"{measured(mean, deviation / 10)} ({measured(deviation, deviation / 10)})")
         low, middle, high = (measured(value, deviation / 10) for value in quarters)

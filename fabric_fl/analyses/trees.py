@@ -11,23 +11,22 @@ References:
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from fractions import Fraction
 from functools import cached_property
 
 import numpy as np
-import numpy.typing as npt
 
 from fabric_fl.analyses import sums
-from fabric_fl.analyses.columns import Float64, in_units, level_name, levels
+from fabric_fl.analyses.bins import Feature, Integers, last_cells
+from fabric_fl.analyses.columns import Float64, in_units, levels
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.grouping import alike
 from fabric_fl.analyses.joining import joined
 from fabric_fl.analyses.options import COLUMNS, Options
 from fabric_fl.analyses.report import Report, counted
+from fabric_fl.analyses.scorecard import POINTS, Scorecard
 from fabric_fl.analyses.study import FLOW, Model, Secret, Study
-from fabric_fl.data.block import missing_in
 from fabric_fl.data.schema import CELLS, Category, Column, Number
 from fabric_fl.data.table import Table
 from fabric_fl.data.terms import Terms
@@ -40,66 +39,6 @@ _GROWN_WIDTH = 4  # digits of what all write alike
 _GAIN_BITS = 6  # gains are larger than what they are gains of
 _MOST = 4_000_000  # numbers of a model
 _TRIED = 30  # trees that say which columns matter
-
-Integers = npt.NDArray[np.int64]
-
-
-@dataclass(frozen=True)
-class Feature:
-    """A number, yes or no, or whether the record has one level: in bins, of which bin 0 stands for no value.
-
-    Attributes:
-        level: Of a category, the one that it is about.
-        cells: Of a number, the last of the counted cells in each bin but the last one.
-    """
-
-    column: Column
-    level: int | None = None
-    cells: tuple[int, ...] = (0,)
-
-    @property
-    def name(self) -> str:
-        return self.column.name if self.level is None else f"{self.column.name}: {level_name(self.column, self.level)}"
-
-    @property
-    def is_number(self) -> bool:
-        return isinstance(self.column, Number)
-
-    def bins(self, table: Table) -> Integers:
-        """Return in which bin each record is."""
-        values = table.values[self.column.name]
-        wide = values.astype(np.int64)
-        if isinstance(self.column, Number):
-            low, high = self.column.bounds
-            places = np.searchsorted(np.array(self.cells), _cells(wide, low, high), side="left")
-        else:
-            places = (wide == (1 if self.level is None else self.level)).astype(np.int64)
-        return np.where(values == missing_in(values), 0, 1 + places)
-
-    def limit(self, last: int) -> float:
-        """Return the number, in the schema's unit, below which values are in bins up to `last`."""
-        if not isinstance(self.column, Number):
-            return last - 0.5
-        low, high = self.column.bounds
-        if last == 0:  # no value is below it
-            return float((Fraction(low) - Fraction(1, 2)) / 10**self.column.decimals)
-        above = low - (-(self.cells[last - 1] + 1) * (high - low) // CELLS)  # the first value of the next cell
-        return float((Fraction(above) - Fraction(1, 2)) / 10**self.column.decimals)
-
-
-def _ends(counts: Sequence[int], bins: int) -> Iterator[int]:
-    """Yield the cells with which bins end: where the running total reaches another j/(bins - 1) of all."""
-    total, running, reached = sum(counts), 0, 0
-    for cell, count in enumerate(counts):
-        running += count
-        shares = min(running * (bins - 1) // max(1, total), bins - 2)
-        if shares > reached:
-            yield cell
-        reached = shares
-
-
-def _cells(values: Integers, low: int, high: int) -> Integers:
-    return np.asarray(np.clip((values - low) * CELLS // max(1, high - low), 0, CELLS - 1))
 
 
 @dataclass(frozen=True)
@@ -192,7 +131,7 @@ class Trees(Study):
             yield Feature(column)
         else:
             counts = (self.terms.counts or {}).get(column.name, (0,) * (CELLS + 1))[1:]
-            yield Feature(column, cells=tuple(_ends(counts, self.bins)))
+            yield Feature(column, cells=tuple(last_cells(counts, self.bins)))
 
     @property
     def _nodes(self) -> int:
@@ -449,13 +388,25 @@ class Trees(Study):
         answers = self.predictions(model, table)
         return {self.target.name: answers} if isinstance(self.target, Number) else {"yes": answers, "no": 1 - answers}
 
+    def scorecard(self, grown: Grown) -> Scorecard:
+        """Return what each bin adds in trees of depth 1."""
+        added = np.zeros((len(self.features), self.bins))
+        base = self.start * 2.0**-BITS
+        for tree in range(grown.levels):
+            left, right = (float(leaf) * 2.0**-BITS for leaf in grown.leaves[tree])
+            if code := int(grown.splits[tree, 0]):
+                feature, last = divmod(code - 1, self.bins)
+                added[feature] += np.where(np.arange(self.bins) <= last, left, right)
+            else:
+                base += left
+        center, scale = map(float, self.terms.scaling[self.target.name]) if isinstance(self.target, Number) else POINTS
+        return Scorecard(self.target, self.features, added, base, center, scale)
+
     def report(self, model: Model) -> Report:
         """Return how much each column has helped; of trees of depth 1 a scorecard."""
         grown = self.grown(model)
         if self.depth == 1:
-            from fabric_fl.analyses.scorecard import scorecard
-
-            return scorecard(self, grown)
+            return self.scorecard(grown).report(grown.levels, self.organisations)
         gains: dict[str, float] = {}
         uses: dict[str, int] = {}
         for index, feature in enumerate(self.features):

@@ -77,14 +77,10 @@ def test_what_needs_no_ledgers_protocol_takes_files_alone_from_the_kit(part: str
     assert parts((name for source, name in imports() if source == part), "hlf") <= {"machine"}
 
 
-KNOWN_CIRCLES = [
-    # For type checkers only: an error carries the transaction or commit to try again, as in Fabric's own clients.
-    {f"hlf.gateway.{name}" for name in ("client", "commit", "errors", "rpc_status", "signable", "transaction")},
-    {"fabric_fl.analyses.groups", "fabric_fl.analyses.table1"},
-    {"fabric_fl.analyses.describe", "fabric_fl.analyses.described"},
-    {"fabric_fl.analyses.first.coefficients", "fabric_fl.analyses.first.regression"},
-    {"fabric_fl.analyses.scorecard", "fabric_fl.analyses.trees"},
-]
+KNOWN_CIRCLE = {
+    f"hlf.gateway.{name}" for name in ("client", "commit", "errors", "rpc_status", "signable", "transaction")
+}
+"""For type checkers only: an error carries the transaction or commit to try again, as in Fabric's own clients."""
 
 
 @pytest.mark.text
@@ -100,9 +96,8 @@ def test_no_modules_import_each_other_in_a_circle() -> None:
         module: {name if name in files else name.rpartition(".")[0] for name in imported_names(path)} - {module}
         for module, path in files.items()
     }
-    for circle in KNOWN_CIRCLES:
-        for module in circle:
-            graph[module] -= circle
+    for module in KNOWN_CIRCLE:
+        graph[module] -= KNOWN_CIRCLE
 
     TopologicalSorter(graph).prepare()  # raises an error that lists the modules of a circle
     assert "fabric_fl.jobs.loop" in graph["fabric_fl.jobs.sequence"]

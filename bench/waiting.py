@@ -71,7 +71,8 @@ def _commands() -> list[Result]:
         ledger = FLLedger.on(gateway.network(network.channel))
         ledger.init_consortium()
         ledger.register("Organisation 1")
-        ledger.create_task(specification("task", ["Org1MSP"], ["Org1MSP"], min_updates=1))
+        task = specification("task", ["Org1MSP"], ["Org1MSP"], min_updates=1)
+        ledger.create_task(task | {"model": task["model"] | {"kind": "keras"}})
         seconds = _in_turn(
             {name: program(_COMMAND, name, "--help") for name in names}
             | {

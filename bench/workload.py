@@ -42,9 +42,9 @@ class Size:
 
 
 SIZES = (
-    Size("0.1 MB", 125, 1),
-    Size("1 MB", 464, 1),
-    Size("10 MB", 1544, 0.8, large=True),
+    Size("0.1 MB", 125, 1.1),
+    Size("1 MB", 464, 1.3),
+    Size("10 MB", 1544, 0.9, large=True),
     Size("100 MB", 4962, 0.5, rounds=7, scored=False, large=True),
 )
 

@@ -335,11 +335,12 @@ class NumberCells:
         with np.errstate(over="ignore", invalid="ignore"):
             scaled = numbers * self._multiplier - self._offset if self._offset else numbers * self._multiplier
             rounded = np.rint(scaled)
-            if (scaled == rounded).all() and rounded.min() >= self._low and rounded.max() <= self._high:
+            error = np.abs(scaled - rounded)
+            if error.max() <= _NOISE and rounded.min() >= self._low and rounded.max() <= self._high:
                 return Block(rounded.astype(self._type))
             given = ~np.isnan(numbers)
             # where floating point may have moved a value across the middle between two steps
-            unsure = np.abs(np.abs(scaled - rounded) - 0.5) <= (np.abs(scaled) + abs(self._offset)) * 2.0**-49
+            unsure = np.abs(error - 0.5) <= (np.abs(scaled) + abs(self._offset)) * 2.0**-49
             outside: Mask = given & ~((rounded >= self._low) & (rounded <= self._high))
         misfits: Mask | None = None
         if unsure.any() or np.isinf(numbers).any():

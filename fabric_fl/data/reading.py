@@ -62,6 +62,7 @@ if TYPE_CHECKING:
     from fabric_fl.data.typed import TypedReader
 
 _FIRST_BLOCK, _BLOCK = 2, 10  # parts at a time
+_LARGE_BLOCK = 200_000  # Cells at a time in a large text file: each block has a cost, whatever its size.
 _TYPED_BYTES = 4 << 20  # A smaller file is read before polars would be loaded.
 _TYPED_MEMORY = 2 << 30  # With less, polars is not used: it would end the process when memory runs out.
 _LEAD = 100  # a reading with so many more misfits than another one is given up
@@ -501,15 +502,16 @@ class _Reading:
 
     def _blocks(self) -> Iterator[tuple[Numbers, Stretch]]:
         yield from islice(self._blocks_of_rows(_FIRST_BLOCK), 1)
+        size = max(_BLOCK, _LARGE_BLOCK // (self._width * ROWS_OF_PART)) if _is_large(self._layout) else _BLOCK
         if self._typed is not None:
-            for rows in self._typed.blocks(self._next - self._layout.first, _BLOCK * ROWS_OF_PART):
+            for rows in self._typed.blocks(self._next - self._layout.first, size * ROWS_OF_PART):
                 columns = [rows.column(position) for position in range(self._width)]
                 for plan in self._plans:
                     plan.glance(columns)
                 self._next += len(columns[0])
                 yield np.arange(self._next - len(columns[0]), self._next), rows
             self._rows = self._typed.rest()
-        yield from self._blocks_of_rows(_BLOCK)
+        yield from self._blocks_of_rows(size)
 
     def _blocks_of_rows(self, size: int) -> Iterator[tuple[Numbers, Stretch]]:
         while parts := list(islice(self._parts(), size)):
@@ -741,9 +743,13 @@ class _Reading:
         )
 
 
+def _is_large(layout: Layout) -> bool:
+    return layout.text is not None and layout.text.size >= _TYPED_BYTES
+
+
 def _typed_reader(layout: Layout, width: int) -> TypedReader | None:
     """Return the faster reader for a large text file; None if polars is not installed, or would not help."""
-    if layout.text is None or layout.text.size < _TYPED_BYTES or width < 2:
+    if layout.text is None or not _is_large(layout) or width < 2:
         return None
     if find_spec("polars") is None or system.memory() < _TYPED_MEMORY:
         return None

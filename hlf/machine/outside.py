@@ -12,12 +12,14 @@ import ipaddress
 import queue
 import ssl
 import threading
-import urllib.request
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import urlsplit
 
 from cryptography import x509
+
+if TYPE_CHECKING:
+    import urllib.request
 
 _Result = TypeVar("_Result")
 _SHOWN_S = 5.0  # for a server to show its certificate
@@ -45,6 +47,8 @@ def is_here(host: str) -> bool:
 
 def proxies(url: str) -> dict[str, str]:
     """Return the proxy for a web request by its scheme; nothing where the host is asked directly."""
+    import urllib.request  # It loads slowly, and a connection to a peer does not need it.
+
     parts = urlsplit(url)
     host = parts.hostname or ""
     if is_here(host) or urllib.request.proxy_bypass(host):
@@ -60,6 +64,8 @@ def open_url(request: urllib.request.Request, seconds: float, context: ssl.SSLCo
     Raises:
         OSError: As `urllib.request.urlopen`, whose errors these are.
     """
+    import urllib.request
+
     handlers: list[urllib.request.BaseHandler] = [urllib.request.ProxyHandler(proxies(request.full_url))]
     if context is not None:
         handlers.append(urllib.request.HTTPSHandler(context=context))

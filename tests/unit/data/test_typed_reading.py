@@ -100,6 +100,7 @@ def compare(tmp_path, monkeypatch):
     schema, blocks, block = read_schema(tmp_path / "schema.yaml"), [], typed._Block
     monkeypatch.setattr(reading, "ROWS_OF_PART", 4)
     monkeypatch.setattr(reading, "_TYPED_MEMORY", 0)
+    monkeypatch.setattr(reading, "_LARGE_BLOCK", 0)
     monkeypatch.setattr(typed, "_MOST_BLOCKS", 2)
     monkeypatch.setattr(block, "__init__", lambda *given, own=block.__init__: blocks.append(own(*given)))
 

@@ -8,15 +8,18 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import accumulate
 from typing import Any
+
+import numpy as np
 
 from fabric_fl.analyses.columns import Factor, Predictors
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.first.regression import Regression
-from fabric_fl.analyses.fitted import fit_of
+from fabric_fl.analyses.fitted import Fit, fit_of
 from fabric_fl.analyses.likelihood import LINEAR, LOGISTIC, POISSON
+from fabric_fl.analyses.prediction import Predictions
 from fabric_fl.analyses.rounds import Rounds
 from fabric_fl.analyses.study import Model, Study
 from fabric_fl.analyses.trees import BITS, Grown, Trees
@@ -74,6 +77,7 @@ class Calculator:
         start: What the sum begins with.
         parts: Weights, and the factors that each is multiplied by.
         notes: What has to be known to read it.
+        covariance: Of `start` and the weights, for the interval of a risk; empty if it is not known.
     """
 
     target: str
@@ -83,6 +87,7 @@ class Calculator:
     start: float
     parts: tuple[tuple[float, tuple[Part, ...]], ...]
     notes: tuple[str, ...] = ()
+    covariance: tuple[tuple[float, ...], ...] = ()
 
 
 def calculator_of(study: Study, model: Model) -> Calculator:
@@ -116,7 +121,22 @@ def _of_rounds(study: Rounds, model: Model) -> Calculator:
     start = 0.0 if study.common else fit.level
     which = "the one that predicts as many outcomes as occurred in all" if "predicted" in fit.known else "their mean"
     notes = () if study.common else (f"Each organisation has its own intercept. This calculator uses {which}.",)
-    return _of_regression(study, predictors, weighed, start, joined, study.time, notes)
+    it = _of_regression(study, predictors, weighed, start, joined, study.time, notes)
+    return replace(it, covariance=_covariance(study, fit))
+
+
+def _covariance(study: Rounds, fit: Fit) -> tuple[tuple[float, ...], ...]:
+    """Return the covariance of a logistic calculator's start and weights; nothing if the totals do not give it."""
+    course, scores = fit.course, fit.known.get("logits", np.zeros(0))
+    if study.kind != LOGISTIC or fit.spread is None or study.is_robust(course) or not (study.common or scores.any()):
+        return ()
+    variance, centre = 0.0, np.zeros(len(course.good))
+    if not study.common:
+        variance, centre = Predictions(LOGISTIC, course, is_common=False).intercept_uncertainty(fit.known, fit.matrix)
+    forms = np.vstack([-centre, np.diag(1 / course.deviation)[study.kept(course) & (course.good != 0)]])
+    covariance = forms @ fit.spread @ forms.T
+    covariance[0, 0] += variance
+    return tuple(map(tuple, covariance.tolist()))
 
 
 def _of_regression(

@@ -118,6 +118,23 @@ class Predictions:
         """Return the calculator's intercept, for columns as `Predictors.matrix` has them."""
         return self._shift(known) + self._centre - self._mean
 
+    def intercept_uncertainty(self, known: Known, matrix: Float64) -> tuple[float, Float64]:
+        """Return the variance of a logistic calculator's score where it is smallest, and the divided columns there.
+
+        That is at the mean of the columns, weighted by p·(1 - p). No round publishes this mean, so it is estimated from
+        the distribution of the scores, as if each column were a straight line in the score.
+
+        Args:
+            known: The combined totals.
+            matrix: A, of divided columns.
+        """
+        scores, beta = (self._edges[:-1] + self._edges[1:]) / 2, self.course.good
+        risks = expit(scores + self._shift(known))
+        weights, direction = known["logits"] * risks * (1 - risks), matrix @ beta
+        distance = float(np.average(scores, weights=weights)) - self._centre
+        moved = direction * distance / (float(beta @ direction) or 1.0)
+        return 1 / float(weights.sum()), self.course.mean / self.course.deviation + moved
+
     def _cuts(self, known: Known, least: int) -> list[float]:
         """Return the scores between the ranges: each expects a tenth of the outcomes, and `least` with and without."""
         edges, people = self._edges, known["logits"]

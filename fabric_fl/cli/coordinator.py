@@ -137,8 +137,11 @@ def serve(
         try:
             public = listening.rules.public
             address = f"{public}/, through a proxy that forwards to {listening.url}" if public else listening.url
+            remember_address(loaded.folder, public, listening.url if listening.rules.open else "")
             click.echo(f"{settings.msp_id}'s coordinator: {address}", err=True)
-            remember_address(loaded.folder, listening.rules.public, listening.url if listening.rules.open else "")
+            if listening.rules.open:
+                command = shlex.join(("fabric-fl", "login", "--open", "--profile", str(profile)))
+                click.echo(f"Leave this running. To log in, run in another terminal:\n  {command}", err=True)
             serve_app(create_app(service, people, listening.rules, organisation, desk, taking), listening)
         finally:
             taking.keeper.close()

@@ -171,7 +171,8 @@ def join(
         return
     newcomer.wait(request)
     profile = shown(newcomer.begin(request))
-    commands = [f"fabric-fl {words} --profile {shlex.quote(profile)}" for words in ("todo", "coordinator serve")]
+    next_steps = ("todo", "coordinator serve --sign")
+    commands = [f"fabric-fl {words} --profile {shlex.quote(profile)}" for words in next_steps]
     text = f"{request.name} is a member. Next:\n  " + "\n  ".join(commands)
     out.line(text, value | {"profile": profile, "next": commands})
 

@@ -23,8 +23,10 @@ def context_of(ledger: FLLedger, task: Task, curves: Report | None = None) -> Co
     own = analysis_in(task)
     if own is None or not own.is_test:
         return Context(curves)
-    earlier = [other for other in ledger.tasks() if other.series is None and _asks_the_same(task, own, other)]
-    return Context(curves, sum(1 for _ in _before(ledger, task, earlier)), look_of(ledger, task))
+    same = [other for other in ledger.tasks() if other.series is None and _asks_the_same(task, own, other)]
+    earlier = [*_before(ledger, task, same)]
+    count = sum(not any(_corrects(later, other) for later in (task, *earlier)) for other in earlier)
+    return Context(curves, count, look_of(ledger, task))
 
 
 def look_of(ledger: FLLedger, task: Task) -> int:
@@ -44,6 +46,14 @@ def _asks_the_same(task: Task, own: Analysis, other: Task) -> bool:
         return False
     first, second = own.plan.population, analysis.plan.population
     return first is None or second is None or first.id == second.id
+
+
+def _corrects(later: Task, earlier: Task) -> bool:
+    """Return whether two tasks count as one question: the later one replaces the other, and tests the same column."""
+    if later.sponsor != earlier.sponsor or earlier.id not in (later.data or ""):  # reading all terms is slow
+        return False
+    new, old = analysis_in(later), analysis_in(earlier)
+    return new is not None and old is not None and (new.plan.replaces, new.plan.about) == (earlier.id, old.plan.about)
 
 
 def _before(ledger: FLLedger, task: Task, others: list[Task]) -> Iterator[Task]:

@@ -37,6 +37,8 @@ class SentPage(Page):
     """Why its task could not be created after the initial counts; "" if nothing has failed."""
     needs_approval: bool
     """Whether an approver of this organisation still has to decide."""
+    has_begun: bool
+    """Whether a data manager has chosen to take part on these pages."""
     errand: Errand | None
     """What it needs from the reader."""
     steps: tuple[reports.Step, ...]
@@ -66,6 +68,7 @@ def sent_page(view: View, question: Question) -> SentPage:
         is_counted=question.counts is not None and view.ledger.head(question.counts.id).j > 0,
         failure=view.results.not_created(line.name),
         needs_approval=line.name in view.own.to_approve,
+        has_begun=line.name in view.own.begun,
         errand=errand(view, line) if progress.is_open else None,
         steps=tuple(step for step in steps if step.buttons and not step.buttons[0].page),
         contacts=contacts(view.ledger, (who for who in progress.missing if who not in (me, *progress.declined))),

@@ -122,10 +122,9 @@ class _LedgerAtOneMoment(FLLedger):
         return int(rows[0][0] or 0) if rows else 0
 
     def scores(self, task: str) -> ScoreBoard:
-        if ("scores", task) not in self._reading.answers:
-            self._reading.answers["scores", task] = super().scores(task)
-        board: ScoreBoard = self._reading.answers["scores", task]
-        return board
+        if task not in self._reading.scores:
+            self._reading.scores[task] = super().scores(task)
+        return self._reading.scores[task]
 
 
 def mirrored_ledger(mirror: Mirror | Reading, caller: Caller | None = None) -> FLLedger:

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from fabric_fl.ledger.mirror.blocks import Call, CopiedBlock
+from fabric_fl.ledger.status import ScoreBoard
 from fl_chaincode.records import Opening, Settlement
 
 SCHEMA = 3
@@ -40,7 +41,7 @@ class Reading:
     def __init__(self, connection: sqlite3.Connection) -> None:
         self._connection = connection
         self.height = int(self.meta("height") or 0)
-        self.answers: dict[tuple[object, ...], Any] = {}  # slow ones, which hold for as long as this moment does
+        self.scores: dict[str, ScoreBoard] = {}  # By task. They are slow to read, and a page needs them several times.
 
     def rows(self, query: str, *values: Any) -> list[Any]:
         return self._connection.execute(query, values).fetchall()

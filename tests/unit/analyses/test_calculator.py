@@ -1,6 +1,7 @@
 """The sum that a calculator's page computes says of each record what the model says of it."""
 
 import math
+from dataclasses import replace
 
 import numpy as np
 import pandas as pd
@@ -79,3 +80,26 @@ def test_an_analysis_without_a_calculator_says_why(kind, fields):
     made, model = study(kind, **fields)
     with pytest.raises(StudyError, match="does not predict a person's own outcome"):
         analysis_of(kind, made.architecture, made.terms).calculator(model)
+
+
+@pytest.mark.filterwarnings("ignore")  # of statsmodels
+@pytest.mark.parametrize("fields", [{}, {"level": "common"}])
+def test_the_interval_of_a_risk_is_that_of_the_pooled_records(fields):
+    import statsmodels.formula.api as smf
+
+    it = calculator_of(*study("logistic", columns=["age", "stage"], **fields))
+    pooled = smf.logit("diabetes ~ age + stage", pd.concat(map(patients, range(3)))).fit(disp=False)
+    for age, stage in ((25, 0), (55, 1), (60, 2), (85, 2)):
+        person = pd.DataFrame({"age": [age], "stage": [it.fields[1].choices[stage]]})
+        terms = [
+            1,
+            *(slowly(replace(it, curve="sum", start=0, parts=((1, each),)), (age, stage)) for _, each in it.parts),
+        ]
+        expected = pooled.get_prediction(person, which="linear").se[0]
+        assert math.sqrt(terms @ np.array(it.covariance) @ terms) == pytest.approx(expected, rel=0.03)
+
+
+@pytest.mark.parametrize("name", ["the first logistic", "linear", "trees"])
+def test_other_models_have_no_interval(name):
+    kind, fields, text = STUDIES[name]
+    assert calculator_of(*study(kind, text=text, **fields)).covariance == ()

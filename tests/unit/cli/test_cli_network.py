@@ -81,6 +81,6 @@ def test_the_commands_that_up_prints_run_also_where_the_folder_has_a_blank_in_it
     assert first_commands("our network/org1", "fl") == [
         "fabric-fl todo --profile 'our network/org1'",
         "fabric-fl participant list --profile 'our network/org1'",
-        "fabric-fl coordinator serve --profile 'our network/org1'",
+        "fabric-fl coordinator serve --sign --profile 'our network/org1'",
         ". 'our network/org1/env' && peer channel getinfo -c fl",
     ]

@@ -49,7 +49,7 @@ def test_what_a_data_manager_finds_is_signed_by_an_approver(pages):
     said = bring(manager, patients(9))
     assert "Of 100 pairs of your patients the model ranks" in said
     assert "An approver of your organisation signs it on this page." in said
-    assert "Nothing has left this computer yet." in said
+    assert "Nothing has been sent yet." in said
     assert pages.files.all() == []  # the table has served
 
     assert "Sign this result" in words(approver.get("/tasks/risk/check"))

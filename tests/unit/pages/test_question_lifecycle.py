@@ -116,6 +116,7 @@ def test_an_ended_question_says_so_and_keeps_no_table(pages, doctor, has_failed)
     taking.forget_ended(pages.service.has_ended)
     assert len(taking.files.all()) == 1
     assert "Withdraw the question" in text(doctor.get(f"/tasks/{task}"))
+    assert ("withdraw from this question" in text(doctor.get(f"/tasks/{task}"))) == has_failed
 
     doctor.send("/decide/cancel", task=f"{task}-data-2")
     taking.forget_ended(pages.service.has_ended)

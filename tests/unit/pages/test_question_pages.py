@@ -4,10 +4,11 @@ import html
 import io
 import re
 import zipfile
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
-from answers import ANSWERED, computed, plan, questions
+from answers import ANSWERED, Questions, computed, plan, questions
 from committedstudy import commit, study
 from contract.contract_scenario import ORG1, ORG2
 from served_pages import ATTRIBUTES, ServedPages
@@ -16,10 +17,13 @@ from visitors import Visitor
 from fabric_fl.blobs import BlobStore
 from fabric_fl.desk.folder import Desk
 from fabric_fl.errors import FabricFLError
+from fabric_fl.explain.context import context_of
+from fabric_fl.ledger import FLLedger
 from fabric_fl.pages.questions import questions_page
 from fabric_fl.pages.results import Results
 from fabric_fl.pages.tasks import question_page
 from fabric_fl.pages.view import View
+from fl_chaincode.caller import Caller
 from hlf.devnet.identity import Organization
 
 
@@ -117,13 +121,29 @@ def test_a_replaced_result_leads_to_its_correction_and_only_its_creator_can_repl
 
 
 @pytest.mark.parametrize(
+    ("changes", "earlier"), [({}, 0), ({"replaces": ""}, 1), ({"about": "sex"}, 1)], ids=["corrected", "new", "other"]
+)
+def test_a_correction_is_no_further_question_unless_it_tests_another_column(tmp_path, monkeypatch, changes, earlier):
+    scenario, store = Questions(), BlobStore(tmp_path)
+    commit(scenario.ledger, store, "replaced", *computed("replaced", ANSWERED["replaced"]))
+    made, model = computed("trial", ANSWERED["trial"])
+    terms = replace(made.terms, plan=replace(ANSWERED["trial"], **changes))
+    later = SimpleNamespace(kind=made.kind, architecture=made.architecture, terms=terms)
+    task = commit(scenario.ledger, store, "trial", later, model)
+    ledger = FLLedger(scenario.ledger.contract(Caller(ORG1)))
+    monkeypatch.setattr(FLLedger, "created_ms", lambda _, name: ["replaced", "trial"].index(name))
+
+    assert context_of(ledger, task).earlier == earlier
+
+
+@pytest.mark.parametrize(
     ("name", "sentence"),
     [
         ("sent", "Your question has been sent to two organisations."),
         ("later", "Waiting for University Clinic North."),
         ("yours", "This question is waiting for your organisation."),
         ("declined", "Lakeview Medical Centre does not take part."),
-        ("lapsed", "This question has lapsed."),
+        ("lapsed", "This question has expired."),
         ("withdrawn", "This result has been withdrawn."),
     ],
 )

@@ -40,6 +40,11 @@ _NOTICE_DAYS = 14
 _LEDGERS = {"trainer": {DATA_MANAGER}, "validator": {DATA_MANAGER}, "coordinator": {ASKER}, "admin": set(ROLES)}
 
 
+def role_name(role: str) -> str:
+    """Return what people call a role. Stored files have an earlier name for the analyst."""
+    return "analyst" if role == ASKER else role
+
+
 class PeopleError(FabricFLError):
     """The people of the house cannot be read, or somebody is not among them."""
 
@@ -191,7 +196,7 @@ class House:
             if name.casefold() in (other.name.casefold() for other in people.values()):
                 raise PeopleError(f"{name} is let in already", remedy="Give a new link, or another name.")
             people[invited.id] = invited
-        self.notify(by, f"let {name} in as {', '.join(invited.roles)}")
+        self.notify(by, f"let {name} in as {', '.join(map(role_name, invited.roles))}")
         return invited, word
 
     def invite_again(self, id_: str, by: Actor | str) -> tuple[Colleague, str]:

@@ -23,11 +23,11 @@ from fabric_fl.pages.site import Pages, logged_in
 
 _LOGGED = 30
 MAY = {
-    READER: "reads questions and answers",
+    READER: "reads questions and results",
     "data manager": "adds tables, starts and ends a participation",
     "approver": "approves what is sent, and sets privacy budgets",
-    "asker": "asks questions of the group",
-    ADMINISTRATOR: "lets people in, invites members, votes",
+    "asker": "asks questions",
+    ADMINISTRATOR: "invites colleagues and organisations, and votes",
 }
 
 

@@ -16,6 +16,7 @@ from starlette.concurrency import run_in_threadpool
 from fabric_fl.analyses.flow import NOT_RECORDED, ROUNDING
 from fabric_fl.data.spoken import spoken
 from fabric_fl.desk import files
+from fabric_fl.desk.people import role_name
 from fabric_fl.explain.departed import on_days
 from fabric_fl.explain.duties import revoke
 from fabric_fl.explain.proven import NOT_PROVEN
@@ -72,7 +73,7 @@ def environment() -> jinja2.Environment:
             words.measured,
         ),
         *(words.millionths, words.moment, words.named, words.pay_rule, words.pretty, words.round_state),
-        *(all_of, in_words, listed, spoken),
+        *(all_of, in_words, listed, role_name, spoken),
         *(date_in_words, organisations, sentences, words.signed, thousands, words.tone, words.wait_for),
     )
     made.globals |= {"not_proven": NOT_PROVEN, "not_recorded": NOT_RECORDED, "rounding": ROUNDING}

@@ -11,7 +11,7 @@ from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
 from starlette.responses import Response
 
-from fabric_fl.desk.people import READER, ROLES
+from fabric_fl.desk.people import READER, ROLES, role_name
 from fabric_fl.errors import FabricFLError
 from fabric_fl.pages.organisation import Organisation
 from fabric_fl.pages.people import Person
@@ -77,9 +77,9 @@ def require_signing(organisation: Organisation, code: str = "FL-PAGE-SIGN") -> N
 
 
 def _refused(request: Request, roles: tuple[str, ...]) -> RoleMissing:
-    needed = " or ".join(roles)
+    needed = " or ".join(map(role_name, roles))
     who: Person | None = getattr(request.state, "person", None)
     if who is None:
         remedy = f"Log in: `fabric-fl login {request.url.scheme}://{request.url.netloc}` prints a link."
-        return RoleMissing(f"this is for people with the role {needed}, and nobody is logged in", remedy=remedy)
+        return RoleMissing(f"this is for people with the role {needed}, and you are not logged in", remedy=remedy)
     return RoleMissing(f"this is for people with the role {needed}, which {who.name} does not have")

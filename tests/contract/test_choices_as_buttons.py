@@ -182,7 +182,7 @@ def test_an_organisation_says_whom_to_call_stops_and_goes_on(pages, market):
     assert market.read("participants:Read", ORG3)["contact"] == "Dr. Weber, 030 1234"
 
     stop = next(form for form in person.decisions("/members") if form[0].endswith("suspend"))
-    assert "Lakeview has stopped for a while" in person.press(*stop)
+    assert "Lakeview has paused its membership" in person.press(*stop)
     go_on = next(form for form in person.decisions("/members") if form[0].endswith("reinstate"))
     person.press(*go_on)
     assert market.read("participants:Read", ORG3)["status"] == "active"

@@ -120,7 +120,7 @@ def test_a_budget_is_set_by_a_button_with_what_it_promises(pages, scenario):
 def test_a_table_that_takes_part_stays_until_the_question_has_ended(pages, desk):
     (table,) = Files(desk).all()
     person = Visitor(pages)
-    assert "none somebody deletes it" in said(person)
+    assert "none you delete it" in said(person)
     delete = dict(person.read("/data").found)["/data/delete"] | {"table": table.id}
     pages.taking.parts.begin(TASK, ["--data", str(table.path)], file=table.id)
 

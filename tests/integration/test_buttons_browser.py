@@ -51,8 +51,8 @@ def test_a_person_votes_declares_sets_a_budget_and_leaves(pages, page, scenario)
     page.keyboard.press("Enter")  # the keyboard is enough
     page.get_by_text("for it are Riverside Hospital, University Clinic North; carried.").wait_for()
 
-    page.get_by_text("What others read of us").click()
-    page.get_by_label("Whom others call").fill("Dr. Weber")
+    page.get_by_text("Change your name or contact").click()
+    page.get_by_label("Whom can they contact?").fill("Dr. Weber")
     with page.expect_response(f"{pages.url}/members*"):
         pages.service.news.tell(at_once=True)  # what is typed stays though the page follows the ledger
     page.get_by_role("button", name="Save").click()

@@ -90,7 +90,7 @@ def test_the_task_says_what_it_waits_for_and_how_it_goes(pages):
     text = read(pages, f"/tasks/{TASK}")
 
     assert "1 of 2 models" in text
-    assert re.search(rf"Waits for an update from .*{ORG2}", text)
+    assert re.search(rf"Waiting for an update from .*{ORG2}", text)
     assert "The common model's loss is 0.250." in text  # the lower median of what two have opened
     assert "A model counts when 2 of 3 validators have computed the same bytes: any two of these three" in text
 

@@ -42,7 +42,7 @@ def test_who_lacks_the_role_reads_which_one():
 
 def test_who_is_not_logged_in_reads_and_no_more():
     assert asyncio.run(for_role("reader", runs)(asked(()))).body == b"done"
-    with pytest.raises(RoleMissing, match="nobody is logged in") as refused:
+    with pytest.raises(RoleMissing, match="you are not logged in") as refused:
         asyncio.run(for_role("data manager", runs)(asked(())))
     assert "fabric-fl login http://localhost:8686" in refused.value.remedy
 

@@ -1,9 +1,9 @@
-"""Write examples/out: the model that the coordinator proposes, and the patients of three hospitals.
+"""Write examples/out: the task's initial model, and the patients of three hospitals.
 
-`python prepare.py` describes a model of Keras, `python prepare.py numpy-mlp` one for NumpyTrainer, without TensorFlow.
+`python prepare.py` describes a Keras model, `python prepare.py numpy-mlp` one for NumpyTrainer, without TensorFlow.
 
-The patients are those of Wisconsin diagnostic breast cancer, which scikit-learn ships; in earnest every hospital has
-its own and this file does not exist.
+The patients are from the Wisconsin diagnostic breast cancer data, which come with scikit-learn. In production, each
+hospital has its own data, and this step is not needed.
 """
 
 import sys

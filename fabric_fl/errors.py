@@ -3,10 +3,10 @@
 Every error carries a stable `code`, and a `remedy` that says what to do about it; commands print both.
 
     FabricFLError
-    ├── AddedKindError                   a kind of model that a package adds which is not installed here
-    ├── AggregationError                 an update set that cannot be aggregated
-    ├── ApprovalError                    a decision about what leaves the house cannot be taken like this
-    ├── ApprovalMissing                  somebody must approve first what leaves the house
+    ├── AddedKindError                   a kind of model needs a package that is not installed
+    ├── AggregationError                 the updates cannot be aggregated
+    ├── ApprovalError                    an approval cannot be requested, given or withdrawn
+    ├── ApprovalMissing                  the task needs an approval, or was declined
     ├── BlobError                        a blob whose content is invalid
     ├── BlobStoreError                   a store failed
     │   ├── BlobCorruptError             it has other bytes under the digest
@@ -14,21 +14,21 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     │   ├── BlobUnavailableError         no store has the blob
     │   ├── BlobUnreachableError         it does not answer
     │   │   ├── BlobRefusedError         it does not let this organisation read, or delete
-    │   │   └── StoreDriverError         the package that speaks to it is not installed
-    │   ├── StoreFullError               it takes nothing more
-    │   ├── StoreUnknownError            participant.json names none of the organisation
-    │   └── StoreWaitError               it takes nothing at the moment
+    │   │   └── StoreDriverError         its driver is not installed
+    │   ├── StoreFullError               it is full
+    │   ├── StoreUnknownError            participant.json names no store of that organisation
+    │   └── StoreWaitError               it cannot be written at the moment
     ├── CAError                          a certificate authority refused
-    ├── CAMissing                        the extra that speaks to one is not installed
+    ├── CAMissing                        the extra `ca` is not installed
     ├── CAUnavailable                    it does not answer
-    ├── CopyMissing                      the coordinator's copy of the ledger is being made
-    ├── CrossingError                    columns of different organisations cannot be analysed together
+    ├── CopyMissing                      the copy of the ledger is not ready yet
+    ├── CrossingError                    a linked analysis cannot continue
     ├── CheckpointError                  a reader's position cannot be read
     ├── DeviceError                      an organisation's devices cannot be registered or served
-    ├── DraftMissing                     a question that somebody was writing is not there
+    ├── DraftMissing                     the draft of a question does not exist
     ├── ExampleError                     a process of an example failed
     ├── ExamplesMissingError             the examples' data is not installed
-    ├── FileRefused                      a table is not taken at the desk, or not there any more
+    ├── FileRefused                      a table cannot be added, or is no longer stored
     ├── GatewayError                     a call to the ledger failed
     │   ├── CommitError                  committed as invalid: decide anew
     │   ├── CommitStatusError            sent; whether it was committed is unknown: ask again
@@ -40,7 +40,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     ├── IdentityExists                   a key would be overwritten
     ├── JobRunningError                  another process takes part in the task from the same private folder
     ├── JournalError                     the private folder cannot be read or written
-    ├── LearningError                    training or evaluation cannot go on
+    ├── LearningError                    training or evaluation cannot continue
     │   ├── DataError                    the organisation's data do not fit
     │   │   └── SamePatientsError        the table may hold patients of another population
     │   ├── LearningUnavailableError     no TensorFlow Federated here
@@ -49,44 +49,44 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     │   ├── TrainerError                 a method of the trainer returned what cannot be used
     │   └── TrainingError                training diverged
     ├── LedgerFormatError                the contract's answer is of a newer version
-    ├── ListeningError                   the coordinator's page cannot be served there
-    ├── LoginError                       somebody could not log in to it
+    ├── ListeningError                   the web interface cannot listen at that address
+    ├── LoginError                       a log-in to the web interface failed
     ├── LedgerRefused                    the contract refused, with its own code
     ├── MaskingError                     an update cannot be masked, and is not sent
-    ├── MessageError                     an organisation sent what its exchange does not want
-    ├── NetworkError                     `fabric-fl network` cannot go on
-    │   ├── ConsortiumError              a line of consortium.yaml
+    ├── MessageError                     a party of a linked analysis sent an invalid message
+    ├── NetworkError                     `fabric-fl network` cannot continue
+    │   ├── ConsortiumError              consortium.yaml is not valid
     │   ├── EngineError                  no engine, or not the one that was asked for
     │   │   ├── DockerError              Docker does not answer, or refused
     │   │   └── ToolError                one of Fabric's programs failed
-    │   ├── ExchangeError                what another organisation's machine sent does not fit
+    │   ├── ExchangeError                a file that another organisation shared is not valid
     │   ├── InvitationError              an invitation or a request to join cannot be used
     │   ├── NetworkChangedError          another network exists there
     │   ├── NoNetworkError               no network exists there
     │   ├── NotReadyError                it does not get ready in time
-    │   ├── OthersAwaitedError           what other organisations' machines send is not here yet
-    │   └── PortTakenError               somebody else listens there
-    ├── NotebookPackageError             what a notebook shows needs a package that is not installed
+    │   ├── OthersAwaitedError           other organisations' files have not been imported yet
+    │   └── PortTakenError               another process uses the port
+    ├── NotebookPackageError             a table or plot needs a package that is not installed
     ├── NotFiniteError                   an update holds NaN or infinity
-    ├── NamedError                       a study's sums would be told for single organisations
+    ├── NamedError                       an analysis would reveal the totals of single organisations
     ├── NotNamedError                    the task names this organisation neither as trainer nor as validator
-    ├── NotSignedError                   no signature was given and nobody can make one
-    ├── PasskeyError                     a passkey's answer does not hold
-    ├── PeopleError                      who may use the pages of a house cannot be read, or he is not among them
-    ├── PlanError                        a task is not what its participants were asked
-    ├── PartError                        a participation cannot be begun or ended like this
-    ├── ProfileError                     an organisation's folder or profile
-    ├── RoleMissing                      somebody may not do on a page what he asked for
-    ├── SchemaError                      a line of what the columns of a table mean
-    │   └── CrossingFileError            of how columns of different organisations are analysed
-    ├── ShownError                       a masked task would show somebody's update together with others
-    ├── SpentError                       nobody can say what is spent of privacy budgets
-    ├── StudyError                       what a regression, survival analysis or set of trees asks for
-    ├── TableError                       a file that does not fit it
+    ├── NotSignedError                   there is no signature, and no key to make one
+    ├── PasskeyError                     a passkey's signature is not valid
+    ├── PeopleError                      the list of colleagues cannot be read or changed, or lacks a person
+    ├── PlanError                        a task differs from its plan, or the plan has expired
+    ├── PartError                        a job cannot be started or stopped from the web interface
+    ├── ProfileError                     an organisation's folder or profile is not valid
+    ├── RoleMissing                      a person lacks the role for an action in the web interface
+    ├── SchemaError                      a schema is not valid
+    │   └── CrossingFileError            a file of a linked analysis is not valid
+    ├── ShownError                       a masked task would, with other tasks, reveal an organisation's update
+    ├── SpentError                       the spent privacy budget is not known
+    ├── StudyError                       an analysis cannot be run with these options or data
+    ├── TableError                       a table cannot be read, or does not fit the schema
     │   └── OpenQuestionError            its owner must answer a question first
-    ├── TaskFileError                    a line of a task's file
+    ├── TaskFileError                    a task file is not valid
     ├── UnknownNameError                 no organisation has this name
-    └── WorkerError                      the process that aggregates
+    └── WorkerError                      the process that aggregates has failed
 """
 
 from __future__ import annotations

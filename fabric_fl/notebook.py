@@ -51,10 +51,10 @@ def in_cell() -> bool:
 
 
 class TaskBar:
-    """A bar with a task's models, and for whom it waits.
+    """A progress bar for a task, which also says whom the task waits for.
 
     Args:
-        shown: Whether there is one.
+        shown: Whether the bar is shown.
     """
 
     def __init__(self, *, shown: bool) -> None:
@@ -62,7 +62,7 @@ class TaskBar:
         self._bar: Any = None
 
     def look(self, status: TaskStatus) -> None:
-        """Show where a task stands."""
+        """Show a task's progress."""
         if not self._shown:
             return
         if self._bar is None:
@@ -81,9 +81,9 @@ class TaskBar:
 
 
 def history(ledger: FLLedger, task: str) -> pd.DataFrame:
-    """Return a task's models with what they were worth: a row each, by the model's number.
+    """Return the metrics of a task's models, with a row for each model's number.
 
-    Metrics are the median of what the organisations measured on records that nobody trained on.
+    Metrics are the median of what the organisations measured on their held-out records.
 
     Raises:
         NotebookPackageError: pandas is not installed.
@@ -105,8 +105,8 @@ def plot(ledger: FLLedger, task: str, metric: str | None = None) -> Axes:
 
     Args:
         ledger: The contract.
-        task: Its id.
-        metric: By name; that which tells most, if none is given.
+        task: ID of the task.
+        metric: Its name; by default, the most informative one.
 
     Raises:
         NotebookPackageError: matplotlib or pandas is not installed.

@@ -84,27 +84,27 @@ def connect(profile: str | Path | None = None, **options: Any) -> Participant:
 class Participant:
     """One organisation that takes part: trains when it is selected, validates when the task names it.
 
-    Everything that matters is on the ledger or in the private folder, so the process may be killed at any moment and
+    All its state is on the ledger or in the private folder, so the process may be killed at any moment and
     started again.
 
     Args:
-        msp_id: the organisation's MSP id.
+        msp_id: the organisation's MSP ID.
         ledger: the contract.
         private: the private folder, which holds the journals.
         store: the organisation's own blob store, which the others read.
-        others: the other organisations' stores, by MSP id.
+        others: the other organisations' stores, by MSP ID.
         trainer: trains and evaluates on the organisation's data in `run`; `train` makes one.
         on_step: called after each durable step as (step, task, round).
-        on_wait: called with a sentence that says for whom a task waits, at once and whenever that changes; it is logged
-            where nobody listens.
-        worker: sums updates in a process of its own; one is started, and ended by `close`, when none is lent.
+        on_wait: called with a sentence that says whom a task waits for, at once and whenever that changes. By default,
+            the sentence is logged.
+        worker: sums updates in a separate process. By default, one is started, and `close` ends it.
         masked_only: refuse to train where validators would read this organisation's updates.
-        keep: "horizon" deletes from `store` and `private` what is past a task's horizon; "all" deletes nothing. A store
-            in which another organisation's blobs lie as well always keeps all.
-        is_dismissed: returns whether the other organisations no longer know this one.
-        rules: what the organisation asks of studies before it joins them.
-        spent: where the organisation keeps what it has spent of its privacy budgets; without it only the ledger knows.
-        follow: lends a ledger that reads from the organisation's own copy, for tasks with `sending: sealed`.
+        keep: "horizon" deletes from `store` and `private` what is past a task's horizon; "all" deletes nothing. Nothing
+            is deleted from a store that also holds another organisation's blobs.
+        is_dismissed: returns whether the other organisations have dismissed this one.
+        rules: the privacy rules that an analysis must meet before the organisation joins it.
+        spent: the file that records the spent privacy budgets. Without it, only the ledger records them.
+        follow: provides a ledger that reads from the organisation's own copy, for tasks with `sending: sealed`.
 
     Attributes:
         profile: the organisation's folder; None if `connect` did not make this object.
@@ -184,8 +184,8 @@ class Participant:
             trainer: trains and evaluates on the organisation's data in `run`; `train` makes one.
             on_step: called after each durable step as (step, task, round).
             masked_only: refuse to train where validators would read this organisation's updates; ``participant.json``
-                may say it for good.
-            on_wait: called with a sentence that says for whom a task waits.
+                can set this for all tasks.
+            on_wait: called with a sentence that says whom a task waits for.
 
         Raises:
             FabricFLError: a file is missing or malformed; the message names it.
@@ -200,7 +200,7 @@ class Participant:
         return me
 
     def register(self, name: str, description: str = "") -> None:
-        """Record this organisation on the ledger; repeating it changes nothing."""
+        """Register this organisation on the ledger; repeating it changes nothing."""
         self.ledger.register(name, description)
 
     def create_task(self, id: str, model: Any = None, *, accept: bool = False, **fields: Any) -> Task:  # noqa: A002
@@ -215,7 +215,7 @@ class Participant:
                 field of a task file, such as `{"kind": "logistic"}`.
             accept: Create it although, together with other tasks, it reveals a single organisation's update.
             fields: Those of a task file, with the same checks; see docs/tasks.md. Also `loss`, `client_optimizer` and
-                `server_optimizer`, as names or objects. A compiled model or a `model_fn` brings its own.
+                `server_optimizer`, as names or objects. A compiled model or a `model_fn` has its own.
 
         Returns:
             The task. If `data` names a schema whose records must be counted first, the task that counts them: this
@@ -251,7 +251,7 @@ class Participant:
                 for a task with a schema a table. Without data, the trainer that was given to `connect` is used; without
                 either, the organisation only validates.
             holdout: Data that are never trained on, or a share of `data` such as 0.2. The organisation scores the
-                others' updates on them, and scores nobody without.
+                others' updates on them, and gives no scores without them.
             stop: See `run`.
             accept: See `run`.
             without_noise: See `run`.
@@ -344,30 +344,30 @@ class Participant:
         If the task needs initial counts, they come first. During an outage of the ledger the job waits.
 
         Args:
-            task: the task's id.
-            stop: ends the loop after the step that runs, when set.
-            accept: join a masked task although its sums, together with those of other tasks, show somebody's update; as
-                its sponsor, a task with noise although its rehearsal was in vain.
-            without_noise: train without noise although the organisation has privacy budgets, which do not bound that.
-            progress: show a bar with the task's models; by default in a notebook's cell.
-            approval: the digest of what somebody of this organisation has approved; it stands in the record of joining.
+            task: ID of the task.
+            stop: when it is set, the job ends after its current step.
+            accept: join a masked task even if its sums, with those of other tasks, reveal an organisation's update.
+                Also join or continue a task with noise whose models learn nothing.
+            without_noise: train without noise although the organisation has privacy budgets. No budget covers this.
+            progress: show a progress bar; by default, only in a notebook.
+            approval: the digest of the approved page, which is recorded on the ledger when the organisation joins.
 
         Returns:
-            The newest committed model. After a task that was cancelled before its first one, that is the initial model,
-            and `on_wait` is told. So it is when this organisation has left meanwhile, or was dismissed; then the
-            newest model that it could read.
+            The newest committed model. If the task was cancelled before its first round, this is the initial model. If
+            the organisation has left or was dismissed, it is the newest model that it could read. In both cases,
+            `on_wait` is called.
 
         Raises:
-            LedgerRefused: the task does not exist, this organisation is not registered, or another refusal that
-                reading again does not resolve.
-            ShownError: the sums of this task and of others would show somebody's update, and `accept` does not say that
-                this is meant; asked once, before joining.
+            LedgerRefused: the task does not exist, this organisation is not registered, or the contract rejects a call
+                for a lasting reason.
+            ShownError: the sums of this task and of others would reveal an organisation's update, and `accept` is not
+                set. This is checked once, before joining.
             JobRunningError: another process takes part in the task from the same private folder.
             ApprovalMissing: an approver of this organisation has declined the task or withdrawn an approval; or
                 participant.json says `"approval": "always"`, and there is none.
             NotNamedError: the task names this organisation neither as trainer nor as validator.
-            FabricFLError: the data does not fit, training diverged, the store is full: nothing is lost; mend it and
-                run again.
+            FabricFLError: the data do not fit, training diverged, or the store is full. Nothing is lost: correct the
+                cause and run again.
         """
         return sequence.run(self._member, task, Choices(stop, accept, without_noise, progress, approval))
 
@@ -376,7 +376,7 @@ class Participant:
         return self._member.model(task)
 
     def best(self, task: str) -> CommittedModel:
-        """Fetch the model with the lowest loss that the validators measured; the newest where nobody measured one."""
+        """Fetch the model with the lowest loss that the validators measured, or the newest if no loss was measured."""
         return self.model(task, number_to_use(self.ledger, task))
 
     def model(self, task: str, number: int) -> CommittedModel:
@@ -397,10 +397,10 @@ class Participant:
                 the task has no schema, an array with the features of each example.
 
         Returns:
-            For an array the model's outputs.
-            For one record probabilities of `yes` and `no` or of a category's levels, or a number by the target's name.
-            For a DataFrame another one with these as columns, and the same rows. For a file or a cursor lists by name,
-            and under `row` where each record stands. NaN stands where a record lacks a value that the model needs.
+            For an array, the model's outputs.
+            For one record, the probabilities of `yes` and `no` or of a category's levels, or the target's value.
+            For a DataFrame, one with these as columns and the same rows. For a file or a cursor, lists by name,
+            with each record's row number under `row`. A record that lacks a required value gets NaN.
 
         Raises:
             LearningError: A record does not fit the task.
@@ -412,7 +412,7 @@ class Participant:
         """Return the number of the best action in a state, among those that the organisations' logs have taken.
 
         Args:
-            model: Of a task with a policy.
+            model: A committed model of a task with a `policy`.
             state: The numbers that describe the situation, as in the logs.
 
         Raises:
@@ -429,14 +429,15 @@ class Participant:
         return self._builder(model.task)(self._member.with_own_layers(model))
 
     def compare(self, task: str, number: int | None = None) -> Comparison:
-        """Compare a committed model with one that this organisation trains on its own data alone.
+        """Compare a committed model with one that this organisation trains only on its own data.
 
-        Both start from the same weights, train for as many rounds, and answer for the records that are held out. Where
-        a ridge regression does better than the own network, it stands for that. The result stays in the private folder.
+        Both start from the same weights, train for as many rounds, and are tested on the held-out records. If a ridge
+        regression is better than the organisation's own network, it is used instead. The result stays in the private
+        folder.
 
         Args:
-            task: the task's id.
-            number: which committed model; the best if none is given, or the newest where nobody measured a loss.
+            task: ID of the task.
+            number: number of the committed model; by default, the one that `best` returns.
 
         Returns:
             By how much the common model's errors are smaller or larger; `print` shows it as a sentence.
@@ -451,25 +452,24 @@ class Participant:
         return comparing.compare(self._member, task, chosen)[0]
 
     def comparison(self, task: str) -> Comparison | None:
-        """Return what `compare` has found for a task's best model; None where it was not asked yet."""
+        """Return the stored result of `compare` for a task's best model, or None if there is none yet."""
         kept = Comparison.kept(self._member.private, task)
         return kept if kept is not None and kept.model == number_to_use(self.ledger, task) else None
 
     def worth(self, task: str) -> str:
-        """Learn with all others whether taking part in a masked task was worth it for all together.
+        """Compute a masked task's benefit: how much better the common model is than the organisations' own models.
 
-        Each organisation adds what its held-out records say, under masks. It waits for the others as long as the task
-        is patient; called again, it goes on.
+        Each organisation adds the masked errors of both models on its held-out records. The call waits for the others
+        for the task's `patience_s`, and continues if you repeat it.
 
         Args:
-            task: the task's id, which has ended.
+            task: ID of a task that has ended.
 
         Returns:
-            A sentence; "" where nobody learns it, or others are still missing. `on_wait` is told who, or why it is left
-            out.
+            A sentence; "" if the benefit is not computed, or others are still missing. `on_wait` gets the reason.
 
         Raises:
-            LedgerRefused: there is no such task, or somebody has taken the name of the task that adds up.
+            LedgerRefused: there is no such task, or another task has the ID that the benefit's task needs.
         """
         return sequence.benefit(self._member, task)
 
@@ -479,20 +479,20 @@ class Participant:
         Its `attrs` have the title, single numbers such as the AIC as `facts`, and the `notes`.
 
         Raises:
-            FabricFLError: The task is not a study, nothing was committed yet, or pandas is not installed.
+            FabricFLError: The task is not an analysis, nothing was committed yet, or pandas is not installed.
         """
         return using.table_of(self.latest(task))
 
     def history(self, task: str) -> pd.DataFrame:
-        """Return a task's models with what they were worth, as a DataFrame by the model's number."""
+        """Return the metrics of a task's models as a DataFrame, indexed by the model's number."""
         return notebook.history(self.ledger, task)
 
     def plot(self, task: str, metric: str | None = None) -> Axes:
         """Draw a metric over a task's models, beside the simplest guess; return matplotlib's axes.
 
         Args:
-            task: the task's id.
-            metric: by name, such as `loss`; that which tells most, if none is given.
+            task: ID of the task.
+            metric: its name, such as `loss`; by default, the most informative one.
         """
         return notebook.plot(self.ledger, task, metric)
 
@@ -539,21 +539,21 @@ class Participant:
             raise UnknownNameError(error.message, remedy=error.remedy) from None
 
     def await_task(self, task: str, counting: Task, stop: threading.Event | None = None) -> bool:
-        """Wait until the task exists for which data was counted.
+        """Wait until the task that follows the initial counts has been created.
 
         Args:
-            task: its id.
-            counting: the task that has counted.
+            task: ID of the task.
+            counting: the task of its initial counts.
             stop: ends the waiting when it is set.
 
         Returns:
-            Whether it exists: not when somebody has stopped the waiting, or this organisation has left meanwhile.
+            Whether it exists. False if `stop` was set, or this organisation has left.
         """
         return sequence.await_task(self._member, task, counting, stop)
 
     @property
     def table(self) -> OwnTable | None:
-        """Return the organisation's own table; None where its trainer has none."""
+        """Return the organisation's own table; None if its trainer has none."""
         return self._member.table
 
     def _require_no_refusal(self, question: str) -> None:

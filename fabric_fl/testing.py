@@ -1,4 +1,4 @@
-"""A network for tests and benchmarks that runs the contract: devnet and chaincode processes, real ones all.
+"""A network for tests and benchmarks, with real processes of devnet and of the chaincode.
 
 with Network(organizations=3) as network:
 with network.gateway("org1") as gateway:
@@ -32,7 +32,7 @@ class Network(testing.Network):
         organizations: How many: org1, org2, … with Org1MSP, Org2MSP, ….
         endorsing: How many of them, from org1 on, run the chaincode; a majority of these endorses. The others' peers
             run none, and their gateways ask those that do. None for all.
-        directory: Where everything lies; None for a temporary one that is removed in the end.
+        directory: The network's folder; None for a temporary one that is removed at the end.
         chaincode: The chaincode's name.
         command: Starts one organisation's chaincode process; files that it names are looked for in the present
             directory, too. None: devnet executes fabric-fl's own contract itself, which costs half as much.

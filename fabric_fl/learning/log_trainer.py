@@ -1,7 +1,7 @@
 """Learn a rule for decisions from an organisation's log: fitted Q iteration, one step a round.
 
-A network says what each action is worth in a state. The committed one answers for the log's next states, and is fitted
-to these answers as to any labels. So it is its own target network, and nothing is kept between rounds.
+A network estimates the value of each action in a state. The committed one gives the values of the log's next states,
+and is fitted to the targets that follow from them. So it is its own target network, and nothing is kept between rounds.
 
 References:
     Ernst, Geurts and Wehenkel 2005: Tree-Based Batch Mode Reinforcement Learning. JMLR 6, 503-556.
@@ -61,7 +61,7 @@ class LogTrainer:
         self._warned = False
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Refuse a log that does not fit the task or its model."""
+        """Check that the log fits the task and its model."""
         policy = terms_of(task)[1]
         _require_actions(self._log, policy)
         _require_scale(self._log, policy)
@@ -84,12 +84,12 @@ class LogTrainer:
             ) from error
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
-        """Return as `loss` how far the model is from its own answers one step on, and `reward` in an environment."""
+        """Return the temporal-difference error as `loss`, and with an environment also the `reward`."""
         measured = self._measuring(task, model).evaluate(task, model)
         return measured if self._env is None else measured | {"reward": self._reward(task, model)}
 
     def holdout_gradient(self, task: TrainingTask, model: ModelBlob) -> Tensors:
-        """Return the gradient of that loss by each weight, where the model's own answers stand still."""
+        """Return the gradient of that loss by each weight, with the targets held constant."""
         return self._measuring(task, model).holdout_gradient(task, model)
 
     def holdout_examples(self, _task: TrainingTask, _model: ModelBlob) -> int:
@@ -97,7 +97,7 @@ class LogTrainer:
         return 0 if self._holdout is None else len(self._holdout.action)
 
     def close(self) -> None:
-        """Nothing was started."""
+        """Do nothing: this trainer holds no resources."""
 
     def _measuring(self, task: TrainingTask, model: ModelBlob) -> NumpyTrainer:
         if self._holdout is None:

@@ -52,12 +52,12 @@ class NumpyTrainer(Holding):
 
     Args:
         data: What to train on: a pair (features `[n, inputs]`, labels `[n]`) of arrays, with weights of the examples as
-            (features, labels, weights); or, where the task says what columns mean, a table: a file, a DataFrame, or a
+            (features, labels, weights); or, if the task has a schema, a table: a file, a DataFrame, or a
             database cursor after its query. A folder that `fabric-fl data pack` has written, or one with arrays, may be
             larger than the memory.
         holdout: What to score and evaluate on, never trained on: the same without weights, or a share of the data
             such as 0.2.
-        reading: What a table leaves open.
+        reading: How to read a table: its headers, units and words.
         class_weight: How much the examples of a class count in training, by its number, as in Keras's `fit`.
 
     Raises:
@@ -79,7 +79,7 @@ class NumpyTrainer(Holding):
         super().__init__(data, holdout, reading)
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Refuse data that does not fit the task or its model."""
+        """Check that the data fit the task and its model."""
         self._read(task)
         require_number(len(self._data), task.max_examples)
         for examples in (self._data, self._holdout):
@@ -88,7 +88,7 @@ class NumpyTrainer(Holding):
         require_sgd(task)
 
     def num_examples(self, _task: TrainingTask) -> int:
-        """How many examples there are to train on, which a masked task asks before the first round."""
+        """Return the number of training examples, which a masked task needs before the first round."""
         return len(self._data)
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
@@ -149,7 +149,7 @@ class NumpyTrainer(Holding):
         )
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
-        """Loss, where there are classes accuracy, and the task's metrics on the holdout."""
+        """Return the loss, the accuracy if there are classes, and the task's metrics on the holdout."""
         return _measure(_float64(model), self._fitting_holdout(task, model), task.loss, task.metrics)
 
     def holdout_gradient(self, task: TrainingTask, model: ModelBlob) -> Tensors:
@@ -165,7 +165,7 @@ class NumpyTrainer(Holding):
         return Tensors(dict(zip(model.tensors.names, total, strict=True)))
 
     def holdout_answers(self, task: TrainingTask, model: ModelBlob) -> tuple[npt.NDArray[Any], npt.NDArray[Any]]:
-        """Return what a model says of each held-out example, and the labels."""
+        """Return a model's prediction for each held-out example, and the labels."""
         holdout = self._fitting_holdout(task, model)
         return np.concatenate([probabilities(task, model, x) for x, _ in holdout.parts()]), np.asarray(holdout.y)
 
@@ -180,7 +180,7 @@ class NumpyTrainer(Holding):
         return holdout
 
     def close(self) -> None:
-        """Nothing was started."""
+        """Do nothing: this trainer holds no resources."""
 
     def _to_train_on(self, data: Any) -> Examples:
         examples = Examples.of(data)
@@ -195,7 +195,7 @@ def _float64(model: ModelBlob) -> Weights:
 
 
 def probabilities(task: TrainingTask, model: ModelBlob, x: npt.NDArray[Any]) -> Float64:
-    """Return what such a network says of features `[n, inputs]`: numbers, or probabilities where there are classes."""
+    """Return the network's outputs for features `[n, inputs]`: numbers, or probabilities of classes."""
     _widths(task.architecture, task.loss)
     output = network.forward(_float64(model), np.asarray(x, np.float64))[-1]
     return output if task.loss == "mean_squared_error" else network.probabilities_of(output, task.loss)

@@ -1,4 +1,4 @@
-"""A committed model in a file of its own, which predicts without a network.
+"""A committed model as a single file, which predicts without a network.
 
 The file is a ZIP archive with the task's record as JSON and the weights as safetensors: data, never code.
 """
@@ -30,7 +30,7 @@ _TASK, _WEIGHTS = "task.json", "model.safetensors"
 
 @dataclass(frozen=True)
 class SavedModel:
-    """A model that was taken out of a task.
+    """A committed model of a task, which predicts without a network.
 
     Attributes:
         task: The task's record.
@@ -44,7 +44,7 @@ class SavedModel:
 
     @classmethod
     def load(cls, path: str | Path | IO[bytes]) -> Self:
-        """Read a file that the page or `fabric-fl models export` wrote.
+        """Read a file that the web interface or `fabric-fl models export` wrote.
 
         Raises:
             ModelError: It is not such a file, or damaged.
@@ -74,7 +74,7 @@ class SavedModel:
 
         Args:
             records: The records.
-            reading: What their headers stand for, where these are not the schema's.
+            reading: How to read them, if their headers or units differ from the schema's.
         """
         task = TrainingTask.from_spec(self.task)
         if takes_arrays(task, records):
@@ -95,14 +95,14 @@ def save_model(place: Path, task: Task, number: int, model: ModelBlob, _state: o
 
 
 def predicts(task: Mapping[str, Any]) -> bool:
-    """Return whether a task's models say something of single records."""
+    """Return whether a task's models make predictions for single records."""
     if not task.get("data") or not kind_of(task["model"]["kind"]).outputs:
         return False
     return Terms.from_text(task["data"]).policy is None
 
 
 def example_record(task: Mapping[str, Any]) -> dict[str, object]:
-    """Return a record that the task's model takes: of nobody, with the mean of each number and the commonest words."""
+    """Return an invented record that the task's model takes, with each number's mean and the commonest words."""
     terms = Terms.from_text(task["data"]) if task.get("data") else None
     return {} if terms is None else {column.name: _common(terms, column) for column in terms.schema.features}
 

@@ -33,18 +33,18 @@ _LEAST_RATE = Decimal("1e-20")
 
 @dataclass(frozen=True)
 class TrainingTask:
-    """What a trainer has to know of a task.
+    """What a trainer needs to know about a task.
 
     Attributes:
-        kind: Whose architecture it is: `keras`, or a numpy model's name.
-        architecture: That kind's own JSON text.
+        kind: The kind of model, such as `keras` or `numpy-mlp`.
+        architecture: The model's architecture, as JSON text.
         learning_rate: Decimal text, as on the ledger.
         max_examples: The most examples that an update may claim.
-        metrics: What else to measure than loss and accuracy, by the names in `metrics.py`.
+        metrics: What to measure besides loss and accuracy, by the names in `metrics.py`.
         data: What the columns of a table mean, as `Terms` writes it.
         privacy: Noise that hides single records; None for training without it.
-        organisations: How many train; None where nobody says it.
-        id: The task's id; nothing where a program describes a task of its own.
+        organisations: Number of trainers; None if it is not known.
+        id: ID of the task; empty if the task is not on a ledger.
         settings: The optimizer's other settings that the task gives, such as `("momentum", "0.5")`.
         algorithm: `fedprox`, `scaffold` or None. Only a trainer with `corrects_drift` takes part if there is one.
         mu: With `fedprox`, each gradient gets `mu * (weights - the round's weights)` added.
@@ -121,7 +121,7 @@ class TrainResult:
     Args:
         delta: Initial minus final weights: arrays in the model's order, or by the model's names.
         num_examples: How many examples it was trained on, each counted once.
-        metrics: Of the training data, for the organisation's own eyes.
+        metrics: Metrics on the training data. They are never sent.
 
     Raises:
         TrainerError: `delta` holds something that is not a number.
@@ -148,13 +148,13 @@ class TrainResult:
 
 
 class Trainer(Protocol):
-    """Train and evaluate on the data of one organisation, which it alone sees.
+    """Train and evaluate on the data of one organisation.
 
-    It may have more: `OptionalMethods` says what, and what is done without each.
+    `OptionalMethods` lists further methods that a trainer may have.
     """
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Refuse, before the first round, data that does not fit the task or its model.
+        """Check before the first round that the data fit the task and its model.
 
         Raises:
             LearningError: What is wrong, and what to do about it.
@@ -164,27 +164,27 @@ class Trainer(Protocol):
         """Train from these weights. The same arguments give the same result.
 
         Raises:
-            LearningError: Data or model are unfit, or training diverged.
+            LearningError: The data or the model cannot be used, or training diverged.
         """
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
-        """Measure a model on the holdout. The answer has `loss`, and what else is worth knowing, such as `accuracy`.
+        """Measure a model on the holdout. Return `loss`, and other metrics such as `accuracy`.
 
-        Less loss is better. Shares such as `accuracy` are between 0 and 1.
+        A lower loss is better. Proportions such as `accuracy` are between 0 and 1.
 
         Raises:
-            DataError: There is no holdout (FL-DATA-HOLDOUT), or it is unfit.
+            DataError: There is no holdout (FL-DATA-HOLDOUT), or it does not fit the model.
         """
 
     def close(self) -> None:
-        """End what training started."""
+        """Release the processes and memory that training used."""
 
 
 class OptionalMethods(Protocol):
-    """What a trainer may have besides. Each is asked for by itself, with `offered`, and a trainer may lack any.
+    """Methods and attributes that a trainer may have. Each is optional; `offered` looks it up.
 
     Attributes:
-        table: The organisation's own table, an `OwnTable`. Without it there is nothing to count before a task.
+        table: The organisation's own table, an `OwnTable`. Without it, there are no initial counts.
         adds_noise: Whether it does what `TrainingTask.privacy` asks for. Without it, it takes part in no such task.
         corrects_drift: Whether it does what `TrainingTask.algorithm` asks for. Likewise.
     """
@@ -200,23 +200,23 @@ class OptionalMethods(Protocol):
         """
 
     def table_number(self, task: TrainingTask, tables: Mapping[str, int]) -> int:
-        """Return the number of the organisation's table: one more with ten patients whom no earlier one had.
+        """Return the number of the organisation's table: it rises by one with ten new patients.
 
         `tables` has the numbers with which the organisation has joined other tasks. Without this method it is 1.
         """
 
     def answers_at_once(self, task: TrainingTask, model: ModelBlob, seed: int | None = None) -> bool:
-        """Return whether `train` would answer at once, and without a seed `check` and `num_examples`.
+        """Return whether `train` would return at once; without a seed, whether `check` and `num_examples` would.
 
-        If not, it begins with what they need, and is asked again. Without this method the organisation does nothing
-        else while it trains.
+        If not, start their work in the background; this method is called again. Without this method the organisation
+        does nothing else while it trains.
         """
 
     def select(self, choose: Callable[[Iterable[tuple[Array, Array]]], npt.NDArray[np.bool_]]) -> bool:
-        """Train from now on those examples alone that `choose` takes of all; return whether any is left out.
+        """From now on, train only on the examples that `choose` selects; return whether any is excluded.
 
         `choose` is given features and labels of all examples in their order, some at a time. Without this method
-        nobody sees to it that two masked tasks differ in ten examples or in none.
+        nothing ensures that two masked tasks differ in ten examples or in none.
         """
 
     def holdout_gradient(self, task: TrainingTask, model: ModelBlob) -> Tensors:
@@ -226,19 +226,19 @@ class OptionalMethods(Protocol):
         """
 
     def holdout_answers(self, task: TrainingTask, model: ModelBlob) -> tuple[Array, Array]:
-        """Return what a model says of each held-out example, and the labels: both as the task's loss takes them.
+        """Return a model's prediction for each held-out example, and the labels, both as the task's loss takes them.
 
-        Without this method an organisation cannot compare the common model with one of its own.
+        Without this method an organisation cannot compare the common model with its own.
         """
 
     def module(self, task: TrainingTask, model: ModelBlob) -> Any:
-        """Return a `torch.nn.Module` with a model's weights, of the caller's own."""
+        """Return a new `torch.nn.Module` with a model's weights."""
 
     def holdout_examples(self, task: TrainingTask, model: ModelBlob) -> int:
         """Return how many examples `evaluate` measures on.
 
-        In a plain task everybody sees the number beside the metrics. In a masked one it says how far metrics are
-        rounded, as if there were ten without this method.
+        In a plain task, all members see the number beside the metrics. In a masked task, it decides how far metrics are
+        rounded; without this method, ten examples are assumed.
         """
 
     def together(self, name: str) -> AbstractContextManager[bool]:
@@ -254,7 +254,7 @@ class OptionalMethods(Protocol):
     def stay_in_process(self) -> None:
         """Train without starting other processes from now on, which may change the last bits.
 
-        Models that stay with their organisation are trained so. Without this method they are trained as others are.
+        This speeds up the models that an organisation trains only for itself.
         """
 
 

@@ -19,7 +19,7 @@ from fl_chaincode.records import Task
 def module_builder(task: Task, trainer: Trainer, brought: Any = None) -> Callable[[CommittedModel], Any]:
     """Return a function that turns a task's committed models into Keras models, PyTorch modules or `SavedModel`s.
 
-    A task holds no PyTorch code. Its module is the one that the creator brought, or the trainer's, or the one that its
+    A task holds no PyTorch code. Its module is the one that the creator passed, or the trainer's, or the one that its
     factory makes, if that is allowed now.
 
     Args:

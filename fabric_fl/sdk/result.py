@@ -124,7 +124,7 @@ class Result:
 
     @property
     def number(self) -> int:
-        """How many models the task has committed; 0 stands for the initial model."""
+        """How many models the task has committed; 0 means the initial model."""
         return self.committed.number
 
     @property

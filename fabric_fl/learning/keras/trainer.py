@@ -47,9 +47,9 @@ class KerasTrainer(Holding):
 
     Args:
         data: As `TFFTrainer` takes them: a pair (features, labels) of arrays, or with weights of the examples a triple;
-            where the task says what columns mean, also a table.
+            if the task has a schema, also a table.
         holdout: Likewise without weights, or a share of the data such as 0.2. Scored on, never trained on.
-        reading: What a table leaves open.
+        reading: How to read a table: its headers, units and words.
         class_weight: How much the examples of a class count in training, by its number.
 
     Raises:
@@ -77,7 +77,7 @@ class KerasTrainer(Holding):
         self._lock = threading.Lock()  # a model has one set of weights
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Refuse, before the first round, data that does not fit the task or its model."""
+        """Check before the first round that the data fit the task and its model."""
         with self._lock:
             self._prepare(task, model)
             if task.optimizer not in OPTIMIZERS:
@@ -100,7 +100,7 @@ class KerasTrainer(Holding):
                 self._fitting_holdout()
 
     def num_examples(self, task: TrainingTask) -> int:
-        """How many examples there are to train on, which a masked task asks before the first round."""
+        """Return the number of training examples, which a masked task needs before the first round."""
         self._read(task)
         return int(self._data.count)
 
@@ -123,7 +123,7 @@ class KerasTrainer(Holding):
         return TrainResult(Tensors(dict(zip(model.tensors.names, mean, strict=True))), sum(counts))
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
-        """Loss, where there are classes accuracy, and the task's metrics on the holdout."""
+        """Return the loss, the accuracy if there are classes, and the task's metrics on the holdout."""
         answers, labels = self.holdout_answers(task, model)
         loss = float(keras_3().ops.convert_to_numpy(_loss(task.loss)(labels, answers)))
         return {"loss": loss, **measure(task.loss, answers, labels, task.metrics)}

@@ -55,21 +55,21 @@ class _Prepared:
 class TFFTrainer(Holding):
     """Train and evaluate a Keras model on one organisation's data.
 
-    Several local clients train apart from each other; the organisation's update is their mean weighted by examples, as
+    Several local clients train separately; the organisation's update is their mean weighted by examples, as
     if each took part itself.
 
     Args:
         data: A pair (features, labels) of arrays, a `tf.data.Dataset` of such pairs (batched or not), or local
             clients: a mapping of names to either, a list of datasets, or a `ClientData`. Weights of the examples come
             third, or as `sample_weight`. A dataset that shuffles, samples or augments is read anew in each round; the
-            task decides order and batch size. If the task says what columns mean, also a table: a file, a DataFrame,
+            task decides order and batch size. If the task has a schema, also a table: a file, a DataFrame,
             or a database cursor after its query. Data in files may be larger than the memory.
         holdout: Likewise without weights, or a share of the data such as 0.2. Scored on, never trained on.
         path: `executor` trains in TFF's executor: the same bits as `build_model_delta_client_work`, whatever the
             optimizer. `in-process` compiles the same loop with the TensorFlow that is imported, which differs from the
             executor's build in the last bits of `tanh`, `exp` and their like: equal to the quantisation step with sgd,
             while adaptive optimizers amplify the difference. It saves some 10 ms a round and a process.
-        reading: What a table leaves open.
+        reading: How to read a table: its headers, units and words.
         class_weight: How much the examples of a class count in training, by its number, as in Keras's `fit`.
 
     Raises:
@@ -109,7 +109,7 @@ class TFFTrainer(Holding):
         self._path = "in-process"
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Refuse, before the first round, data that does not fit the task or its model."""
+        """Check before the first round that the data fit the task and its model."""
         with self._lock:
             prepared = self._prepare(task, model)
             prepared.work.compile()
@@ -117,11 +117,11 @@ class TFFTrainer(Holding):
                 self._holdout_arrays(prepared)
 
     def num_examples(self, _task: TrainingTask) -> int:
-        """How many examples all local clients have, which a masked task asks before the first round."""
+        """Return the number of examples of all local clients, which a masked task needs before the first round."""
         return int(self._data.count)
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
-        """Train every local client from these weights. The same arguments give the same bits, but for noise."""
+        """Train every local client from these weights. The same arguments give the same bits, unless there is noise."""
         with self._lock:
             prepared = self._for_round(task, model, seed)
             weights = model.tensors.arrays()
@@ -141,7 +141,7 @@ class TFFTrainer(Holding):
         return TrainResult(Tensors(dict(zip(model.tensors.names, mean, strict=True))), sum(counts))
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
-        """Loss, where there are classes accuracy, and the task's metrics on the holdout.
+        """Return the loss, the accuracy if there are classes, and the task's metrics on the holdout.
 
         Raises:
             DataError: There is no holdout (FL-DATA-HOLDOUT), or it does not fit the model.
@@ -161,7 +161,7 @@ class TFFTrainer(Holding):
         return Tensors(dict(zip(model.tensors.names, gradients, strict=True)))
 
     def holdout_answers(self, task: TrainingTask, model: ModelBlob) -> tuple[Array, Array]:
-        """Return what a model says of each held-out example, and the labels.
+        """Return a model's prediction for each held-out example, and the labels.
 
         Raises:
             DataError: There is no holdout (FL-DATA-HOLDOUT), or it does not fit the model.
@@ -178,7 +178,7 @@ class TFFTrainer(Holding):
             return len(self._holdout_arrays(self._prepare(task, model))[0])
 
     def close(self) -> None:
-        """End TFF's executor, if this process started one, remove what was written for it, give back memory."""
+        """End TFF's executor if this process started one, remove its files, and release memory."""
         if self._prepared is not None:
             self._prepared.work.close()
             self._key, self._prepared, self._fitted = None, None, None

@@ -51,7 +51,7 @@ class TorchTrainer(Holding):
 
     Args:
         data: A pair (features, labels) of arrays, or with weights a triple; a `Dataset` with a length, which may read
-            from disk; a `DataLoader` of one. If the task says what columns mean, also a table: a file, a DataFrame, or
+            from disk; a `DataLoader` of one. If the task has a schema, also a table: a file, a DataFrame, or
             a database cursor.
         holdout: Likewise, or a share of the data such as 0.2. Scored on, never trained on.
         model: The organisation's own module, which must be the task's; it is trained in place. Without it, the task's
@@ -60,11 +60,11 @@ class TorchTrainer(Holding):
         loss: Called as `loss(net, batch)`, for tasks with the loss `own`; returns the batch's mean loss.
         fit: Called as `fit(net, job)`, with a `Job`; replaces the built-in loop. It trains the module in place, or
             returns a trained copy.
-        device: Where it computes; left out, a GPU where there is one.
+        device: The device to train on; by default a GPU, if there is one.
         autocast: `bfloat16` trains with half the memory, and less exactly.
-        accumulate: In so many parts a batch is computed, where it does not fit into memory.
-        workers: So many processes read a data set.
-        reading: What a table leaves open.
+        accumulate: Number of parts into which each batch is divided, to save memory.
+        workers: Number of processes that read the data set.
+        reading: How to read a table: its headers, units and words.
         class_weight: How much the examples of a class count in training, by its number.
 
     Raises:
@@ -110,14 +110,14 @@ class TorchTrainer(Holding):
 
     @property
     def adds_noise(self) -> bool:
-        """Whether it does what a task's `privacy` asks for: a loop or a loss of one's own does not."""
+        """Whether it does what a task's `privacy` asks for: a custom loop or loss does not."""
         return self._fit is None and self._loss is None
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Refuse, before the first round, a module or data that does not fit the task.
+        """Check before the first round that module and data fit the task.
 
-        Two examples are tried in the module. All are read once: the others would wait for who finds out in a round that
-        one cannot be used.
+        Two examples are tried in the module. All are read once, so that an invalid one does not stop a round while the
+        others wait.
         """
         self._read(task)
         require_number(len(self._data), task.max_examples)
@@ -144,7 +144,7 @@ class TorchTrainer(Holding):
             self._warn_of_idle_weights(task, module)
 
     def num_examples(self, task: TrainingTask) -> int:
-        """How many examples there are to train on, which a masked task asks before the first round."""
+        """Return the number of training examples, which a masked task needs before the first round."""
         self._read(task)
         return len(self._data)
 
@@ -176,12 +176,12 @@ class TorchTrainer(Holding):
             self._team = None
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
-        """Loss, where there are classes accuracy, and the task's metrics on the holdout; of an own loss, that alone."""
+        """Return loss, accuracy (of classes) and the task's metrics on the holdout; with a custom loss, only that."""
         loss, answers, labels = self._measured(task, model)
         return {"loss": loss, **({} if task.loss == OWN else measure(task.loss, answers, labels, task.metrics))}
 
     def holdout_answers(self, task: TrainingTask, model: ModelBlob) -> tuple[Array, Array]:
-        """Return what a model says of each held-out example, and the labels.
+        """Return a model's prediction for each held-out example, and the labels.
 
         Raises:
             DataError: There is no holdout, or the loss is the trainer's own (FL-DATA-HOLDOUT).

@@ -100,7 +100,7 @@ class Curves(Grouped):
     options = {  # noqa: RUF012 - nobody changes it
         "time": "the column with the time until the event, or the end of observation",
         "by": "the column whose groups are compared",
-        "step": "how long a step of the curve is; unless given, so long that ten have the event in it",
+        "step": "the length of a step of the curve; by default, long enough for ten events",
     }
     width = 7
     rounds = 2

@@ -6,10 +6,10 @@ from fabric_fl.analyses.options import COLUMNS
 from fabric_fl.analyses.rounds import Rounds
 
 _REGRESSION = COLUMNS | {
-    "reference": "by column, the level with which the others are compared",
-    "penalty": "draws coefficients to 0 where there are many columns or few records (ridge); 0 unless given",
+    "reference": "the reference level of each category, with which the other levels are compared",
+    "penalty": "shrinks coefficients towards 0 (ridge), for many columns or few records; by default 0",
     "within": "a column whose subgroups get separate effects; it needs an interaction such as `treated:sex`",
-    "robust": "whether standard errors hold where the model's variance is wrong; unless given, those of poisson do",
+    "robust": "`true` for robust (sandwich) standard errors, which are the default for poisson",
 }
 _LEVEL = {"level": "`common` for one intercept for all organisations; by default, each has its own"}
 

@@ -10,7 +10,7 @@ from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.sums import MOST_ORGANISATIONS
 from hlf.machine.strictyaml import Field
 
-COLUMNS = {"columns": "those to learn from, all of `data` unless given"}
+COLUMNS = {"columns": "the columns of `data` to use; by default all"}
 """The line of help of an option that many studies have."""
 
 _WORD = r"[^\x00-\x1f\x7f]{1,400}"

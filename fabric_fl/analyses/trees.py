@@ -90,11 +90,11 @@ class Trees(Study):
     """
 
     options = COLUMNS | {
-        "trees": "how many trees, 50 unless given",
-        "depth": "how many levels each tree has, 2 unless given; 1 makes a scorecard",
-        "rate": "the learning rate, 0.3 unless given",
-        "penalty": "on the leaves, XGBoost's lambda; 1 unless given",
-        "bins": "into how many ranges numbers are sorted, 32 unless given",
+        "trees": "the number of trees; by default 50",
+        "depth": "the depth of each tree; by default 2, and 1 gives a scorecard",
+        "rate": "the learning rate; by default 0.3",
+        "penalty": "the L2 penalty on the leaves (XGBoost's lambda); by default 1",
+        "bins": "the number of ranges into which a number is divided; by default 32",
         "strict": "`false`: better trees, but the difference of two sums can reveal single records",
     }
     width = 8

@@ -31,6 +31,9 @@ _MASKED = "Updates were masked, so all were paid equally for training. With --pl
 def example(trade: str, home: Path | None, plain: bool, seeds: int | None, out: Output) -> None:
     """Train a common model on public data, on a temporary network, and compare it with each organisation's own.
 
+    `hospital` predicts birth weights at four clinics, and `city` tips at four taxi companies. `bank` predicts which
+    loans default, and `plant` the strength of concrete; each divides one data set among four organisations.
+
     `study` analyses a trial of four clinics, and compares the result with that of the pooled records. `cross` does so
     with columns that three organisations have of the same people. `machines` learns
     from simulated logs when machines are due for service. It needs no network; --home keeps its files for one. `scans`

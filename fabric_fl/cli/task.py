@@ -13,6 +13,7 @@ import click
 from fabric_fl.cli.allow import with_allow
 from fabric_fl.cli.counting import await_counts, missing_lines
 from fabric_fl.cli.draft import draft
+from fabric_fl.cli.fields import fields
 from fabric_fl.cli.output import Output, with_decimals, with_output
 from fabric_fl.cli.pasting import runnable
 from fabric_fl.cli.session import open_session, with_profile
@@ -47,6 +48,7 @@ def task() -> None:
 
 
 task.add_command(draft)
+task.add_command(fields)
 
 
 @task.command()

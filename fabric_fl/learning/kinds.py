@@ -60,7 +60,7 @@ class Kind:
         describe: Called with a `ModelRequest`; returns the `ModelDescription`. Nothing where task files name files.
         architecture: Called as `architecture(text)` with the file that a task file names; returns the text for the
             ledger, or refuses one that no trainer would build. Nothing where any text will do.
-        fields: What may stand under `model` in a task file besides `kind`, each with a line for people.
+        fields: The fields under `model` in a task file besides `kind`, each with a line of help.
         task: Fields of a task that the kind fixes; people leave them out.
         everybody: Whether all trainers take part in each round.
         holds_out: Whether records are held out for scoring. Otherwise it learns from all.
@@ -121,9 +121,7 @@ SUMS: Mapping[str, Any] = {
 }
 """What a task fixes whose rounds only add up: all updates weigh the same, and the next model is their mean."""
 
-_HIDDEN = {
-    "hidden": "units between the columns of `data` and the answer, 16 unless given, 0 with `privacy`; 0 for none"
-}
+_HIDDEN = {"hidden": "the number of hidden units, or 0 for none; by default 16, and 0 with `privacy`"}
 _KERAS = Export("fabric_fl.learning.export:save_keras", ".keras")
 _FILE = {"file": Export("fabric_fl.learning.savedmodel:save_model", ".flmodel")}
 """For `SavedModel.load`, whatever says something of single records."""
@@ -241,8 +239,8 @@ _OTHERS: Mapping[str, Kind] = {
             "factory": "the function that builds the module, `package.module:name`; each organisation must allow it",
             "args": "the factory's arguments: numbers and words",
             "input": "the shape of one example; not needed with `data`",
-            "loss": "one of Keras's, such as `sparse_categorical_crossentropy_from_logits`, or `own`",
-            "trained": "patterns of the names of trained parameters, all unless given",
+            "loss": "the name of a Keras loss, such as `sparse_categorical_crossentropy_from_logits`, or `own`",
+            "trained": "patterns of the names of trained parameters; by default all",
             "classes": "names of the classes, in the order of their numbers: `[normal, pneumonia]`",
             "lora": "adapters instead of whole layers: `{r: 8, target_modules: [q_proj]}`",
         },
@@ -288,7 +286,7 @@ _CROSSED = replace(
     adapter="fabric_fl.learning.crossing:CrossingTrainer",
     describe="fabric_fl.learning.crossing:describe_crossing",
     fields={
-        "columns": "those to learn from, all of `data` unless given",
+        "columns": "the columns of `data` to use; by default all",
         "reference": "by column, the level with which the others are compared",
     },
     task={

@@ -232,7 +232,7 @@ class OptionalMethods(Protocol):
         """
 
     def module(self, task: TrainingTask, model: ModelBlob) -> Any:
-        """Return a new `torch.nn.Module` with a model's weights."""
+        """Return a new `torch.nn.Module` with a model's weights. Without this method, callers get a `SavedModel`."""
 
     def holdout_examples(self, task: TrainingTask, model: ModelBlob) -> int:
         """Return how many examples `evaluate` measures on.

@@ -25,7 +25,7 @@ from fl_chaincode.specification import TrainingSpec
 from hlf.machine.strictyaml import loads_json
 
 _CALL = "create_task"
-_REMEDY = "Correct that argument. docs/tasks.md describes every field."
+_REMEDY = "Correct that argument. `fabric-fl task fields` describes every field."
 _DIRECT = ("loss", "client_optimizer", "server_optimizer")
 _OF_TORCH = ("input", "trained", "lora", "classes")
 _INSIDE = dict.fromkeys(TrainingSpec.__annotations__, "training")

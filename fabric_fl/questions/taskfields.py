@@ -26,14 +26,14 @@ units, and 1 or 5 epochs at the usual learning rate sent up to 3.97 in the first
 
 @dataclass(frozen=True)
 class TaskField:
-    """What people should know of a field.
+    """A field of a task file.
 
     Attributes:
-        meaning: A line of docs/tasks.md.
-        default: What holds where the file leaves it out; None where the ledger then has nothing.
-        otherwise: The same in words, where it depends on other fields.
-        private: What holds instead in a task with `privacy`; None where that is the same.
-        required: Whether each file has it.
+        meaning: The line that `fabric-fl task fields` prints.
+        default: Its value if the file leaves it out; None if the ledger then has no such field.
+        otherwise: The default in words, if it depends on other fields.
+        private: The default in a task with `privacy`; None if it is the same.
+        required: Whether every file must have it.
     """
 
     meaning: str
@@ -48,40 +48,36 @@ RECOMMENDED_SCORING = {"rule": "merit"}
 
 FIELDS: Mapping[str, TaskField] = {
     "schema": TaskField("the version of this format", 1),
-    "id": TaskField("the task's name: small letters, digits and hyphens", required=True),
-    "trainers": TaskField("who trains, by registered name or MSP id", required=True),
-    "model": TaskField(
-        "the kind of model and what it takes, see below", otherwise="`{kind: numpy-mlp}`, where `data` says the columns"
-    ),
+    "id": TaskField("the task's name: lower-case letters, digits and hyphens", required=True),
+    "trainers": TaskField("the organisations that train, by registered name or MSP ID", required=True),
+    "model": TaskField("the `kind` of model, and its options", otherwise="{kind: numpy-mlp}, if there is `data`"),
     "data": TaskField(
-        "the file with the [schema](data.md#write-a-schema) of all tables; with `link`, one file for each holder",
-        otherwise="trainers are given arrays",
+        "the file with the schema of all tables; with `link`, one file for each holder",
+        otherwise="no schema; trainers provide arrays",
     ),
     "link": TaskField(
-        "in a [linked analysis](crossing.md#run-one): how the records of one person are matched",
-        otherwise="all have the same columns",
+        "in a linked analysis, how the records of one person are matched",
+        otherwise="all organisations have the same columns",
     ),
     "numbers": TaskField(
-        "`trusted` allows uncut numbers in a [linked analysis](crossing.md#run-one)",
-        otherwise="only yes-no columns and categories",
+        "`trusted` allows uncut numbers in a linked analysis", otherwise="only yes-no columns and categories"
     ),
     "policy": TaskField(
-        "a rule for [decisions](decisions.md), learnt from logs: its `actions`, `state`, `discount` and `scale`",
+        "a rule for decisions, learnt from logs: its `actions`, `state`, `discount` and `scale`",
         otherwise="the model predicts a column",
     ),
     "plan": TaskField(
-        "what the others are asked: `question`, the "
-        "[`population`](privacy-details.md#which-analyses-are-about-the-same-patients) such as `Heart failure`, "
-        "`about` which column, whether it was a `trial`, `until`, `message`; and the `curves` that follow a `cox` "
-        "model automatically, such as `{time: days, by: therapy}`",
+        "what the other organisations are asked: the `question`, the `population` such as Heart failure, `about` which "
+        "column, whether it was a `trial`, `until` when they can join, a `message`, and the `curves` that follow a cox "
+        "model automatically, such as {time: days, by: therapy}",
         otherwise="no plan",
     ),
-    "purpose": TaskField("trainers must have declared data for it", otherwise="any data"),
+    "purpose": TaskField("trainers must have declared data for this purpose", otherwise="any data"),
     "validators": TaskField(
-        "who recomputes every round, by name or MSP id",
+        "the organisations that recompute every round, by name or MSP ID",
         otherwise="the trainers; if there are more than seven, seven of them",
     ),
-    "q": TaskField("how many validators must compute the same bytes", otherwise="more than half of them"),
+    "q": TaskField("the quorum: how many validators must compute the same bytes", otherwise="more than half of them"),
     "k": TaskField(
         "how many trainers are selected for a round", otherwise=f"all; without `masking` at most {_TOGETHER}"
     ),
@@ -89,21 +85,22 @@ FIELDS: Mapping[str, TaskField] = {
         "how many updates a model needs", otherwise="more than half of `k`; with `masking` one whole group"
     ),
     "masking": TaskField(
-        "`{groups: 1}`: only the sum of a group's updates can be read", otherwise="validators read each update"
+        "with {groups: 1}, only the sum of a group's updates can be read", otherwise="validators read each update"
     ),
     "privacy": TaskField(
-        "`{epsilon: 3}`: noise protects single records, and is charged to [privacy budgets](privacy.md)",
-        otherwise="no noise",
+        "with {epsilon: 3}, noise protects single records, and is charged to privacy budgets", otherwise="no noise"
     ),
     "rounds": TaskField("after how many models the task ends", 20, private=6),
-    "stop": TaskField("when it ends earlier, see below", otherwise="never"),
+    "stop": TaskField(
+        "a rule that ends the task earlier: `metric`, `direction`, `target`, `patience`, `min_delta`", otherwise="none"
+    ),
     "start": TaskField(
-        "`joined`: when all trainers have joined; or `at once`",
-        otherwise="`joined` under the rules `merit` and `standing`",
+        "`joined` waits until all trainers have joined; `at once` does not",
+        otherwise="`joined` under the scoring rules `merit` and `standing`",
     ),
     "sending": TaskField(
-        "`sealed` (recommended): an update takes [one transaction](protocol.md#sending-an-update); or `in two steps`",
-        otherwise="`in two steps`, which older versions know too; with `masking` it is always one",
+        "with `sealed` (recommended) an update takes one transaction, with `in two steps` two",
+        otherwise="`in two steps`, which earlier versions can join; with `masking` it always takes one",
     ),
     "patience_s": TaskField("how many seconds processes wait for each other before they vote to continue", 300),
     "training": TaskField(
@@ -116,32 +113,32 @@ FIELDS: Mapping[str, TaskField] = {
         otherwise="the `id` decides them",
     ),
     "own": TaskField(
-        'patterns of the weights that [stay with each organisation](models.md#uneven-organisations): `["head.*"]`',
+        'patterns of the weights that stay with each organisation, such as ["head.*"]',
         otherwise="all weights are shared",
     ),
-    "server": TaskField("how the mean update changes the model, see below", {"step": "fedavg", "learning_rate": "1"}),
-    "aggregation": TaskField("the rule against bad updates, see below", USUAL_RULE),
+    "server": TaskField("how the mean update changes the model", {"step": "fedavg", "learning_rate": "1"}),
+    "aggregation": TaskField("the rule against bad updates", USUAL_RULE),
     "quantisation": TaskField(
         "weights change in steps of 2^-`f`, by at most `bound` steps in a round", {"f": 24, "bound": 1 << 30}
     ),
     "max_examples": TaskField("for how many examples an update counts at most", 1_000_000),
-    "metrics": TaskField("what validators measure besides loss and accuracy, see below", otherwise="nothing else"),
+    "metrics": TaskField("what validators measure besides loss and accuracy, such as [auc]", otherwise="nothing else"),
     "worst": TaskField(
         "a model is rejected if its loss is more than so many times that of the previous one", otherwise="no limit"
     ),
     "worth": TaskField(
-        "`false` skips the round that computes the [benefit](data.md#does-the-common-model-help) for all organisations",
+        "`false` skips the round that computes the benefit for all organisations",
         otherwise="it runs with `masking` and `data`, unless there is `privacy`",
     ),
     "scoring": TaskField(
-        "how updates are [scored and paid](pay.md): `merit` (recommended), `standing`, `leave-one-out` or `none`",
+        "how updates are scored and paid: `merit` (recommended), `standing`, `leave-one-out` or `none`",
         {"rule": "standing"},
     ),
     "budget": TaskField("the reward budget: tokens that the creator pays, in equal parts for each round", 0),
     "horizon_rounds": TaskField(
         "for how many models the updates are kept, so that rounds can be recomputed",
         20,
-        otherwise="`rounds`, if that takes less than 1 GB; else 20",
+        otherwise="`rounds`, if that takes less than 1 GB; otherwise 20",
     ),
 }
 

@@ -48,10 +48,10 @@ def test_the_examples_run_as_they_are_printed(tmp_path, monkeypatch, capsys):
     assert "FL-TASK-UNKNOWN there is no task 'nowhere'" in said
 
 
-def test_the_page_names_what_a_trainer_may_have_besides():
-    listed = re.findall(r"^\| `(\w+)[`(]", PAGE.partition("\n## A trainer of your own")[2], re.MULTILINE)
-    methods = {name for name in vars(OptionalMethods) if not name.startswith("_")}
-    assert set(listed) == methods | set(OptionalMethods.__annotations__)
+def test_the_help_to_which_the_page_points_describes_all_that_a_trainer_may_add():
+    assert "python -m pydoc fabric_fl.learning.trainer.OptionalMethods" in PAGE
+    assert all(method.__doc__ for name, method in vars(OptionalMethods).items() if not name.startswith("_"))
+    assert all(f"{name}: " in OptionalMethods.__doc__ for name in OptionalMethods.__annotations__)
 
 
 @pytest.mark.parametrize("module", re.findall(r"^\| `(fabric_fl[\w.]*)` \| .*$", PAGE, re.MULTILINE))

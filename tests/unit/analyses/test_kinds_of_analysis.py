@@ -100,10 +100,9 @@ def test_each_option_changes_the_methods(kind, option):
 
 @pytest.fixture
 def welch(monkeypatch):
-    """The class of docs/own-studies.md, registered by one line."""
+    """The class of examples/fl-welch, registered by one line."""
     module = types.ModuleType("fl_welch")
-    source = re.search(r"```python\n# fl_welch.py\n(.*?)```", (ROOT / "docs/own-studies.md").read_text(), re.DOTALL)[1]
-    exec(source, module.__dict__)
+    exec((ROOT / "examples/fl-welch/fl_welch.py").read_text(), module.__dict__)
     monkeypatch.setitem(sys.modules, "fl_welch", module)
     monkeypatch.setitem(STUDIES, "welch", "fl_welch:Welch")
     monkeypatch.setitem(kinds.KINDS._known, "welch", None)  # which it does for each line of STUDIES when it is imported

@@ -20,6 +20,7 @@ from fabric_fl.coordinator import TaskFileError, read_task_file
 from fabric_fl.learning.kinds import CROSSED, KINDS, Kind, kind_of, part_of
 
 PAGE = (Path(__file__).parents[3] / "docs" / "own-studies.md").read_text()
+EXAMPLE = Path(__file__).parents[3] / "examples" / "fl-welch"
 FILES = dict(re.findall(r"```\w+\n# (\S+)\n(.*?)```", PAGE, re.DOTALL))
 SCHEMA = """
 columns:
@@ -33,11 +34,11 @@ pytestmark = pytest.mark.filterwarnings("ignore")  # of the programs that are co
 
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory):
-    """The package as pip would build it from the page's two files."""
-    pytest.importorskip("setuptools", reason="it builds the page's package")
+    """The package as pip would build it from the example's two files."""
+    pytest.importorskip("setuptools", reason="it builds the example's package")
     folder = tmp_path_factory.mktemp("fl-welch")
     for name in ("pyproject.toml", "fl_welch.py"):
-        (folder / name).write_text(FILES[name])
+        (folder / name).write_text((EXAMPLE / name).read_text())
     program = "from setuptools import build_meta; print(build_meta.build_wheel('.'))"
     subprocess.run([sys.executable, "-c", program], cwd=folder, check=True, capture_output=True)
     return next(folder.glob("*.whl"))

@@ -1,12 +1,14 @@
-"""docs/tasks.md describes every field of a task, each kind of model, each server step and each rule."""
+"""`fabric-fl task fields` and docs/tasks.md describe every field, kind of model, server step and rule."""
 
 import dataclasses
+import json
 import re
 from pathlib import Path
 
 import pytest
-import yaml
+from click.testing import CliRunner
 
+from fabric_fl.cli import main
 from fabric_fl.learning.kinds import KINDS
 from fabric_fl.questions.taskfields import FIELDS
 from fl_chaincode.records import Task
@@ -21,21 +23,23 @@ def rows(heading):
     return [line for line in chapter.splitlines() if line.startswith("| `")]
 
 
-def shown(default):
-    text = yaml.safe_dump(default, default_flow_style=True, width=200, sort_keys=False)
-    return f"`{text.removesuffix('...' + chr(10)).strip().replace(chr(39), '')}`"
+def fields(*arguments):
+    return CliRunner().invoke(main, ["task", "fields", *arguments])
 
 
-def field_row(name):
-    field = FIELDS[name]
-    default = "needed" if field.required else field.otherwise or shown(field.default)
-    private = "" if field.private is None else f"; with `privacy` {shown(field.private)}"
-    return f"| `{name}` | {field.meaning} | {default}{private} |"
+def test_the_page_names_every_field():
+    table = PAGE.partition("\n| to decide |")[2].partition("\n\n")[0]
+    assert set(re.findall(r"`(\w+)`", table)) == set(FIELDS) - {"schema"}
 
 
-def test_the_page_has_the_table_of_fields():
-    """What it shows on failure is what the page has to say."""
-    assert "\n".join(rows("Fields")) == "\n".join(map(field_row, FIELDS))
+def test_the_command_lists_every_field_with_its_default():
+    printed = fields().stdout
+    assert re.findall(r"^(\w+)  ", printed, re.MULTILINE) == list(FIELDS)
+    texts = json.loads(fields("--format", "json").stdout)
+    assert texts["id"].endswith(". Required.")
+    assert texts["rounds"].endswith(". Default: 20; with `privacy`, 6.")
+    assert texts["server"].endswith(". Default: {step: fedavg, learning_rate: 1}.")
+    assert not [name for name, text in texts.items() if "null" in text]
 
 
 def test_every_field_of_the_ledger_can_stand_in_a_file():
@@ -44,20 +48,16 @@ def test_every_field_of_the_ledger_can_stand_in_a_file():
     assert set(FIELDS) == known - {"sponsor", "crossing", "series"}
 
 
-def kind_rows():
-    """Return a row for each kind that a task file can ask for, then one for each of their fields."""
-    asked = {name: kind for name, kind in KINDS.items() if kind.describe}
-    meanings = {}
-    for name, kind in asked.items():
-        for field, meaning in kind.fields.items():
-            meanings.setdefault((field, meaning), []).append(f"`{name}`")
-        trainers = " or ".join(f"`{text.partition(':')[2]}`" for text in kind.trainers)
-        yield f"| `{name}` | {trainers} | {', '.join(f'`{field}`' for field in kind.fields)} |"
-    yield from (f"| `{field}` | {', '.join(kinds)} | {meaning} |" for (field, meaning), kinds in meanings.items())
+@pytest.mark.parametrize("kind", [name for name, kind in KINDS.items() if kind.describe])
+def test_the_command_lists_the_fields_of_each_kind(kind):
+    assert kind in fields().stdout.partition("The kinds are")[2]
+    assert re.findall(r"^(\w+)  ", fields(kind).stdout, re.MULTILINE) == list(KINDS[kind].fields)
 
 
-def test_the_page_has_the_tables_of_kinds():
-    assert "\n".join(rows("Model")) == "\n".join(kind_rows())
+def test_an_unknown_kind_is_answered_with_the_known_ones():
+    result = fields("logstic")
+    assert result.exit_code == 2
+    assert re.search(r"'logstic' is not known here.* logistic", result.stderr)
 
 
 @pytest.mark.parametrize(("heading", "known"), [("Server step", STEPS), ("Rules against bad updates", RULES)])

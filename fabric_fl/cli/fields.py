@@ -1,0 +1,44 @@
+"""`fabric-fl task fields`: the fields of a task file, from the tables by which it is read."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import click
+
+from fabric_fl.cli.output import Output, with_output
+from fabric_fl.learning.kinds import KINDS, kind_of
+from fabric_fl.questions.taskfields import FIELDS, TaskField
+
+
+@click.command()
+@click.argument("kind", required=False)
+@with_output
+def fields(kind: str | None, out: Output) -> None:
+    """List the fields of a task file with their defaults, or those under `model` for a KIND such as logistic."""
+    if kind is None:
+        texts = {name: f"{field.meaning}. {_default(field)}." for name, field in FIELDS.items()}
+        more = f"\n\n`fabric-fl task fields KIND` lists the fields under `model`. The kinds are {_kinds()}."
+    elif (known := kind_of(kind)).describe:
+        texts, more = {name: f"{meaning}." for name, meaning in known.fields.items()}, ""
+    else:
+        raise click.BadParameter(f"{kind!r} is not known here. The built-in kinds are {_kinds()}.", param_hint="KIND")
+    formatter = click.HelpFormatter(max_width=120)
+    formatter.write_dl(list(texts.items()) or [(f"{kind} has no fields.", "")])
+    out.text(formatter.getvalue().rstrip() + more, texts)
+
+
+def _default(field: TaskField) -> str:
+    if field.required:
+        return "Required"
+    with_noise = "" if field.private is None else f"; with `privacy`, {_in_yaml(field.private)}"
+    return f"Default: {field.otherwise or _in_yaml(field.default)}{with_noise}"
+
+
+def _in_yaml(value: Any) -> str:
+    return json.dumps(value).replace('"', "")
+
+
+def _kinds() -> str:
+    return ", ".join(name for name, kind in KINDS.items() if kind.describe)

@@ -18,7 +18,7 @@ help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' Makefile
 
 # pyenv's python3.13 on PATH answers only while pyenv has it chosen; the one in pyenv's folder always does.
-python: ## print where the Python is that PYTHON names, such as python3.13
+python: ## print the path of the Python that PYTHON names, such as python3.13
 	@for python in $(PYTHON) $${PYENV_ROOT:-$$HOME/.pyenv}/versions/*/bin/$(PYTHON); do \
 	  "$$python" -c '' 2>/dev/null && command -v "$$python" && exit; \
 	done; echo "make: $(PYTHON) was not found; install it, or name another with PYTHON=…" >&2; exit 1
@@ -31,13 +31,13 @@ demo-plain: demo ## another name for `make demo`
 demo-masked: tff-platform $(STAMP) ## the same with masked updates (secure aggregation), and so without scores
 	@exec $(KEEP_BYTECODE) $(BIN)/python -m demo --masked
 
-check: lint ## lint, types and the tests that start no process, in three minutes (PYTHON=python3.13 VENV=.venv313: there)
+check: lint ## lint, types and the tests that start no process, in three minutes (another Python: PYTHON=python3.13 VENV=.venv313)
 	@$(KEEP_BYTECODE) $(BIN)/python -m pytest $(SIDE_BY_SIDE) -p file_by_file -p without_processes tests/contract tests/hlf tests/unit tests/released
 
-check-changed: lint ## the same with fewer tests: those of what has changed since main (SINCE=HEAD: since the last commit)
+check-changed: lint ## the same, but only the tests of what has changed since main (SINCE=HEAD: since the last commit)
 	@$(KEEP_BYTECODE) $(BIN)/python tests/support/changed.py $(SINCE)
 
-test: $(STAMP) ## lint, types and the quick tests, in five minutes; says in a line what was skipped and why
+test: $(STAMP) ## lint, types and the quick tests, in five minutes; reports what was skipped, and why
 	@$(MAKE) --no-print-directory --jobs=2 lint quick-tests
 
 test-rest: $(STAMP) ## the slow tests, which `make test` leaves out: TensorFlow, packages, killed processes
@@ -46,19 +46,19 @@ test-rest: $(STAMP) ## the slow tests, which `make test` leaves out: TensorFlow,
 test-all: test ## `make test`, and then the rest
 	@$(MAKE) --no-print-directory test-rest
 
-test-fabric: $(STAMP) ## all of it on Fabric's own programs, into docs/compatibility.json; fails without them
+test-fabric: $(STAMP) ## the tests on Hyperledger Fabric, recorded in docs/compatibility.json; needs Fabric's programs
 	@$(KEEP_BYTECODE) $(BIN)/python tests/compatibility.py
 
-chaos: $(STAMP) ## kill every process of a network of Fabric's in turn in a running task; the table goes to docs/measured.md
+chaos: $(STAMP) ## kill each process of a Fabric network in turn during a task; writes the table in docs/measured.md
 	@$(KEEP_BYTECODE) $(BIN)/python tests/chaos.py
 
-soak: $(STAMP) ## the tests that scale, at their full counts (takes long); SEED=… repeats a run of bench/soak.json
+soak: $(STAMP) ## the property and load tests at full size (slow); SEED=… repeats a run of bench/soak.json
 	@exec $(KEEP_BYTECODE) SOAK=1 $(BIN)/python -m pytest $(SIDE_BY_SIDE) -m soak -p soak_report --hypothesis-seed=$(SEED) --timeout=7200
 
 bench: $(STAMP) ## measure speed and memory into bench/results.json
 	@$(KEEP_BYTECODE) $(BIN)/python -m bench
 
-bench-scores: $(STAMP) ## simulate what the scoring rules pay whom, and write the tables of docs/pay.md (15 minutes of processor time)
+bench-scores: $(STAMP) ## simulate the scoring rules, and write the tables of bench/pay/README.md (15 minutes of processor time)
 	@$(BIN)/python -m bench.pay
 
 lint: $(STAMP) ## ruff and mypy
@@ -69,13 +69,13 @@ lint: $(STAMP) ## ruff and mypy
 network-up: $(STAMP) ## start the network of network/consortium.yaml (ENGINE=fabric|devnet forces one; FABRIC_RUNTIME=docker)
 	@$(BIN)/fabric-fl network up
 
-network-down: $(STAMP) ## end what network-up started; its state stays
+network-down: $(STAMP) ## stop the network; its state is kept
 	@$(BIN)/fabric-fl network down
 
-network-status: $(STAMP) ## what runs, where, and whether it endorses
+network-status: $(STAMP) ## show the network's processes, and whether they endorse
 	@$(BIN)/fabric-fl network status
 
-clean: ## end the network and delete .venv, caches and outputs; the network's state stays in .network
+clean: ## stop the network and delete .venv, caches and outputs; the network's state stays in .network
 	@if [ -x $(BIN)/fabric-fl ]; then $(BIN)/fabric-fl network down; fi
 	@rm -rf .venv .venv313 build dist demo/out demo/report.json demo/*.png .mypy_cache .pytest_cache .ruff_cache .hypothesis
 	@find . -name __pycache__ -type d -prune -exec rm -rf {} +

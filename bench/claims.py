@@ -3,7 +3,8 @@
     python -m bench.claims [--runs 1000] [QUESTION…]
 
 Each simulated analysis has three organisations that differ in their risk and in how often they give the therapy. It
-runs through the product's own totals and sentences, in memory and without masks.
+runs through the product's own totals and sentences, in memory and without masks. The interval is that of the
+difference in the first sentences; if they have none, that of the odds ratio or the AUC.
 """
 
 from __future__ import annotations
@@ -12,8 +13,8 @@ import argparse
 import math
 import time
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, replace
-from functools import cache
+from dataclasses import dataclass, replace
+from functools import cache, lru_cache
 from typing import Any
 
 import numpy as np
@@ -21,7 +22,9 @@ import numpy.typing as npt
 
 from fabric_fl.analyses.analysis import Context, Headline
 from fabric_fl.analyses.findings import Estimate, Findings
+from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.studies import analysis_of, new_study
+from fabric_fl.analyses.study import Study
 from fabric_fl.data import Schema, SchemaError, Table, Terms
 from fabric_fl.data.counts import count_in_threes
 from fabric_fl.data.plan import Plan
@@ -36,7 +39,8 @@ PEOPLE = 200
 SITES = ((-0.5, 0.3), (0.0, 0.5), (0.5, 0.7))
 """The intercept of each organisation, and its share of treated people."""
 EFFECT = -0.5
-"""The therapy's coefficient, if it has one."""
+"""The true coefficient, if there is one: of the therapy, of stage III, or of ten years of age."""
+_RUNS = 1000
 _HAZARD = 1 / 1000  # per day
 _COLUMNS = """columns:
 - {name: therapy, kind: yes-no}
@@ -52,23 +56,23 @@ _COLUMNS = """columns:
 """
 
 
-@dataclass(frozen=True)
-class Asked:
-    """A kind of question.
+@dataclass(frozen=True, eq=False)
+class Model:
+    """An analysis of simulated people.
 
     Attributes:
         kind: The kind of model.
         target: The outcome.
         options: The model's options.
-        plan: Fields of the plan.
-        mean: The expected outcome at a linear predictor, up to a time; None if the result has no interval of its own.
+        mean: The expected outcome at a linear predictor, up to a time.
+        about: The column that the question is about; "" for all. It has the true effect, or else the therapy has.
     """
 
     kind: str
     target: str
     options: Mapping[str, Any]
-    plan: Mapping[str, Any] = field(default_factory=lambda: {"about": "therapy"})
-    mean: Callable[[Floats, float], Floats] | None = None
+    mean: Callable[[Floats, float], Floats]
+    about: str = "therapy"
 
 
 def _risk(predictor: Floats, _time: float = 0.0) -> Floats:
@@ -87,26 +91,68 @@ def _dead(predictor: Floats, days: float) -> Floats:
     return 1 - np.exp(-_HAZARD * np.exp(predictor) * days)
 
 
+def _difference(model: Model, findings: Findings) -> tuple[Estimate | None, float]:
+    """Return the difference between two groups, in the first subgroup if there are any, and the true one."""
+    subgroups = findings.subgroups.comparisons if findings.subgroups else ()
+    comparison = subgroups[0][1] if subgroups else findings.comparison
+    if comparison is None:
+        return None, math.nan
+    intercepts, days = np.array([intercept for intercept, _ in SITES]), comparison.time.value if comparison.time else 0
+    doses = (group.level == "yes" if group.number is None else _decades(group.number) for group in comparison.groups)
+    first, second = (model.mean(intercepts + EFFECT * dose, days).mean() for dose in doses)
+    return comparison.difference, second - first
+
+
+def _odds_ratio(_model: Model, findings: Findings) -> tuple[Estimate | None, float]:
+    """Return the odds ratio of the first column's last level, and the true one."""
+    return findings.columns[0].effects[-1].estimate, math.exp(EFFECT)
+
+
+def _auc(_model: Model, findings: Findings) -> tuple[Estimate | None, float]:
+    """Return the AUC, and that of the true risks in pairs from one organisation."""
+    intercepts, treated = np.array(SITES).T
+    shares, risks = np.array([1 - treated, treated]), _risk(intercepts + np.array([[0.0], [EFFECT]]))
+    ill, well = shares * risks, shares * (1 - risks)
+    correct = ill[0] * well[1] + (ill * well).sum(axis=0) / 2
+    return findings.prediction and findings.prediction.auc, correct.sum() / (ill.sum(axis=0) @ well.sum(axis=0))
+
+
+@dataclass(frozen=True)
+class Asked:
+    """A kind of question.
+
+    Attributes:
+        model: What answers it.
+        interval: Returns the estimate whose interval is tested, and its true value.
+        predicts: Whether it asks how likely the outcome is for a new person.
+    """
+
+    model: Model
+    interval: Callable[[Model, Findings], tuple[Estimate | None, float]] = _difference
+    predicts: bool = False
+
+
 _ADJUSTED = {"columns": ["therapy", "male"]}
-_SEVERAL = {"columns": ["therapy", "male", "smoker", "age"]}
+_WITHIN = {"columns": ["therapy", "male", "therapy:male"], "within": "male"}
+_SEVERAL = Model("logistic", "ill", {"columns": ["therapy", "male", "smoker", "age"]}, _risk, about="")
 QUESTIONS = {
-    "whether": Asked("logistic", "ill", _ADJUSTED, mean=_risk),
-    "how-soon": Asked("cox", "died", {**_ADJUSTED, "time": "days"}, mean=_dead),
-    "curves": Asked("survival", "died", {"by": "therapy", "time": "days"}, mean=_dead),
-    "how-often": Asked("poisson", "visits", _ADJUSTED, mean=_visits),
-    "how-much": Asked("linear", "weight", _ADJUSTED, mean=_weight),
-    "which-columns": Asked("logistic", "ill", _SEVERAL, {}),
-    "next-person": Asked("logistic", "ill", _SEVERAL, {"predicts": True}),
-    "levels": Asked("logistic", "ill", {"columns": ["stage"]}, {"about": "stage"}),
-    "number": Asked("logistic", "ill", {"columns": ["age"]}, {"about": "age"}),
-    "subgroups": Asked("logistic", "ill", {"columns": ["therapy", "male", "therapy:male"], "within": "male"}),
+    "whether": Asked(Model("logistic", "ill", _ADJUSTED, _risk)),
+    "how-soon": Asked(Model("cox", "died", {**_ADJUSTED, "time": "days"}, _dead)),
+    "curves": Asked(Model("survival", "died", {"by": "therapy", "time": "days"}, _dead)),
+    "how-often": Asked(Model("poisson", "visits", _ADJUSTED, _visits)),
+    "how-much": Asked(Model("linear", "weight", _ADJUSTED, _weight)),
+    "which-columns": Asked(_SEVERAL, _odds_ratio),
+    "next-person": Asked(_SEVERAL, _auc, predicts=True),
+    "levels": Asked(Model("logistic", "ill", {"columns": ["stage"]}, _risk, about="stage"), _odds_ratio),
+    "number": Asked(Model("logistic", "ill", {"columns": ["age"]}, _risk, about="age")),
+    "subgroups": Asked(Model("logistic", "ill", _WITHIN, _risk)),
 }
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m bench.claims", description=__doc__.splitlines()[0])
     parser.add_argument("questions", nargs="*", metavar="QUESTION", help=f"by default all: {', '.join(QUESTIONS)}")
-    parser.add_argument("--runs", type=int, default=1000, help="analyses without a difference, and as many with one")
+    parser.add_argument("--runs", type=int, default=_RUNS, help="analyses without a difference, and as many with one")
     given = parser.parse_args()
     if unknown := set(given.questions) - set(QUESTIONS):
         parser.error(f"no such question: {', '.join(sorted(unknown))}")
@@ -115,69 +161,79 @@ def main() -> None:
     for name in given.questions or QUESTIONS:
         asked, start = QUESTIONS[name], time.process_time()
         claims = f"{false_claims(asked, given.runs):,} of {given.runs:,}"
-        held = "" if asked.mean is None else "{:,} of {:,}".format(*coverage(asked, given.runs))
+        held = "{:,} of {:,}".format(*coverage(asked, given.runs))
         print(f"| {name} | {claims} | {held} | {time.process_time() - start:.0f} |", flush=True)
 
 
 def false_claims(asked: Asked, runs: int) -> int:
     """Return in how many analyses without a true difference the first sentence claims one."""
-    return sum(analysed(asked, 0.0, seed)[0].claims for seed in range(runs))
+    return sum(headline(asked, 0.0, seed).claims for seed in range(runs))
 
 
 def coverage(asked: Asked, runs: int) -> tuple[int, int]:
-    """Return how many intervals of the difference hold the true one, and how many results have an interval."""
-    assert asked.mean is not None
-    intercepts, held = np.array([intercept for intercept, _ in SITES]), []
+    """Return how many intervals hold the true value, and how many results have an interval."""
+    held = []
     for seed in range(runs, 2 * runs):
-        comparison = analysed(asked, EFFECT, seed)[1].comparison
-        difference = (comparison and comparison.difference) or Estimate(math.nan)
-        if comparison is not None and difference.low is not None and difference.high is not None:
-            days = comparison.time.value if comparison.time else 0.0
-            truth = np.mean(asked.mean(intercepts + EFFECT, days) - asked.mean(intercepts, days))
-            held.append(bool(difference.low <= truth <= difference.high))
+        findings = analysed(asked.model, EFFECT, seed)[1].findings
+        assert findings is not None
+        estimate, truth = asked.interval(asked.model, findings)
+        if estimate is not None and estimate.low is not None and estimate.high is not None:
+            held.append(bool(estimate.low <= truth <= estimate.high))
     return sum(held), len(held)
 
 
-def analysed(asked: Asked, effect: float, seed: int) -> tuple[Headline, Findings]:
-    """Simulate one analysis, from the initial counts to its sentence."""
+def headline(asked: Asked, effect: float, seed: int) -> Headline:
+    """Return the result of one simulated analysis in words."""
+    study, report = analysed(asked.model, effect, seed)
+    terms = replace(study.terms, plan=Plan("?", about=asked.model.about, predicts=asked.predicts))
+    analysis = analysis_of(study.kind, study.architecture, terms)
+    assert analysis is not None
+    return analysis.answer(report, Context())
+
+
+@lru_cache(maxsize=2 * _RUNS)  # Two questions have the same model.
+def analysed(model: Model, effect: float, seed: int) -> tuple[Study, Report]:
+    """Simulate one analysis, from the initial counts to its report."""
     random = np.random.default_rng(seed)
-    tables = [_table(asked, random, intercept, treated, effect) for intercept, treated in SITES]
+    tables = [_table(model, random, intercept, treated, effect) for intercept, treated in SITES]
     chances = [chance_of(random.bytes(16)) for _ in tables]
     own = [count_in_threes(table, chance) for table, chance in zip(tables, chances, strict=True)]
     counts = {name: tuple(map(sum, zip(*(each[name] for each in own), strict=True))) for name in own[0]}
-    terms = replace(Terms(tables[0].schema, counts, "question-data-2"), plan=Plan("?", **asked.plan))
-    study = new_study(asked.kind, {"organisations": len(tables), **asked.options}, terms)
+    terms = replace(Terms(tables[0].schema, counts, "question-data-2"), plan=Plan("?", about=model.about))
+    study = new_study(model.kind, {"organisations": len(tables), **model.options}, terms)
     parts = [(study.at_home(table, chance), study.usable(table)) for table, chance in zip(tables, chances, strict=True)]
-    model = None
+    committed = None
     for _ in range(study.rounds):
-        updates = [part.digits(part.totals(records, model), None) for part, records in parts]
-        model = np.mean(updates, axis=0).astype(np.float32)
-        if study.iterates and study.evaluate(model)["step"] <= 1e-5:
+        updates = [part.digits(part.totals(records, committed), None) for part, records in parts]
+        committed = np.mean(updates, axis=0).astype(np.float32)
+        if study.iterates and study.evaluate(committed)["step"] <= 1e-5:
             break
-    assert model is not None
-    report, analysis = study.report(model), analysis_of(asked.kind, study.architecture, terms)
-    assert analysis is not None
-    assert report.findings is not None, report.title
-    return analysis.answer(report, Context()), report.findings
+    assert committed is not None
+    return study, study.report(committed)
 
 
-def _table(asked: Asked, random: np.random.Generator, intercept: float, treated: float, effect: float) -> Table:
-    therapy = random.random(PEOPLE) < treated
-    predictor = intercept + effect * therapy
+def _decades(age: Any) -> Any:
+    return (age - 60) / 10
+
+
+def _table(model: Model, random: np.random.Generator, intercept: float, treated: float, effect: float) -> Table:
+    therapy, stage = random.random(PEOPLE) < treated, random.integers(0, 3, PEOPLE)
+    age = random.normal(60, 10, PEOPLE).clip(20, 100).round()
+    predictor = intercept + effect * {"stage": stage == 2, "age": _decades(age)}.get(model.about, therapy)
     death, end = random.exponential(np.exp(-predictor) / _HAZARD), random.uniform(600, 1500, PEOPLE)
     values = {
         "therapy": therapy,
         "male": random.random(PEOPLE) < 0.5,
         "smoker": random.random(PEOPLE) < 0.3,
-        "stage": random.integers(0, 3, PEOPLE),
-        "age": random.normal(60, 10, PEOPLE).clip(20, 100),
+        "stage": stage,
+        "age": age,
         "days": np.ceil(np.minimum(death, end)),
         "died": death <= end,
         "ill": random.random(PEOPLE) < _risk(predictor),
         "visits": random.poisson(_visits(predictor) * random.gamma(2, 1 / 2, PEOPLE)),  # they vary more than Poisson's
         "weight": random.normal(_weight(predictor), 10).round(),
     }
-    schema = _schema(asked.target, (*asked.options.get("columns", ["therapy"]), asked.options.get("time", "")))
+    schema = _schema(model.target, (*model.options.get("columns", ["therapy"]), model.options.get("time", "")))
     return Table(schema, {each.name: values[each.name].astype(np.int64) for each in schema.columns}, np.arange(PEOPLE))
 
 

@@ -5,8 +5,9 @@ curves S and adds n·(1 - S), with the same weight n for all groups. Without oth
 With them, it is the mean of exp(-H·r) over all its people, where r is a person's hazard ratio in the Cox model and H is
 Breslow's baseline of the group, so that the groups' hazards need not be proportional.
 
-An organisation rounds n·(1 - S) to multiples of three, and its weight is at most three times its smallest group. It
-adds variances only for the time horizon, in steps of ten.
+An organisation's weight is at most three times its smallest group, and it rounds n·(1 - S) to multiples of three. At
+the time horizon, that would move a small analysis's result by half a standard error. So it rounds these risks and their
+variances to whole numbers, as it does for a yes-or-no outcome (`risks.py`). It adds no variances for other times.
 
 References:
     Zhang, Loberiza, Klein and Zhang 2007, direct adjusted survival curves from a stratified Cox model.
@@ -32,11 +33,6 @@ from fabric_fl.analyses.timeline import Steps, Timeline
 from fabric_fl.data.block import Mask
 from fabric_fl.data.table import Table
 from fabric_fl.data.threes import Chance, levels_in_threes
-
-THREES = 1.5
-"""The variance that rounding to a multiple of three adds, on average."""
-
-_TENS = 10
 
 
 def curve_sizes(times: int, settings: int, subgroups: int = 0, columns: int = 0) -> tuple[dict[str, int], ...]:
@@ -94,7 +90,11 @@ class SameMix:
     def _risks(self, known: Known, steps: Steps) -> Float64:
         """Return the weighted sum of the risks at the end of each step, `[settings, steps]`."""
         settings = len(self.compared.settings)
-        return known["curves"][: settings * len(steps.ends)].reshape(settings, -1)
+        risks = known["curves"][: settings * len(steps.ends)].reshape(settings, -1)
+        if steps.horizon is None:
+            return risks
+        at = steps.ends.index(steps.horizon)  # The other steps are rounded more coarsely, and must not cross this one.
+        return np.hstack([np.minimum(risks[:, :at], risks[:, [at]]), np.maximum(risks[:, at:], risks[:, [at]])])
 
     def comparison(self, known: Known) -> Comparison | None:
         """Return the risks at the time horizon."""
@@ -107,7 +107,7 @@ class SameMix:
     def _at(self, known: Known, steps: Steps, time: int, squares: Float64 | None) -> Comparison:
         risks = self._risks(known, steps)[:, steps.ends.index(time)]
         covariance = None if squares is None else symmetric(squares, len(risks))
-        means = Means.of(risks, covariance, known["weight"][:1], self.organisations * THREES)
+        means = Means.of(risks, covariance, known["weight"][:1], self.organisations * ROUNDING)
         comparison = means.comparison(self.compared, 0, known["weight"][1])
         return replace(comparison, time=self.timeline.times[time])
 
@@ -147,7 +147,7 @@ class SameMix:
         weights, people = known["subgroup weights"][: 2 * self.within.groups].reshape(-1, 2).T
         cells = self.within.groups * self.compared.groups
         squares = symmetric(known["subgroup squares"], cells)
-        means = Means.of(known["subgroup risks"][:cells], squares, weights, self.organisations * THREES)
+        means = Means.of(known["subgroup risks"][:cells], squares, weights, self.organisations * ROUNDING)
         comparisons = [means.comparison(self.compared, index, count) for index, count in enumerate(people)]
         return [replace(each, time=self.timeline.times[horizon]) for each in comparisons], means.differences_p(0)
 
@@ -281,14 +281,18 @@ class OwnCurves:
     def _subgroup_reach(self) -> Float64:
         return np.asarray(np.min([each.reach(self._borders, self._least)[1:] for each in self._subgroups], axis=0))
 
-    def _squares(self, influence: Float64, step: int = _TENS) -> Float64:
+    def _squares(self, influence: Float64) -> Float64:
         influence = by_person(self._observed.people, influence)
-        return np.asarray(step * np.rint(triangle(influence.T @ influence) / step))
+        return np.asarray(np.rint(triangle(influence.T @ influence)))
+
+    def _rounded(self, curves: Sequence[KaplanMeier | _CoxCurve], steps: Steps) -> Float64:
+        """Return the weighted risks at the end of each step, `[curves, steps]`."""
+        risks = [self._all.weight * (1 - curve.survival(self._borders[list(steps.ends)])) for curve in curves]
+        return np.where([end == steps.horizon for end in steps.ends], np.rint(risks), self._in_threes(risks, "curve"))
 
     def _kaplan_meier(self, steps: Steps) -> dict[str, Any]:
         groups, curves = self._all, self._all.kaplan_meier()
-        risks = [groups.weight * (1 - curve.survival(self._borders[list(steps.ends)])) for curve in curves]
-        totals = {"curves": self._in_threes(risks, "curve")}
+        totals = {"curves": self._rounded(curves, steps)}
         if steps.horizon is None:
             return totals
         time = int(self._borders[steps.horizon])
@@ -296,7 +300,7 @@ class OwnCurves:
         return totals | {
             "curve squares": self._squares(groups.weighted([curve.influence(time) for curve in curves])),
             "mean times": np.rint(groups.weight * np.array(shares)),
-            "mean time squares": self._squares(groups.weighted(influences), 1),
+            "mean time squares": self._squares(groups.weighted(influences)),
         }
 
     def _by_subgroup(self, known: Known, horizon: int | None) -> dict[str, Any]:
@@ -307,20 +311,19 @@ class OwnCurves:
         time, risks, influences = int(self._borders[horizon]), [], []
         for groups in self._subgroups:
             curves = groups.kaplan_meier()
-            risks += [[groups.weight * (1 - float(curve.survival(time)))] for curve in curves]
+            risks += [groups.weight * (1 - float(curve.survival(time))) for curve in curves]
             influences.append(groups.weighted([curve.influence(time) for curve in curves]))
         return {
             "subgroup weights": [[groups.weight, groups.people] for groups in self._subgroups],
-            "subgroup risks": self._in_threes(risks, "subgroup"),
+            "subgroup risks": np.rint(risks),
             "subgroup squares": self._squares(np.hstack(influences)),
         }
 
     def _adjusted(self, steps: Steps, fit: OwnFit) -> dict[str, Any]:
         time = 0 if steps.horizon is None else int(self._borders[steps.horizon])
         curves = list(self._cox_curves(fit))
-        risks = [self._all.weight * (1 - curve.survival(self._borders[list(steps.ends)])) for curve in curves]
         gradients = [self._all.weight * curve.gradient(time) for curve in curves] if time else []
-        return {"curves": self._in_threes(risks, "curve"), "curve gradients": np.rint(gradients)}
+        return {"curves": self._rounded(curves, steps), "curve gradients": np.rint(gradients)}
 
     def _adjusted_squares(self, known: Known, steps: Steps, fit: OwnFit, *, contributes: bool) -> dict[str, Any]:
         """Return the squares of each patient's influence: through the coefficients, and through the own baseline."""

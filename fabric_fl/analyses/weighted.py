@@ -119,9 +119,9 @@ class WeightedCurves(Grouped):
         mix, table = self.mix(known), self.joined(table, self.verdicts(known["groups"][1:]))
         totals = OwnCurves(mix, table, self.time.name, self.chance).totals(known, self.columns_read)
         if "log-rank" in self.stages.due(known) and mix.compared.has_levels:
-            members, is_robust = mix.compared.members(table), _is_robust(known)
-            more, covariance = log_rank(observed, members, mix.compared.groups, by_patient=is_robust)
-            totals["log-rank"] = np.append(more, triangle(np.rint(covariance) if is_robust else covariance))
+            members = mix.compared.members(table)
+            more, covariance = log_rank(observed, members, mix.compared.groups, by_patient=_is_robust(known))
+            totals["log-rank"] = np.append(more, triangle(covariance))
         return totals
 
     def report(self, model: Model) -> Report:

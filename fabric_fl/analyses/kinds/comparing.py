@@ -138,6 +138,7 @@ class Comparing(Analysis):
             yield f"There are few people for {columns}, so any difference may be exaggerated."
         if isinstance(report.flow, Flow):
             yield report.flow.limitation(self.outcome)
+        yield self._whose_groups(findings)
         if self.is_timed:
             yield from self._of_time()
 
@@ -159,6 +160,17 @@ class Comparing(Analysis):
         is_number = isinstance(self.terms.schema.column(column.name), Number)
         differ = "The organisations' results differ" + ", or the association is not linear" * is_number
         return f"{differ} ({p_text(p)}). This is their mean; in some, the direction may be reversed."
+
+    def _whose_groups(self, findings: Findings) -> str:
+        """Return a sentence if risks or means are of fewer people than the rest of the result."""
+        comparison, people = findings.comparison, findings.people or 0
+        if comparison is None or comparison.people + findings.organisations >= people:  # Each may round by one.
+            return ""
+        shorter = ", or observed one for a shorter time" * self.is_timed
+        return (
+            f"The {'risks' if self.is_risk else 'means'} are those of about {comparison.people:,} of the {people:,} "
+            f"people. The others are in an organisation that had too few people in a group{shorter}."
+        )
 
     def _has_few_people(self, findings: Findings) -> bool:
         least, outcomes = FEW * findings.coefficients, self.measure.outcomes(findings)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, ClassVar
@@ -74,17 +74,19 @@ class Headline:
 
 @dataclass(frozen=True)
 class Context:
-    """What other tasks on the ledger add to a result.
+    """What the ledger adds to a result, apart from the task's own model.
 
     Attributes:
         curves: The survival curves that were computed for the same question.
         earlier: How many earlier questions were about this outcome and these people.
         look: Which run of a repeated analysis this is; 1 for the first.
+        brought: For a linked analysis, how many complete records each holder's table had, by the holder's name.
     """
 
     curves: Report | None = None
     earlier: int = 0
     look: int = 1
+    brought: Mapping[str, int] = field(default_factory=dict)
 
 
 class Analysis(ABC):

@@ -20,7 +20,7 @@ import numpy.typing as npt
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.data.block import Mask, missing_in
 from fabric_fl.data.counts import Counts
-from fabric_fl.data.schema import Category, Column, Number
+from fabric_fl.data.schema import Category, Column, Number, Schema
 from fabric_fl.data.table import Table
 from fabric_fl.data.terms import Terms
 
@@ -305,6 +305,21 @@ def _group_of_each(table: Table, column: Column) -> npt.NDArray[np.int64]:
     values = table.values[column.name]
     missing = values == missing_in(values)
     return np.where(missing, 0, 1 + (values.astype(np.int64) if levels(column) else 0))
+
+
+def chosen_columns(schema: Schema, names: Sequence[str] | None) -> tuple[Column, ...]:
+    """Return the columns with these names; without names, all of the schema's.
+
+    Raises:
+        StudyError: A name is unknown, or is given twice.
+    """
+    known = {column.name: column for column in schema.columns}
+    names = names or list(known)
+    if unknown := [name for name in names if name not in known]:
+        raise StudyError(f"the schema has no column {', '.join(unknown)}; it has {', '.join(known)}")
+    if len(set(names)) < len(names):
+        raise StudyError("the columns name one twice")
+    return tuple(known[name] for name in names)
 
 
 def how_many(counts: Counts, factor: Factor) -> int:

@@ -16,10 +16,9 @@ from fabric_fl.analyses import sums
 from fabric_fl.analyses.agreed import VERSION
 from fabric_fl.analyses.alike import BITS, Reader, Repeating
 from fabric_fl.analyses.apart import People, Told
-from fabric_fl.analyses.columns import Float64
+from fabric_fl.analyses.columns import Float64, chosen_columns
 from fabric_fl.analyses.described import Counted, described
 from fabric_fl.analyses.design import Design
-from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.likelihood import parts
 from fabric_fl.analyses.options import COLUMNS, Options
 from fabric_fl.analyses.report import Report
@@ -39,13 +38,8 @@ class Description(Repeating):
         self._names = options.names("columns")
 
     def _prepare(self) -> None:
-        known = {column.name: column for column in self.terms.schema.columns}
-        names = self._names or list(known)
-        if unknown := [name for name in names if name not in known]:
-            raise StudyError(f"the schema has no column {', '.join(unknown)}; it has {', '.join(known)}")
-        if len(set(names)) < len(names):
-            raise StudyError("the columns name one twice")
-        self.columns = tuple(known[name] for name in names)
+        self.columns = chosen_columns(self.terms.schema, self._names)
+        names = [column.name for column in self.columns]
         told = tuple(replace(column, flagged=False) for column in self.terms.schema.columns)  # gaps are counted anyway
         schema = replace(self.terms.schema, columns=told)
         self.design = Design(replace(self.terms, schema=schema), names, {}, ())

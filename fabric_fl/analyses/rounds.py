@@ -19,7 +19,7 @@ from fabric_fl.analyses.additions import Additions, stages_of
 from fabric_fl.analyses.agreed import STAGED, Agreed
 from fabric_fl.analyses.alike import BITS
 from fabric_fl.analyses.apart import People, of_enough_people
-from fabric_fl.analyses.columns import Float64, Predictors, how_many, in_units
+from fabric_fl.analyses.columns import Float64, Predictors, in_units
 from fabric_fl.analyses.contrasts import Row
 from fabric_fl.analyses.course import AGAIN, CHECKS, COUNTS, FIRST, FIT, Course, Opened
 from fabric_fl.analyses.crude import Crude
@@ -30,7 +30,7 @@ from fabric_fl.analyses.likelihood import COX, LINEAR, POISSON
 from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.risksets import check_periods
 from fabric_fl.analyses.stages import Known, Stages
-from fabric_fl.analyses.study import Model, too_few
+from fabric_fl.analyses.study import Model, require_records
 from fabric_fl.data.block import Mask
 from fabric_fl.data.table import Table
 
@@ -220,20 +220,9 @@ class Rounds(Agreed):
         return ratios(self, model)
 
     def check(self) -> None:
-        """Refuse a regression with fewer than `least` records for each of its columns, too."""
+        """Reject a regression with too few outcomes, or too few records for its columns."""
         super().check()
-        counts, least = self.terms.counts, self.terms.schema.least
-        if counts is None:
-            return
-        records = sum(counts[self.target.name][1:])
-        columns = sum(
-            all(factor.kind == "number" or how_many(counts, factor) >= 2 * least for factor in term.factors)
-            for term in self.design.told.terms
-        )
-        if records < least * columns:
-            raise too_few(
-                f"{records:,} records were counted, and a regression of {columns} columns needs {least * columns:,}"
-            )
+        require_records(self.terms, self.design.told.terms, 2 * self.terms.schema.least)
 
     @property
     def needed(self) -> tuple[str, ...]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from copy import copy
 from typing import Any, ClassVar
 
@@ -11,6 +11,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.analyses import sums
+from fabric_fl.analyses.columns import Term, how_many
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.flow import Flow, OwnFlow
 from fabric_fl.analyses.options import Options
@@ -252,6 +253,29 @@ class Study(ABC):
         Raises:
             StudyError: It holds no records.
         """
+
+
+def require_records(terms: Terms, columns: Iterable[Term], smallest: int) -> None:
+    """Reject a regression for which fewer than `least` records were counted for each of its columns.
+
+    Args:
+        terms: The task's terms. Nothing is rejected before they have initial counts.
+        columns: The columns of numbers, without an intercept.
+        smallest: The column of a level counts only if at least this many records have the level.
+
+    Raises:
+        StudyError: FL-DATA-TOO-FEW.
+    """
+    counts, least = terms.counts, terms.schema.least
+    if counts is None:
+        return
+    records = sum(counts[terms.schema.target][1:])
+    kept = sum(
+        all(factor.kind == "number" or how_many(counts, factor) >= smallest for factor in column.factors)
+        for column in columns
+    )
+    if records < least * kept:
+        raise too_few(f"{records:,} records were counted, and a regression of {kept} columns needs {least * kept:,}")
 
 
 def too_few(message: str) -> StudyError:

@@ -16,6 +16,7 @@ from typing import Any
 
 import numpy as np
 
+from fabric_fl._words import listed
 from fabric_fl.analyses.columns import Float64, level_name, levels
 from fabric_fl.analyses.distributions import chi_squared_p, f_p
 from fabric_fl.analyses.flow import Flow
@@ -80,7 +81,7 @@ def table1(found: Found, flow: Flow) -> Report:
         lines=lines,
         records=records,
         facts={"records": sum(found.sizes)},
-        notes=(*_notes(found, trial=trial), *flow.notes),
+        notes=(*_notes(found, trial=trial), *_missing(found, flow), *flow.notes),
     )
 
 
@@ -96,6 +97,26 @@ def _notes(found: Found, *, trial: bool) -> Iterator[str]:
         yield "There are no tests, because some patients are in more than one group."
     else:
         yield "Tests: Welch's, of ranks (Kruskal and Wallis), and of shares Pearson's or, for two by two, Fisher's."
+
+
+def _missing(found: Found, flow: Flow) -> Iterator[str]:
+    """Yield how many people lack each value. That follows from the cells and the flow, so it reveals nothing more."""
+    if not flow.is_recorded or not found.is_of_patients or not found.are_independent:
+        return
+    numbers, lacking, hidden = iter(found.moments[:, :, 0]), [], []
+    for column in found.columns:
+        places = [place for place, (other, _) in enumerate(found.values) if other is column]
+        people = flow.analysed - round((next(numbers) if isinstance(column, Number) else found.counts[:, places]).sum())
+        if people and found.there[:, places].all():
+            lacking.append(f"{column.name} {people:,}")
+        elif people:
+            hidden.append(column.name)
+    if lacking:
+        yield f"People with a missing value: {', '.join(lacking)}."
+    if hidden:
+        yield f"Missing values of {listed(hidden)} are not counted, because a cell has too few people."
+    elif not lacking:
+        yield "No value in this table is missing."
 
 
 def _rows(

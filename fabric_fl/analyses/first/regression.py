@@ -47,7 +47,7 @@ from fabric_fl.analyses.likelihood import (
 )
 from fabric_fl.analyses.options import Options
 from fabric_fl.analyses.report import Report, counted, equals_p, measured, p_value, ratio
-from fabric_fl.analyses.study import STEP, Model, Study, too_few
+from fabric_fl.analyses.study import STEP, Model, Study, require_records, too_few
 from fabric_fl.analyses.sweep import DEPENDENT, FOLLOWS, NOTHING, sweep
 from fabric_fl.data.schema import Number
 from fabric_fl.data.table import Table
@@ -292,21 +292,9 @@ class Regression(Study):
         )
 
     def check(self) -> None:
-        """Refuse a regression with fewer than `least` records for each of its columns, too."""
+        """Reject a regression with too few outcomes, or too few records for its columns."""
         super().check()
-        counts, least = self.terms.counts, self.terms.schema.least
-        if counts is None:
-            return
-        records = sum(counts[self.target.name][1:])
-        columns = sum(
-            all(factor.kind == "number" or how_many(counts, factor) for factor in term.factors)
-            for term in self.predictors.terms
-            if term.factors
-        )
-        if records < least * columns:
-            raise too_few(
-                f"{records:,} records were counted, and a regression of {columns} columns needs {least * columns:,}"
-            )
+        require_records(self.terms, [term for term in self.predictors.terms if term.factors], 1)
 
     def evaluate(self, model: Model) -> dict[str, float]:
         """Return by how much the last round has moved the coefficients, and the loss; no data are needed for it."""

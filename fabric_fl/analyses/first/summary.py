@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.analyses import sums
-from fabric_fl.analyses.columns import Factor, Float64, in_large_groups, levels
+from fabric_fl.analyses.columns import Factor, Float64, chosen_columns, in_large_groups, levels
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.likelihood import parts
 from fabric_fl.analyses.options import Options
@@ -33,13 +33,8 @@ class Summary(Study):
         self._names = options.names("columns")
 
     def _prepare(self) -> None:
-        known = {column.name: column for column in self.terms.schema.columns}
-        names = self._names or list(known)
-        if unknown := [name for name in names if name not in known]:
-            raise StudyError(f"the schema has no column {', '.join(unknown)}; it has {', '.join(known)}")
-        if len(set(names)) < len(names):
-            raise StudyError("the columns name one twice")
-        self.columns = tuple(known[name] for name in names)
+        self.columns = chosen_columns(self.terms.schema, self._names)
+        names = [column.name for column in self.columns]
         self.factors = tuple(self._factors())
         if len(self.factors) > _MOST:
             raise StudyError(f"the columns have {len(self.factors)} numbers and levels, and a summary {_MOST} at most")

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 import unicodedata
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 import numpy as np
 import numpy.typing as npt
@@ -81,6 +81,12 @@ def names(keys: Sequence[Sequence[Key]], secret: bytes, own: bytes, opened: str,
         for rule, key in enumerate(record)
     )
     return np.frombuffer(hashes, "<u8").astype(np.uint64).reshape(len(keys), -1, _WIDTH)
+
+
+def records_in(sizes: Mapping[str, int], seat: int, rules: int) -> int:
+    """Return how many records a holder has brought, from the bytes of each message in the exchange of the hashes."""
+    name = next(name for name in sizes if name.startswith("names") and name.endswith(f".{seat}"))
+    return sizes[name] // (8 * _WIDTH * rules)
 
 
 def places(key: bytes, records: int) -> Places:

@@ -49,8 +49,8 @@ from fabric_fl.analyses.linked.regressions import (
 PAIR = "fl/cross/pair/v1"
 """What the secrets of a pair are for."""
 
-SUMS = 6
-"""The exchange in which products across holders are opened."""
+HASHES, SUMS = 2, 6
+"""The exchanges in which holders send the hashes of their people, and in which products across holders are opened."""
 
 _BLOCK = 1 << 17  # people whose sines are sent together
 _HALVES = 64
@@ -259,9 +259,9 @@ class Seat:
             else:
                 exchange.expect(name)
         received = yield exchange
+        sizes = {name: received.sizes[name] for name in exchange.names}
         for seat in (self._first, *self._following):
-            name = next(name for name in exchange.names if name.startswith("names") and name.endswith(f".{seat}"))
-            self._records[seat] = received.sizes[name] // (16 * rules)
+            self._records[seat] = linking.records_in(sizes, seat, rules)
             most = self._plan.records[self._seating.names[seat]]
             if self._records[seat] > most:
                 raise CrossingError(

@@ -9,6 +9,7 @@ from functools import lru_cache
 
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.linked.columns import Joint
+from fabric_fl.analyses.linked.linking import records_in
 from fabric_fl.analyses.linked.moves import SEATS
 from fabric_fl.analyses.linked.report import Layout
 from fabric_fl.data.terms import Terms
@@ -39,6 +40,15 @@ def pieces_of(task: Task, round_: Round) -> Mapping[str, Mapping[str, int]]:
     joint = joint_of(task.model.kind, task.model.architecture, task.data)
     shapes = {name: math.prod(shape) for name, shape in Layout.of(joint).shapes.items()}
     return {who: dict(pieces_at(seat, shapes)) for seat, who in enumerate(seats(round_))}
+
+
+def records_brought(task: Task, round_: Round, sizes: Mapping[str, int]) -> dict[str, int]:
+    """Return by its name how many complete records each holder has, from the sizes of the exchange `HASHES`."""
+    crossing, owners = joint_of(task.model.kind, task.model.architecture, task.data).crossing, seats(round_)
+    return {
+        part.name or part.owner: records_in(sizes, owners.index(part.owner), len(crossing.by))
+        for part in crossing.parts
+    }
 
 
 def pieces_at(seat: int, sizes: Mapping[str, int]) -> list[tuple[str, int]]:

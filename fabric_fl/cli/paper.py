@@ -30,6 +30,8 @@ def paper(task: str, folder: Path, profile: Path, out: Output) -> None:
 
     with open_session(profile) as session:
         made = paper_of(session.ledger, task, lambda of: CommittedModels(session.ledger, session.reader, of))
+    if made.warning:
+        click.echo(f"warning: {made.warning}", err=True)
     try:
         folder.mkdir(parents=True, exist_ok=True)
     except OSError as error:

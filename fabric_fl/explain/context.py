@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from fabric_fl.analyses.analysis import Analysis, Context
+from fabric_fl.analyses.linked.seat import HASHES
+from fabric_fl.analyses.linked.tasks import records_brought
 from fabric_fl.analyses.report import Report
 from fabric_fl.explain.headline import analysis_in
 from fabric_fl.ledger import FLLedger
@@ -26,7 +28,7 @@ def context_of(ledger: FLLedger, task: Task, curves: Report | None = None) -> Co
     same = [other for other in ledger.tasks() if other.series is None and _asks_the_same(task, own, other)]
     earlier = [*_before(ledger, task, same)]
     count = sum(not any(_corrects(later, other) for later in (task, *earlier)) for other in earlier)
-    return Context(curves, count, look_of(ledger, task))
+    return Context(curves, count, look_of(ledger, task), _brought(ledger, task))
 
 
 def look_of(ledger: FLLedger, task: Task) -> int:
@@ -35,6 +37,16 @@ def look_of(ledger: FLLedger, task: Task) -> int:
         return 1
     runs = [other for other in ledger.tasks() if task.series in (other.id, other.series)]
     return 1 + sum(1 for _ in _before(ledger, task, runs))
+
+
+def _brought(ledger: FLLedger, task: Task) -> dict[str, int]:
+    """Return how many records each holder has brought to a linked analysis; nothing for any other task."""
+    number = 0 if task.crossing is None else ledger.latest_model(task.id).round
+    if not number:
+        return {}
+    posted = ledger.exchange(task.id, number, HASHES).records
+    sizes = {name: size for record in posted for name, size in record.sizes.items()}
+    return records_brought(task, ledger.round(task.id, number), sizes)
 
 
 def _asks_the_same(task: Task, own: Analysis, other: Task) -> bool:

@@ -17,15 +17,16 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.explain.context import context_of
 from fabric_fl.explain.headline import Headline, analysis_in
 from fabric_fl.explain.journal import Described, variables
+from fabric_fl.explain.validity import Validities, Validity
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.kinds import kind_of, part_of
 from fabric_fl.ledger import FLLedger
-from fabric_fl.ledger.names import capitalised, in_words, listed
+from fabric_fl.ledger.names import capitalised, in_words, listed, named
 from fabric_fl.models import CommittedModels
 from fabric_fl.pages.figures import Figure, figures
 from fabric_fl.pages.rendering import environment
 from fabric_fl.pages.tables import Table, compared, findings, people, typeset
-from fabric_fl.question import BENEFIT
+from fabric_fl.question import BENEFIT, Question, name_of
 from fl_chaincode.records import Head, Model, Reveal, Task
 
 
@@ -42,7 +43,8 @@ class Paper:
         limits: What may be wrong with it.
         open: What only the authors know.
         trial: Whether groups were randomised.
-        files: Further ones, by their names.
+        covariance: Of the coefficients.
+        warning: That the result was withdrawn or replaced; "" if it is valid.
     """
 
     title: str
@@ -54,6 +56,7 @@ class Paper:
     open: Sequence[str] = ()
     trial: bool = False
     covariance: Sequence[Sequence[float]] = ()
+    warning: str = ""
 
     def contents(self) -> dict[str, str]:
         """Return each file's text by its name."""
@@ -67,7 +70,8 @@ class Paper:
 
     def sheets(self) -> dict[str, Sequence[Sequence[object]]]:
         """Return the rows of each table by its name, for a workbook."""
-        tables: dict[str, Sequence[Sequence[object]]] = {table.name: table.cells for table in self.tables}
+        tables: dict[str, Sequence[Sequence[object]]] = {"warning": [[self.warning]]} if self.warning else {}
+        tables |= {table.name: table.cells for table in self.tables}
         return tables | ({"covariance": self.covariance} if self.covariance else {})
 
 
@@ -116,6 +120,7 @@ def paper_of(ledger: FLLedger, name: str, models: Callable[[Task], CommittedMode
         open=list(described.open()),
         trial=plan.trial,
         covariance=report.covariance,
+        warning=named(studies.validity(task).notice, studies.names, ids=False),
     )
 
 
@@ -150,7 +155,8 @@ class _Studies:
     """
 
     def __init__(self, ledger: FLLedger) -> None:
-        self._ledger = ledger
+        self._ledger, self._validities = ledger, Validities(ledger)
+        self.names = {participant.msp_id: participant.name for participant in ledger.participants()}
         self.written_ms = cache(self._written_ms)
 
     def _written_ms(self, key: str) -> int:
@@ -163,17 +169,19 @@ class _Studies:
     def described(self, task: Task, report: Report) -> Described:
         head = self.head(task)
         analysis = analysis_in(task) or Undescribed(task.model.kind, {}, Terms.from_text(task.data or ""))
-        names = {participant.msp_id: participant.name for participant in self._ledger.participants()}
         return Described(
             task=task,
             head=head,
             analysis=analysis,
             report=report,
             context=context_of(self._ledger, task),
-            names=[names.get(msp_id, msp_id) for msp_id in task.trainers],
+            names=[self.names.get(msp_id, msp_id) for msp_id in task.trainers],
             planned=self._day(Task.key_of(task.id)),
             ended=self._day(Model.key_of(task.id, head.j)),
         )
+
+    def validity(self, task: Task) -> Validity:
+        return self._validities.of(Question.of(self._ledger, task))
 
     def head(self, task: Task) -> Head:
         return Head.from_json(self._ledger.record(Head.key_of(task.id)))
@@ -181,7 +189,7 @@ class _Studies:
     def beside(self, task: Task) -> Iterator[tuple[Task, int]]:
         """Yield the newest analysis of each kind that accompanies this one, with its `Analysis.companion`.
 
-        It has the same columns and organisations.
+        It has the same columns and organisations. If it is of another question, that one is still valid.
         """
         newest: dict[str, tuple[Task, int]] = {}
         others = [other for other in self._ledger.tasks() if other.id != task.id and other.trainers == task.trainers]
@@ -189,7 +197,9 @@ class _Studies:
             analysis = analysis_in(other)
             if analysis is None or not analysis.companion or analysis.kind != other.model.kind:
                 continue
-            if _columns(other) == _columns(task) and self.head(other).j:
+            if _columns(other) != _columns(task) or not self.head(other).j:
+                continue
+            if name_of(other) == name_of(task) or self.validity(other).is_valid:
                 newest[other.model.kind] = other, analysis.companion
         return iter(newest.values())
 

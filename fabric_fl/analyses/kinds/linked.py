@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
-from fabric_fl._words import in_words
+from fabric_fl._words import in_words, listed
+from fabric_fl.analyses.analysis import Context, Headline
 from fabric_fl.analyses.kinds.regressions import Linear, Logistic, Regression
 from fabric_fl.analyses.kinds.sentences import COUNTED_TWICE
 from fabric_fl.analyses.report import Report
@@ -15,6 +17,16 @@ class _Linked(Regression):
     """What linking changes. `analyses.linked` computes it, and no `Study`."""
 
     has_calculator = reveals_categories = False
+
+    def answer(self, report: Report, context: Context) -> Headline:
+        headline, common = super().answer(report, context), self.findings(report).records
+        others = [f"{records - common:,} of {records:,} at {name}" for name, records in context.brought.items()]
+        counted = f" Other complete records were excluded: {listed(others)}." if others else ""
+        unmatched = (
+            f"Only the {common:,} people who are in all tables were analysed.{counted} If the others differ from "
+            "them, this result may be wrong."
+        )
+        return replace(headline, cautions=(*headline.cautions, unmatched))
 
     def methods(self, report: Report) -> Iterator[str]:
         crossing = self.terms.crossing
@@ -28,11 +40,7 @@ class _Linked(Regression):
         yield from super().methods(report)
 
     def limits(self, report: Report) -> Iterator[str]:
-        yield from (limit for limit in super().limits(report) if limit != COUNTED_TWICE)
-        yield (
-            "Only people who are in all tables were analysed, and the number of the others is not published. If they "
-            "differ from those who were analysed, this result may be wrong."
-        )
+        return (limit for limit in super().limits(report) if limit != COUNTED_TWICE)
 
     def reveals(self) -> Sequence[str]:
         return ()  # No totals of single organisations are added.

@@ -23,6 +23,8 @@ from fabric_fl.jobs.participation import Participation
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.kinds import part_of
 from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.models import CommittedModels
+from fabric_fl.pages.paper import paper_of
 from fabric_fl.pages.pictures import pictures
 
 
@@ -55,6 +57,10 @@ def test_the_table_is_that_of_the_joined_records(worker: AggregationWorker, tmp_
     drawn = pictures(analysis, report, headline(models[0].task, report))  # as the task's page has them
     assert drawn.main == "forest"
     assert sum(len(rows) for _, rows in drawn.forest.groups) == len(report.records) - 1
+    reader, ledger = BlobReader(four.stores["Org4MSP"], four.stores), four.ledgers["Org4MSP"]
+    paper = paper_of(ledger, TASK, lambda task: CommittedModels(ledger, reader, task))
+    unmatched = "56 of 1,072 at Bank, 56 of 1,072 at Insurer and 56 of 1,072 at Telecom"  # Each table lacks 28 others.
+    assert f"Other complete records were excluded: {unmatched}." in " ".join(paper.limits)
     left = [path for store in tmp_path.glob("*/store") for path in store.rglob("*") if path.is_file()]
     assert max(path.stat().st_size for path in left) < 20_000  # messages are gone
     replayed = replay_task(

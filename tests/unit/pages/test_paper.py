@@ -21,14 +21,18 @@ pytestmark = pytest.mark.filterwarnings("ignore")  # of lifelines
 
 @pytest.fixture
 def release(tmp_path, worker):
-    return lambda model: Study(tmp_path, worker, model, ARRESTS, lifelines.datasets.load_rossi())
+    return lambda model, schema=ARRESTS: Study(tmp_path, worker, model, schema, lifelines.datasets.load_rossi())
+
+
+def paper(release, tmp_path):
+    """Return the paper as a member without data writes it."""
+    reader = BlobReader(BlobStore(tmp_path / "reader"), release.consortium.stores)
+    ledger = release.consortium.ledgers["Org2MSP"]
+    return paper_of(ledger, "release", lambda task: CommittedModels(ledger, reader, task))
 
 
 def written(release, tmp_path):
-    """Return the folder's files as somebody reads them who has no data and no part in the study."""
-    reader = BlobReader(BlobStore(tmp_path / "reader"), release.consortium.stores)
-    ledger = release.consortium.ledgers["Org2MSP"]
-    return paper_of(ledger, "release", lambda task: CommittedModels(ledger, reader, task)).contents()
+    return paper(release, tmp_path).contents()
 
 
 def test_a_reader_of_the_ledger_writes_all_that_a_journal_asks_for(release, tmp_path):
@@ -71,6 +75,19 @@ def test_those_who_took_part_are_described_without_another_sum(release, tmp_path
         assert float(deviation) == pytest.approx(people[name].std(), abs=0.006)
     assert told["fin: yes"] == f"{people.fin.sum()} ({100 * people.fin.mean():.1f} %)"
     assert told["arrest: yes"] == f"{people.arrest.sum()} ({100 * people.arrest.mean():.1f} %)"
+
+
+def test_the_paper_of_a_withdrawn_result_begins_with_a_warning(release, tmp_path):
+    study = release("{kind: linear, columns: [fin, prio]}", ARRESTS.replace("target: arrest", "target: age"))
+    study.create()
+    study.run()
+    assert "Do not use" not in written(study, tmp_path)["paper.html"]
+
+    study.consortium.ledgers["Org1MSP"].withdraw_task("release", "Ages < 18 were wrong")
+
+    warning = "Do not use this result: Org1MSP has withdrawn it. Its reason: “Ages < 18 were wrong”"
+    assert html.escape(warning) in written(study, tmp_path)["paper.html"].partition("<h1>")[0]
+    assert next(iter(paper(study, tmp_path).sheets().values())) == [[warning]]
 
 
 def test_a_study_without_a_table_has_no_paper(release, tmp_path):

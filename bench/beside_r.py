@@ -1,38 +1,63 @@
-"""`python -m bench.beside_r` analyses public data sets as several organisations, and prints how far R agrees.
+"""Public data sets on a network of five organisations, beside R on their pooled records.
 
-It needs the extra `examples`, and `Rscript` with the package survival. The rounds run in memory, with the digits that
-a ledger would commit. R gets the pooled records (`beside_r.R`). For exact totals, the table has the digits
-that agree. For totals that each organisation rounds, it has the largest difference, in standard errors or as a share.
+    python -m bench.beside_r [--each] [--papers FOLDER] [NAME]
+
+It needs the extra `examples`, and `Rscript` with the packages survival, sandwich and jsonlite. Three to five of the
+organisations ask for Table 1, a regression, and for some data sets curves and subgroups; then one writes the paper.
+For numbers from exact totals, the table has the fewest digits that agree. For those from totals that each organisation
+rounds, it has the largest difference.
 """
 
 from __future__ import annotations
 
+import argparse
 import json
 import math
+import re
 import subprocess
-import sys
 import tempfile
-from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from collections.abc import Iterator, Sequence
+from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
+from contextlib import ExitStack
+from dataclasses import dataclass
 from pathlib import Path
+from statistics import NormalDist
+from threading import Event
 from typing import Any
 
 import numpy as np
 
+from bench.beside_numbers import of_curves, of_regression, of_subgroups, of_table_1, times_of
+from fabric_fl import Participant
 from fabric_fl.analyses.report import Report
-from fabric_fl.analyses.studies import new_study
-from fabric_fl.data import ReadingOptions, SchemaError, Terms, read_table
-from fabric_fl.data.counts import count_in_threes
-from fabric_fl.data.plan import Plan
-from fabric_fl.data.schemafile import schema_of
-from fabric_fl.data.threes import chance_of
+from fabric_fl.cli.examplerun import network_in
+from fabric_fl.cli.session import open_session
+from fabric_fl.data import ReadingOptions
 from fabric_fl.examples.trades import table
-from hlf.machine.strictyaml import loads
+from fabric_fl.learning import TrainingTask
+from fabric_fl.learning.studies import study_results
+from fabric_fl.models import CommittedModels
+from fabric_fl.pages.paper import Paper, paper_of
+from fabric_fl.question import curves_id
 
 
 @dataclass(frozen=True)
 class Case:
-    """A data set, with pandas expressions for the outcome, the yes-or-no column in question and further columns."""
+    """A data set. Its columns are pandas expressions.
+
+    Attributes:
+        name: The R package and the data set.
+        kind: The kind of regression.
+        y: The outcome.
+        about: The yes-or-no column in question.
+        others: Numbers to adjust for.
+        time: The time until the outcome.
+        start: The start of each period.
+        patient: The patient, if one has several records.
+        site: The organisation; or the number of organisations to which patients are dealt in turn.
+        within: A yes-or-no column whose subgroups a second regression compares.
+        is_trial: Whether the column in question was randomised.
+    """
 
     name: str
     kind: str
@@ -43,114 +68,187 @@ class Case:
     start: str = ""
     patient: str = ""
     site: str | int = 3
+    within: str = ""
+    is_trial: bool = False
+
+    @property
+    def id(self) -> str:
+        """Return the name of its question, and of its population."""
+        return self.name.partition("::")[2].lower().replace("_", "-")
 
 
+_TRIAL: dict[str, Any] = {"site": "site", "within": "sod == '1_yes'", "is_trial": True}
 CASES = (
-    Case("medicaldata::indo_rct", "logistic", "outcome == '1_yes'", "rx == '1_indomethacin'", ("age",), site="site"),
+    Case("medicaldata::indo_rct", "logistic", "outcome == '1_yes'", "rx == '1_indomethacin'", ("age",), **_TRIAL),
     Case("carData::Wells", "logistic", "switch == 'yes'", "association == 'yes'", ("arsenic", "education"), site=5),
     Case("carData::Arrests", "logistic", "released == 'Yes'", "employed == 'Yes'", ("age", "checks"), site=4),
     Case("geepack::ohio", "logistic", "resp == 1", "smoke == 1", ("age",), patient="id"),
     Case("AER::NMES1988", "poisson", "visits", "insurance == 'yes'", ("chronic", "school"), site="region"),
-    Case("AER::DoctorVisits", "poisson", "visits", "gender == 'female'", ("illness", "reduced"), site=5),
-    Case("AER::SwissLabor", "linear", "education", "foreign == 'yes'", ("age", "youngkids"), site=4),
-    Case("survival::nwtco", "cox", "rel == 1", "histol == 2", ("age",), "edrel", site=4),
-    Case("survival::nafld1", "cox", "status == 1", "male == 1", ("age",), "futime", site=5),
+    Case("AER::DoctorVisits", "poisson", "visits", "gender == 'female'", ("illness",), within="private == 'yes'"),
+    Case("AER::SwissLabor", "linear", "education", "foreign == 'yes'", ("age",), within="youngkids > 0"),
+    Case("survival::nwtco", "cox", "rel == 1", "histol == 2", ("age",), "edrel", within="stage > 2"),
+    Case("survival::nafld1", "cox", "status == 1", "male == 1", ("age", "bmi"), "futime"),
     Case("MASS::Aids2", "cox", "status == 'D'", "age >= 40", (), "death - diag", site="state"),
     Case("survival::bladder2", "cox", "event == 1", "rx == 2", ("size",), "stop - start", patient="id"),
     Case("survival::heart", "cox", "event == 1", "transplant == 1", ("age",), "stop", "start", "id"),
 )
-HEADER = ("data set", "ratio", "error", "Table 1", "quartiles", "risks", "their error", "AUC", "log-rank", "curves")
+ROUNDED = {
+    "risks, SE": r".*risks|.*risk_ratio",
+    "their SE": r".*risk_errors",
+    "curves": r".*curves",
+    "quartiles, SD": r".*quartiles|.*medians",
+    "other tests, z": r".*rank_p|robust_joint_p",
+    "predictions": r"auc|predictions|calibration|intercept",
+    "counts": r"flow|group_sizes|survival_at_risk|survival_events",
+}
+EXACT = {"ratios": r".*ratios|unadjusted|errors|covariance", "Table 1": r"table_.*|people", "tests": r".*"}
+"""The table's columns. Each number is in the first one, of `ROUNDED` and then of these, that matches its name."""
+_ORGANISATIONS = 5
 
 
 def records(case: Case) -> Any:
-    """Return a case's columns, and the organisation of each record: the real one, or dealt by patient."""
+    """Return a case's columns, and the organisation of each record."""
     data = table(*case.name.split("::"))
-    named = {"y": case.y, "t": case.about, "time": case.time, "start": case.start}
+    named = {"y": case.y, "t": case.about, "time": case.time, "start": case.start, "w": case.within}
     named |= {f"x{place}": other for place, other in enumerate(case.others)}
     frame = data[[]].assign(**{name: (data.eval(text) * 1).round(2) for name, text in named.items() if text})
     frame["patient"] = data[case.patient or "rownames"].factorize()[0]
     frame["site"] = data[case.site].factorize()[0] if isinstance(case.site, str) else frame.patient % case.site
-    return frame[frame.groupby("site").patient.transform("nunique") >= 10]
+    return frame
 
 
-def analysed(case: Case, frame: Any, kind: str, **options: Any) -> Report:
-    """Return what the organisations find together."""
+def schema(case: Case, frame: Any) -> str:
+    """Return the schema of a case's columns."""
     columns: list[dict[str, Any]] = []
     for name in frame.columns.drop(["patient", "site"]):
         values, unit = frame[name], {"unit": "days"} if name in ("time", "start") and not case.patient else {}
-        if name == "t" or (name == "y" and case.kind in ("logistic", "cox")):
+        if name in ("t", "w") or (name == "y" and case.kind in ("logistic", "cox")):
             columns.append({"name": name, "kind": "yes-no"})
         else:
             ends = {"low": min(0, math.floor(values.min())), "high": 2 * math.ceil(values.max()) + 1}
             columns.append({"name": name, "kind": "number", "decimals": 2 * (values.dtype.kind == "f"), **ends, **unit})
     fields = {"columns": columns, "target": "y", "group": case.patient and {"name": "patient"}}
-    fields |= {"from": case.start and "start"}
-    schema = schema_of(loads(json.dumps({key: value for key, value in fields.items() if value}), "", SchemaError))
-    tables = [read_table(own, schema, ReadingOptions(decimal=".")) for _, own in frame.groupby("site")]
-    chances = [chance_of(bytes([site])) for site in range(len(tables))]
-    counts = [count_in_threes(*pair) for pair in zip(tables, chances, strict=True)]
-    totals = {name: tuple(map(sum, zip(*(each[name] for each in counts), strict=True))) for name in counts[0]}
-    terms = replace(Terms(schema, totals, "counts"), plan=Plan("What differs?", about="t"))
-    study, model = new_study(kind, {"organisations": len(tables), **options}, terms), None
-    sites = [(study.at_home(own, chance), study.usable(own)) for own, chance in zip(tables, chances, strict=True)]
-    for _ in range(study.rounds):
-        model = np.mean([site.digits(site.totals(own, model), None) for site, own in sites], axis=0).astype(np.float32)
-        if study.evaluate(model).get("step", 1.0) <= 1e-5:
-            break
-    assert model is not None
-    return study.report(model)
+    return json.dumps({key: value for key, value in (fields | {"from": case.start and "start"}).items() if value})
 
 
-def in_r(frame: Any, asked: dict[str, Any]) -> dict[str, Any]:
-    """Return R's numbers by name."""
-    with tempfile.NamedTemporaryFile(suffix=".csv") as file:
-        frame.to_csv(file.name, index=False)
-        command = ["Rscript", str(Path(__file__).with_suffix(".R")), file.name, *map(str, asked.values())]
-        done = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True)
-    return {name: np.array(numbers, float) for name, *numbers in map(str.split, done.stdout.splitlines())}
+def ask(members: Sequence[Participant], case: Case, frame: Any, name: str, **fields: Any) -> None:
+    """Create a question, and let each organisation take part with its own records until it has ended."""
+    sites = [own.drop(columns="site") for _, own in frame.groupby("site")]
+    answers = {f"same-patients:{other.id}": "no" for other in CASES if other != case} | {"several-rows": "parallel"}
+    reading, stop = ReadingOptions(decimal=".", answers=answers), Event()
+    members[0].create_task(name, trainers=[me.msp_id for me in members[: len(sites)]], **fields)
+    with ThreadPoolExecutor(len(sites)) as pool:
+        jobs = [
+            pool.submit(me.train, name, own, reading=reading, stop=stop)
+            for me, own in zip(members, sites, strict=False)
+        ]
+        try:
+            for job in wait(jobs, return_when=FIRST_EXCEPTION).done:
+                job.result()
+        finally:
+            stop.set()
 
 
-def digits(ours: Any, theirs: Any) -> str:
-    """Return the fewest leading digits that agree."""
-    return str(int(-math.log10(max(float(np.abs(np.array(ours) / theirs - 1).max()), 1e-15))))
-
-
-def compared(case: Case) -> Iterator[tuple[str, str]]:
-    """Yield the cells of a case's row."""
+def analysed(members: Sequence[Participant], home: Path, case: Case) -> tuple[Paper, dict[str, Any], dict[str, Any]]:
+    """Return a case's paper, our numbers by name, and R's."""
     frame, time = records(case), {"time": "time"} if case.time else {}
-    report = analysed(case, frame, case.kind, **time)
-    curves = analysed(case, frame, "survival", by="t", **time) if case.time else None
-    findings, drawn = report.findings, curves and curves.findings and curves.findings.curves
-    assert findings is not None
-    times = ",".join(str(each.value) for each in drawn.times[1:]) if drawn else "0"
-    r = in_r(frame, {"kind": case.kind, "horizon": findings.horizon.value if findings.horizon else 0, "times": times})
-    rows = [row for row in report.records if row["term"] != "intercept"]
-    yield "data set", f"{case.name} ({len(frame):,} records, {frame.site.nunique()} organisations)"
-    yield "ratio", digits([row["coefficient"] / row["per"] for row in rows], r["coefficients"])
-    yield "error", digits([row["standard_error"] / row["per"] for row in rows], r["errors"])
-    if case.others and not case.patient:
-        groups = analysed(case, frame, "summary", by="t", columns=["x0"]).records
-        yield "Table 1", digits([row[name] for name in ("mean", "deviation", "p") for row in groups], r["table"])
-        quartiles = [row[name] for row in groups for name in ("lower_quartile", "median", "upper_quartile")]
-        yield "quartiles", f"{np.abs(quartiles - r['quartiles']).max() / frame.x0.std():.2f} SD"
-    if (comparison := findings.comparison) and comparison.difference and (error := comparison.difference.error):
-        yield "risks", f"{abs(comparison.difference.value - np.diff(r['risks'])[0]) / error:.2f} SE"
-        yield "their error", f"{abs(error / r['error'][0] - 1):.1%}" if "error" in r else ""
-    if "auc" in report.facts:
-        yield "AUC", f"{abs(report.facts['auc'] - r['auc'][0]):.3f}"
-    if curves is not None:
-        yield "log-rank", digits(curves.facts["log_rank"], r["logrank"])
-    if drawn:
-        yield "curves", f"{np.abs(np.ravel([curve.survival[1:] for curve in drawn.curves]) - r['curves']).max():.3f}"
+    (home / "schema.yaml").write_text(schema(case, frame))
+    others = [name for name in frame if name.startswith("x")]
+    described = [name for name in others if frame.groupby("patient")[name].nunique().max() == 1]
+    described += ["y"] * (case.kind in ("logistic", "cox"))
+    plan = {"question": f"{case.name}: does t affect y?", "about": "t", "trial": case.is_trial, "population": case.id}
+    plan |= {"design": {"before-randomisation": True}} if case.is_trial else {}
+
+    def result(task: str) -> Report:
+        model = members[0].latest(task)
+        return study_results(TrainingTask.from_spec(model.task), model.weights)
+
+    def asked(name: str, model: dict[str, Any], **more: Any) -> Report:
+        ask(members, case, frame, name, model=model, data=str(home / "schema.yaml"), plan=plan | more)
+        return result(name)
+
+    asked(f"{case.id}-table", {"kind": "summary", "by": "t", "columns": described})
+    curves = {"curves": {"by": "t", **time}} if time else {}
+    report = asked(case.id, {"kind": case.kind, "columns": ["t", *others], **time}, **curves)
+    with open_session(home / ".network" / "org2") as session:
+        paper = paper_of(session.ledger, case.id, lambda task: CommittedModels(session.ledger, session.reader, task))
+    ours = dict(of_regression(paper, report)) | dict(of_table_1(paper, described))
+    for_r = {"kind": case.kind, "described": described, "cox": times_of(report)}
+    for_r["ranges"] = [each.people for each in report.calibration]
+    if time:
+        survival = result(curves_id(case.id))
+        ours, for_r["survival"] = ours | dict(of_curves(survival)), times_of(survival)
+    if case.within:
+        within = asked(f"{case.id}-within", {"kind": case.kind, "columns": ["t", "w", "t:w"], "within": "w", **time})
+        ours, for_r["within"] = ours | dict(of_subgroups(within)), times_of(within)
+    return paper, ours, in_r(frame, home / "pooled.csv", for_r)
+
+
+def in_r(frame: Any, file: Path, asked: dict[str, Any]) -> dict[str, Any]:
+    """Return R's numbers by name."""
+    frame.to_csv(file, index=False)
+    command = ["Rscript", str(Path(__file__).with_suffix(".R")), str(file), json.dumps(asked)]
+    lines = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout.replace("NA", "nan")
+    return {name: np.array(numbers, float) for name, *numbers in map(str.split, lines.splitlines())}
+
+
+def side_by_side(ours: dict[str, Any], r: dict[str, Any]) -> Iterator[tuple[str, str, float, float, float]]:
+    """Yield each number that we show: its column of the table, its name, our value, R's, and their difference."""
+    for name, values in ours.items():
+        shown = np.ravel(np.array(values, object)).tolist()
+        if all(value is None for value in shown):
+            continue
+        column = next(column for column, names in (ROUNDED | EXACT).items() if re.fullmatch(names, name))
+        units = r.get(f"{name}_unit", np.where(r[name], abs(r[name]), 1.0) if column in EXACT else 1.0)
+        for value, theirs, unit in zip(shown, r[name].tolist(), np.broadcast_to(units, len(shown)), strict=True):
+            if value is not None:  # A printed number is compared to its last decimal.
+                pair = float(value), round(theirs, len(value.partition(".")[2])) if isinstance(value, str) else theirs
+                apart = _z(pair[0]) - _z(pair[1]) if column.endswith(", z") else (pair[0] - pair[1]) / unit
+                yield column, name, *pair, math.inf if math.isnan(apart) else abs(apart)
+
+
+def _z(p: float) -> float:
+    return NormalDist().inv_cdf(max(p, 1e-300) / 2)
+
+
+def cell(column: str, differences: Sequence[float]) -> str:
+    """Return the fewest digits that agree, or the largest difference."""
+    if not differences:
+        return ""
+    if column in EXACT:
+        return str(int(-math.log10(min(max(*differences, 1e-15), 1.0))))
+    return format(
+        max(differences), {"their SE": ".1%", "counts": ".0f", "curves": ".3f", "predictions": ".3f"}.get(column, ".2f")
+    )
 
 
 def main() -> None:
-    """Print a row for each case whose name has the first argument in it, or for all."""
-    print(f"| {' | '.join(HEADER)} |\n|---|{'--:|' * (len(HEADER) - 1)}")
-    for case in CASES:
-        if "".join(sys.argv[1:2]) in case.name:
-            cells = dict(compared(case))
-            print(f"| {' | '.join(cells.get(name, '') for name in HEADER)} |", flush=True)
+    parser = argparse.ArgumentParser(prog="python -m bench.beside_r", description=__doc__.splitlines()[0])
+    parser.add_argument("name", nargs="?", default="", metavar="NAME", help="only data sets with this in their name")
+    parser.add_argument("--each", action="store_true", help="print each number beside R's, too")
+    parser.add_argument("--papers", type=Path, metavar="FOLDER", help="keep each paper's page in this folder")
+    given, columns = parser.parse_args(), [*EXACT, *ROUNDED]
+    print(
+        f"| data set (records, organisations) | numbers | {' | '.join(columns)} |\n|---|{'--:|' * (len(columns) + 1)}"
+    )
+    with ExitStack() as resources:
+        home = Path(resources.enter_context(tempfile.TemporaryDirectory(prefix="fabric-fl-bench-")))
+        resources.enter_context(network_in(home, _ORGANISATIONS, lambda _: None))
+        folders = (home / ".network" / f"org{number + 1}" for number in range(_ORGANISATIONS))
+        members = [resources.enter_context(Participant.connect(folder)) for folder in folders]
+        for number, me in enumerate(members, 1):
+            me.register(f"Organisation {number}")
+        for case in (case for case in CASES if given.name in case.name):
+            paper, ours, r = analysed(members, home, case)
+            numbers, frame = list(side_by_side(ours, r)), records(case)
+            cells = (cell(column, [number[-1] for number in numbers if number[0] == column]) for column in columns)
+            size = f"{len(frame):,}, {frame.site.nunique()}"
+            print(f"| {case.name} ({size}) | {len(numbers)} | {' | '.join(cells)} |", flush=True)
+            for _, name, value, theirs, apart in numbers if given.each else ():
+                print(f"    {name:28} {value:<20.12g} {theirs:<20.12g} {apart:.2g}")
+            if given.papers:
+                given.papers.mkdir(parents=True, exist_ok=True)
+                (given.papers / f"{case.id}.html").write_text(paper.contents()["paper.html"], encoding="utf-8")
 
 
 if __name__ == "__main__":

@@ -14,7 +14,7 @@ import numpy as np
 
 from fabric_fl.analyses import sums
 from fabric_fl.analyses.alike import BITS, Reader, Repeating
-from fabric_fl.analyses.columns import Float64, Predictors, Term
+from fabric_fl.analyses.columns import Float64, Predictors, Term, levels
 from fabric_fl.analyses.contrasts import Contrasts, Row
 from fabric_fl.analyses.course import (
     AGAIN,
@@ -88,6 +88,8 @@ class Agreed(Repeating):
             check_start(schema, self.time or "")
         taken = self._needed
         names = self._names or [column.name for column in schema.features if column.name not in taken]
+        constant = [name for name, codes in self.impossible.items() if levels(schema.column(name)) - len(codes) < 2]
+        names = [name for name in names if name not in constant]
         self.design = Design(self.terms, names, self._reference, taken)
         if self.within is not None and not self.design.products_with(self.within):
             raise StudyError(

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.kinds.implausible import require_acceptable
+from fabric_fl.analyses.kinds.implausible import contradictions, require_acceptable
+from fabric_fl.analyses.kinds.sentences import with_level
 from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.study import Model, Study
 from fabric_fl.data.errors import OpenQuestionError
@@ -167,6 +168,13 @@ class Analysis(ABC):
         """Return the sentences of a paper's paragraph on variables."""
         return [f"The outcome is {self.outcome}."]
 
+    @property
+    def ineligible(self) -> str:
+        """Return whom the plan excludes, as a clause without a full stop; "" if nobody."""
+        columns = ((self.terms.schema.column(name), levels) for name, levels in self.plan.impossible.items())
+        who = " or ".join(with_level(column, level) for column, levels in columns for level in levels)
+        return who and f"people {who} are excluded, because {self.outcome} is impossible in them"
+
     def reveals(self) -> Iterable[str]:
         """Return what the combined totals reveal about a single organisation, as clauses without a full stop."""
         return ()
@@ -188,19 +196,19 @@ class Analysis(ABC):
         return ()
 
     def check_table(self, table: Table, answers: Mapping[str, str]) -> list[str]:
-        """Return a warning for each of `table_questions` that may stay open, and has no answer.
+        """Return warnings: where a table contradicts the plan, and for open questions if the plan requires no answers.
 
         Raises:
             TableError: An answer is missing (FL-DATA-AMBIGUOUS), or it rules the table out (FL-DATA-DESIGN).
         """
-        warnings = []
+        warnings = [*contradictions(table, self.plan)]
         for question in self.table_questions(table):
             if question.key in answers:
                 require_acceptable(question, answers)
-            elif question.assumed:
+            elif not self.plan.requires_answers:
                 warnings.append(f"{question.sentence}.")
             else:
-                raise OpenQuestionError(question.text, question)
+                raise OpenQuestionError(question.text, replace(question, assumed=""))
         return warnings
 
     def calculator(self, model: Model) -> Calculator:

@@ -1,8 +1,8 @@
 """How many people were available, excluded and analysed: the one source of these numbers and of their sentences.
 
-Each person of an organisation's table is analysed, or excluded for the first reason that applies: the organisation is
-too small, a value is missing, or two analyses would otherwise reveal single people. Trees also hold people out, to
-test the model. An organisation publishes
+Each person of an organisation's table is analysed, or excluded for the first reason that applies: the plan calls the
+outcome impossible in them, the organisation is too small, a value is missing, or two analyses would otherwise reveal
+single people. Trees also hold people out, to test the model. An organisation publishes
 
 * how many it has analysed, exactly;
 * each reason with ten or more people, rounded to a multiple of three;
@@ -13,7 +13,7 @@ Each rounded count is right on average. "Available" is the sum of the published 
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Self
 
@@ -26,10 +26,13 @@ from fabric_fl.data.threes import Chance, in_threes
 
 TOO_SMALL, MISSING, HELD_OUT, PROTECTED, SEVERAL = "too small", "missing", "held out", "protected", "several"
 """The reasons for an exclusion. `SEVERAL` stands for reasons that had fewer than ten people in an organisation."""
+IMPOSSIBLE = "impossible"
+"""A further reason, only if the plan names levels in which the outcome cannot occur."""
 NOT_RECORDED = "The number of excluded patients was not recorded."
 ROUNDING = "Numbers with “about” are rounded in each organisation, so that they describe no single person."
 
 _PROTECTION = "so that two analyses do not reveal single patients"
+_PLANNED = (HELD_OUT, IMPOSSIBLE)  # These exclusions bias no result.
 _ROUNDED_UP = 12
 _MANY = 0.05  # If more than this share was excluded, the result may be biased.
 
@@ -39,9 +42,9 @@ class Exclusion:
     """People who were excluded for one reason.
 
     Attributes:
-        reason: `TOO_SMALL`, `MISSING`, `HELD_OUT`, `PROTECTED` or `SEVERAL`.
+        reason: `TOO_SMALL`, `MISSING`, `HELD_OUT`, `PROTECTED`, `SEVERAL` or `IMPOSSIBLE`.
         people: How many.
-        column: For `MISSING`, the column without a value.
+        column: For `MISSING`, the column without a value; for `IMPOSSIBLE`, that of the level.
     """
 
     reason: str
@@ -55,6 +58,7 @@ class Exclusion:
             TOO_SMALL: "because their organisation had too few complete records",
             MISSING: f"because {self.column} was missing",
             HELD_OUT: "to test the model",
+            IMPOSSIBLE: f"because the outcome is impossible in their category of {self.column}",
             PROTECTED: _PROTECTION,
             SEVERAL: f"because a value was missing, an organisation was too small, or {_PROTECTION}",
         }[self.reason]
@@ -81,22 +85,31 @@ class Flow:
     is_recorded: bool = True
 
     @staticmethod
-    def size(columns: Sequence[str]) -> int:
-        """Return how many totals an organisation adds if a missing value in these columns excludes a record."""
-        return len(_reasons(columns)) + 4
+    def size(columns: Sequence[str], impossible: Iterable[str] = ()) -> int:
+        """Return how many totals an organisation adds; the arguments are those of `from_totals`."""
+        return len(_reasons(columns, impossible)) + 4
 
     @classmethod
-    def from_totals(cls, totals: Sequence[float], columns: Sequence[str], organisations: int, *, yes_no: bool) -> Self:
+    def from_totals(
+        cls,
+        totals: Sequence[float],
+        columns: Sequence[str],
+        organisations: int,
+        *,
+        yes_no: bool,
+        impossible: Iterable[str] = (),
+    ) -> Self:
         """Read the sum of all organisations' `OwnFlow.totals`.
 
         Args:
-            totals: `Flow.size(columns)` numbers.
+            totals: `Flow.size` numbers.
             columns: The columns in which a missing value excludes a record.
             organisations: How many organisations took part.
             yes_no: Whether the outcome is yes or no.
+            impossible: The columns with levels in which the outcome cannot occur.
         """
         analysed, records, with_outcome, *counts = (round(total) for total in totals)
-        reasons = zip((*_reasons(columns), (SEVERAL, "")), counts, strict=True)
+        reasons = zip((*_reasons(columns, impossible), (SEVERAL, "")), counts, strict=True)
         exclusions = tuple(Exclusion(reason, count, column) for (reason, column), count in reasons if count)
         excluded_with_outcome = min(with_outcome, sum(counts)) if yes_no else None
         return cls(analysed, records, organisations, exclusions, excluded_with_outcome)
@@ -118,7 +131,7 @@ class Flow:
 
     @property
     def has_many_excluded(self) -> bool:
-        """Return whether more than 5 in 100 people are known to be excluded, not counting those held out."""
+        """Return whether more than 5 in 100 people are known to be excluded for reasons that can cause bias."""
         return _lost(self.exclusions) > _MANY * (self.analysed + _lost(self.exclusions))
 
     @property
@@ -157,7 +170,7 @@ class Flow:
         about = "About" if self.is_recorded else "At least about"
         had = f"; {outcome} occurred in about {self.excluded_with_outcome:,} of them"
         return (
-            f"{about} {_lost(self.exclusions):,} of {self.analysed + self.excluded:,} people were excluded"
+            f"{about} {_lost(self.exclusions):,} of {self.analysed + _lost(self.exclusions):,} people were excluded"
             f"{had if self.excluded_with_outcome else ''}. If they differ from the others, this result may be wrong."
         )
 
@@ -211,7 +224,14 @@ class OwnFlow:
     excluded_with_outcome: int = 0
 
     @classmethod
-    def of(cls, table: Table, analysed: Mask, missing: Mapping[str, Mask], held_out: int = 0) -> Self:
+    def of(
+        cls,
+        table: Table,
+        analysed: Mask,
+        missing: Mapping[str, Mask],
+        held_out: int = 0,
+        impossible: Mapping[str, Mask] | None = None,
+    ) -> Self:
         """Count the people of a table. A person with one analysed record counts as analysed.
 
         Args:
@@ -219,6 +239,7 @@ class OwnFlow:
             analysed: Which records are in the analysis.
             missing: For each column that the analysis needs, the records without a usable value.
             held_out: How many further people are held out.
+            impossible: By column, the records in whose level the outcome cannot occur.
         """
         people = table.by_group()
         count = int(people.max(initial=-1)) + 1
@@ -226,22 +247,19 @@ class OwnFlow:
         def having(records: Mask) -> Mask:
             return np.bincount(people[records], minlength=count) > 0
 
-        excluded = ~having(analysed)
+        excluded, impossible = ~having(analysed), impossible or {}
         complete = ~np.any([np.zeros(len(table), np.bool_), *missing.values()], axis=0)
-        counts = [0] * len(_reasons([*missing]))
-        if excluded.all():
-            counts[0] = count
-        else:
-            protected = excluded & having(complete)
-            counts[-1], rest = int(protected.sum()), excluded & ~protected
-            for place, records in enumerate(missing.values(), 1):
-                lacks = rest & having(records)
-                counts[place], rest = int(lacks.sum()), rest & ~lacks
-        counts[-2] = held_out
+        causes = {(IMPOSSIBLE, name): having(records) for name, records in impossible.items()}
+        causes[TOO_SMALL, ""] = excluded & excluded.all()
+        causes[PROTECTED, ""] = having(complete)
+        causes |= {(MISSING, name): having(records) for name, records in missing.items()}
+        counts, rest = {(HELD_OUT, ""): held_out}, excluded
+        for reason, cause in causes.items():
+            counts[reason], rest = int((rest & cause).sum()), rest & ~cause
         target = table.schema.column(table.schema.target)
         with_outcome = excluded & having(table.values[target.name] == 1) & isinstance(target, YesNo)
-        reasons = zip(_reasons([*missing]), counts, strict=True)
-        exclusions = tuple(Exclusion(reason, people, column) for (reason, column), people in reasons)
+        reasons = _reasons(missing, impossible)
+        exclusions = tuple(Exclusion(reason, counts[reason, column], column) for reason, column in reasons)
         return cls(count - int(excluded.sum()), int(analysed.sum()), exclusions, int(with_outcome.sum()))
 
     @classmethod
@@ -264,7 +282,7 @@ class OwnFlow:
 
     def totals(self, chance: Chance) -> list[int]:
         """Return what the organisation adds to the others' counts: `Flow.size` numbers."""
-        pooled = [each for each in self.exclusions if each.people < LEAST and each.reason != HELD_OUT]
+        pooled = [each for each in self.exclusions if each.people < LEAST and each.reason not in _PLANNED]
         small = sum(each.people for each in pooled)
         counts = [
             0 if each in pooled else _rounded(each.people, f"{each.reason} {each.column}", chance)
@@ -278,11 +296,12 @@ class OwnFlow:
 
 def _lost(exclusions: Sequence[Exclusion]) -> int:
     """Return how many people were excluded for reasons that can bias a result."""
-    return sum(each.people for each in exclusions if each.reason != HELD_OUT)
+    return sum(each.people for each in exclusions if each.reason not in _PLANNED)
 
 
-def _reasons(columns: Sequence[str]) -> tuple[tuple[str, str], ...]:
-    return ((TOO_SMALL, ""), *((MISSING, column) for column in columns), (HELD_OUT, ""), (PROTECTED, ""))
+def _reasons(columns: Iterable[str], impossible: Iterable[str]) -> tuple[tuple[str, str], ...]:
+    planned, missing = ((IMPOSSIBLE, name) for name in sorted(impossible)), ((MISSING, name) for name in columns)
+    return (*planned, (TOO_SMALL, ""), *missing, (HELD_OUT, ""), (PROTECTED, ""))
 
 
 def _rounded(count: int, label: str, chance: Chance) -> int:

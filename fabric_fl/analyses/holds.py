@@ -40,11 +40,20 @@ def between_p(fit: Fit, row: int) -> float | None:
     return None if able < 2 else chi_squared_p(float(fit.examined.apart[row]), able - 1)
 
 
-def link_p(fit: Fit) -> float | None:
-    """Return the p-value of the square of the prediction as one more column; None if that follows from the others."""
+def link_p(fit: Fit, dispersion: float = 1.0) -> float | None:
+    """Return the p-value of the square of the prediction as one more column; None if that follows from the others.
+
+    Args:
+        fit: The regression.
+        dispersion: How many times as much the outcomes vary as the model's weights say.
+    """
     cross, (square, slope) = fit.checks.link[:-2], fit.checks.link[-2:].tolist()
     variance = square - float(cross @ fit.inverse @ cross)
-    return chi_squared_p(slope**2 / variance, 1) if variance > 1e-8 * max(1.0, square) else None
+    return (
+        chi_squared_p(slope**2 / variance / dispersion, 1)
+        if dispersion and variance > 1e-8 * max(1.0, square)
+        else None
+    )
 
 
 def tested_columns(study: Agreed, fit: Fit) -> Iterator[tuple[str, list[int]]]:

@@ -55,7 +55,7 @@ def findings_of(study: Agreed, fit: Fit, facts: Mapping[str, float]) -> Findings
         columns=tuple(results.columns(inflations)),
         about="" if study.about is None else study.about.name,
         joint_p=facts.get("f_p", facts.get("likelihood_ratio_p", results.joint_p())),
-        link_p=link_p(fit),
+        link_p=link_p(fit, results.dispersion()),
         most_alike=most_alike,
         comparison=results.comparison(),
         subgroups=results.subgroups(),
@@ -102,6 +102,12 @@ class _Results:
         return (
             course.answers / (course.squares if study.kind == POISSON else course.records) * study.scale + study.center
         )
+
+    def dispersion(self) -> float:
+        """Return the residual variance of a scaled number, or the dispersion of counts with robust errors; else 1."""
+        study, course = self._study, self._course
+        is_estimated = study.kind == LINEAR or (study.kind == POISSON and study.is_robust(course))
+        return self._fit.checks.pearson / study.freedom(course, self._fit.rank) if is_estimated else 1.0
 
     def joint_p(self) -> float | None:
         """Return the Wald test of all columns."""

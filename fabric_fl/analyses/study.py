@@ -17,6 +17,7 @@ from fabric_fl.analyses.flow import Flow, OwnFlow
 from fabric_fl.analyses.options import Options
 from fabric_fl.analyses.report import Report
 from fabric_fl.data.block import Mask
+from fabric_fl.data.plan import Plan
 from fabric_fl.data.schema import YesNo, canonical
 from fabric_fl.data.table import Table
 from fabric_fl.data.terms import Terms
@@ -48,6 +49,7 @@ class Study(ABC):
         rounds: How many it takes at most.
         can_count_flow: Whether the class has room for the counts of `flow.py`, which new analyses then add.
         has_flow: Whether each model ends with the counts of `flow.py`. The option `flow` says so.
+        impossible: By column, the codes of the levels in which the plan calls the outcome impossible.
 
     Raises:
         StudyError: The options do not fit the schema.
@@ -70,6 +72,7 @@ class Study(ABC):
         self.fields: dict[str, Any] = {"organisations": self.organisations}
         self.has_flow = options.flag(FLOW) and self.can_count_flow
         self.fields |= {FLOW: True} if self.has_flow else {}
+        self.impossible = impossible_levels(terms)
         self._read(options)
         options.end()
         self._prepare()
@@ -129,6 +132,13 @@ class Study(ABC):
         """Return for each of `required` which records have no usable value."""
         return {name: ~table.given(name) for name in self.required}
 
+    def _ineligible(self, table: Table) -> dict[str, Mask]:
+        return {name: np.isin(table.values[name], codes) for name, codes in self.impossible.items()}
+
+    def eligible(self, table: Table) -> Table:
+        """Return a table without the records in which the plan calls the outcome impossible."""
+        return table.take(~np.any([*self._ineligible(table).values()], axis=0)) if self.impossible else table
+
     def own_flow(self, table: Table, records: Table, held_out: Table | None = None) -> OwnFlow:
         """Count an organisation's people exactly.
 
@@ -139,7 +149,7 @@ class Study(ABC):
         """
         analysed = np.isin(table.rows, records.rows) & (len(records) >= self.terms.schema.least)
         tested = 0 if held_out is None else len(np.unique(held_out.by_group()))
-        return OwnFlow.of(table, analysed, self.missing(table), tested)
+        return OwnFlow.of(table, analysed, self.missing(table), tested, self._ineligible(table))
 
     def with_flow(self, flow: OwnFlow) -> Study:
         """Return the analysis with the organisation's flow, if the table of `at_home` is not all that it has."""
@@ -150,7 +160,7 @@ class Study(ABC):
     @property
     def flow_count(self) -> int:
         """Return how many of the totals, at their end, are those of the flow."""
-        return Flow.size(self.required) if self.has_flow else 0
+        return Flow.size(self.required, self.impossible) if self.has_flow else 0
 
     def flow_totals(self) -> list[int]:
         """Return an organisation's part of them. It is the same in each round, so that the newest model has it."""
@@ -172,7 +182,8 @@ class Study(ABC):
         if not self.has_flow:
             return Flow.not_recorded(records, self.organisations)
         totals = sums.totals(model[-self.width * self.flow_count :], self.organisations, self.width).tolist()
-        return Flow.from_totals(totals, self.required, self.organisations, yes_no=isinstance(self.target, YesNo))
+        yes_no = isinstance(self.target, YesNo)
+        return Flow.from_totals(totals, self.required, self.organisations, yes_no=yes_no, impossible=self.impossible)
 
     @property
     def columns_read(self) -> tuple[str, ...]:
@@ -253,6 +264,24 @@ class Study(ABC):
         Raises:
             StudyError: It holds no records.
         """
+
+
+def impossible_levels(terms: Terms) -> dict[str, list[int]]:
+    """Return by column the codes of the levels in which the plan calls the outcome impossible.
+
+    Raises:
+        StudyError: The schema lacks such a column or level, or nobody would be left to compare.
+    """
+    plan, known, codes = terms.plan or Plan(""), {each.name: each.answers for each in terms.schema.features}, {}
+    for name, levels in plan.impossible.items():
+        answers = known.get(name, ())
+        if name == plan.about or not set(levels) < set(answers):
+            raise StudyError(
+                f"`impossible` in the plan names {', '.join(levels)} of {name}; expected some, but not all, levels of "
+                "a category or yes-no column other than the outcome and `about`"
+            )
+        codes[name] = [answers.index(level) for level in levels]
+    return codes
 
 
 def require_records(terms: Terms, columns: Iterable[Term], smallest: int) -> None:

@@ -14,6 +14,7 @@ from hlf.machine.strictyaml import Field
 _LINE, _TEXT = r"[^\x00-\x1f\x7f]{1,300}", r"[^\x00-\x09\x0b-\x1f\x7f]{1,2000}"
 _ID = r"[a-z0-9][a-z0-9-]{0,62}"
 _MOST_LOOKS = 100
+_EARLIER_FIELDS = ("question", "model", "about", "trial", "until", "message", "curves")
 
 FIRST_DAY, BEFORE_RANDOMISATION = "first-day", "before-randomisation"
 COMPETING_EVENTS, SAME_LENGTH = "competing-events", "same-length"
@@ -39,6 +40,7 @@ class Plan:
         design: The analyst's answers to the questions in `DESIGN`.
         looks: How often the analysis will be run at most, as more patients arrive; 0 if that is not planned.
         at: The time up to which risks are compared, in the unit of the time column; None to let the follow-up decide.
+        impossible: By column, the levels in which the outcome cannot occur. All organisations exclude these people.
     """
 
     question: str
@@ -54,6 +56,12 @@ class Plan:
     design: Mapping[str, bool] = field(default_factory=dict)
     looks: int = 0
     at: float | None = None
+    impossible: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+
+    @property
+    def requires_answers(self) -> bool:
+        """Return whether open questions about a table stop an organisation. Under earlier plans, they only warn."""
+        return bool(self.to_json().keys() - _EARLIER_FIELDS)
 
     @property
     def has_lapsed(self) -> bool:
@@ -67,6 +75,7 @@ class Plan:
         said |= {"until": self.until, "message": self.message, "curves": dict(self.curves)}
         said |= {"replaces": self.replaces, "population": self.population and self.population.to_json()}
         said |= {"predicts": self.predicts, "design": dict(self.design), "looks": self.looks, "at": self.at}
+        said |= {"impossible": {name: list(levels) for name, levels in self.impossible.items()}}
         return {name: value for name, value in said.items() if value}
 
 
@@ -76,8 +85,8 @@ def plan_of(place: Field) -> Plan:
     Raises:
         Exception: As reading a field raises it; it names the field.
     """
-    optional = ("model", "about", "trial", "until", "message", "curves", "replaces", "population")
-    fields = place.mapping(("question",), (*optional, "predicts", "design", "looks", "at"))
+    later = ("replaces", "population", "predicts", "design", "looks", "at", "impossible")
+    fields = place.mapping(_EARLIER_FIELDS[:1], (*_EARLIER_FIELDS[1:], *later))
     trial = "trial" in fields and fields["trial"].boolean()
     if trial and "about" not in fields:
         raise fields["trial"].error("say with `about` which column was randomised")
@@ -96,6 +105,7 @@ def plan_of(place: Field) -> Plan:
         design=_design(fields["design"]) if "design" in fields else {},
         looks=fields["looks"].integer(1, _MOST_LOOKS) if "looks" in fields else 0,
         at=_horizon(fields["at"]) if "at" in fields else None,
+        impossible=_impossible(fields["impossible"]) if "impossible" in fields else {},
         replaces=fields["replaces"].string(_ID, "the ID of an earlier question") if "replaces" in fields else "",
         population=population_of(fields["population"]) if "population" in fields else None,
     )
@@ -103,6 +113,14 @@ def plan_of(place: Field) -> Plan:
 
 def _design(place: Field) -> dict[str, bool]:
     return {key: answer.boolean() for key, answer in place.mapping((), DESIGN).items()}
+
+
+def _impossible(place: Field) -> dict[str, tuple[str, ...]]:
+    def level(given: Field) -> str:
+        return next(filter(given.is_text, ("yes", "no")), "") or given.word(_LINE, "the name of a level")
+
+    columns = place.named(_LINE, "the name of a column")
+    return {name: tuple(map(level, levels.sequence() if levels.is_list else [levels])) for name, levels in columns}
 
 
 def _horizon(place: Field) -> float:

@@ -53,7 +53,7 @@ _OF_COLUMN = {
     RECORDED: {"yes": "{name} counts as recorded", "no": "{name} was not recorded, so you do not take part"},
     POSSIBLE: {
         "yes": "the outcome counts as possible in each category of {name}",
-        "no": "the outcome is impossible in a category of {name}, so its people must be removed",
+        "no": "the outcome is impossible in a category of {name}, so the plan must exclude its people",
     },
     FLAGS: {"ignore": "H and L after a number in {name} are ignored"},
     ORDER: {

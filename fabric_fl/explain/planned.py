@@ -32,6 +32,8 @@ def _sentences(task: Task, terms: Terms, plan: Plan) -> Iterator[str]:
     yield f"Each prepares a table with one row per record: {listed([_told(column) for column in schema.columns])}"
     analysis, kind = analysis_in(task), plan.model.get("kind", task.model.kind)
     yield f"a model of the kind {kind} learns from these columns" if analysis is None else analysis.planned()
+    if analysis is not None and analysis.ineligible:
+        yield analysis.ineligible
     if plan.looks > 1:
         limit = Look(planned=plan.looks).limit
         yield f"the analysis runs up to {plan.looks} times, so a difference counts only if p is below {limit:.2g}"

@@ -88,7 +88,7 @@ def own_part(task: TrainingTask, table: OwnTable, private: Path, studies: Studie
         whole, kept = table.records(schema, held_out=isinstance(study, Trees))
     except TableError as error:
         raise DataError(error.message, code=error.code, remedy=error.remedy) from error
-    available, told = whole, list[str]()
+    available, whole, told = whole, study.eligible(whole), list[str]()
     begun, has_begun = studies.begun(name_of(task)), _has_begun(task, private)
     patients = patients_of(study.terms, table, studies)
     if begun is None:
@@ -103,11 +103,11 @@ def own_part(task: TrainingTask, table: OwnTable, private: Path, studies: Studie
             raise changed_since()
     else:
         if table.reading is not None and table.reading.corrections == WAIT:
-            whole, waits = _as_before(whole, studies)
-            available = whole
+            available, waits = _as_before(available, studies)
+            whole = study.eligible(available)
             told += [waits] if waits else []
         if analysis := analysis_of(task.kind, task.architecture, study.terms):
-            told += analysis.check_table(whole, {} if table.reading is None else table.reading.answers)
+            told += analysis.check_table(available, {} if table.reading is None else table.reading.answers)
         whole, choice = _chosen(task, whole, study, columns, studies)
     study = study.at_home(whole, chance_of(own_key(private)))
     records = study.usable(whole)
@@ -131,7 +131,7 @@ def own_part(task: TrainingTask, table: OwnTable, private: Path, studies: Studie
         )
     if begun is None:
         told += _newcomers(task, records, read, marks, studies)
-    kept = None if kept is None else study.usable(kept)
+    kept = None if kept is None else study.usable(study.eligible(kept))
     corrected = 0 if choice is None else choice.corrected
     return OwnPart(
         study, whole, records, kept, read, alone, corrected, tuple(told), has_begun is not None, patients, flow

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.kinds.implausible import levels_without_outcome
 from fabric_fl.analyses.kinds.regressions import SAME_LENGTH_QUESTION
 from fabric_fl.analyses.studies import analysis_of, new_study
 from fabric_fl.data import ReadingOptions, Table, Terms
@@ -21,6 +22,7 @@ from fabric_fl.data.look import Line, Look, Need, Option
 from fabric_fl.data.looking import look_and_read
 from fabric_fl.data.plan import Plan
 from fabric_fl.data.population import Population
+from fabric_fl.data.question import POSSIBLE
 from fabric_fl.data.schema import SPANS, Number, Schema
 from fabric_fl.data.schemafile import UNANSWERED
 from fabric_fl.data.spoken import spoken
@@ -310,8 +312,11 @@ def _designed(model: Mapping[str, Any], table: Table, plan: Plan, said: Said) ->
         replies = [Option(answer, answer.title(), meaning) for answer, meaning in question.choices.items()]
         needs.append(Need(f"design.{question.text}", question.text, options=replies, chosen=chosen, stays=True))
         design |= {question.key: chosen == "yes"} if chosen else {}
-    needs += (Need.of(each) for each in analysis.table_questions(table) if each.key not in said.reading.answers)
-    plan = replace(plan, design=design)
+    asked, answers = [*analysis.table_questions(table)], said.reading.answers
+    needs += (Need.of(each) for each in asked if each.key not in answers)
+    denied = (each.key.rpartition(":") for each in asked if answers.get(each.key) == "no")
+    impossible = {name: tuple(levels_without_outcome(table, name)) for name, _, kind in denied if kind == POSSIBLE}
+    plan = replace(plan, design=design, impossible=impossible)
     try:
         (analysis_of(model["kind"], options, Terms(table.schema, plan=plan)) or analysis).check_design()
     except StudyError as error:

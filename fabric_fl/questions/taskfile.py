@@ -13,7 +13,7 @@ from typing import Any
 from fabric_fl.aggregation import BlobError, decode_model, digest
 from fabric_fl.analyses.analysis import Analysis
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.studies import analysis_of, new_study
+from fabric_fl.analyses.studies import STUDIES, analysis_of, new_study
 from fabric_fl.data import Terms
 from fabric_fl.data.crossing import TRUSTED, read_parts
 from fabric_fl.data.plan import plan_of
@@ -202,6 +202,8 @@ def read_task(
         (model, initial), request, follows = described.encoded(), None, described.task
     if terms is not None and (analysis := analysis_of(model["kind"], model["architecture"], terms)):
         notes = (*notes, *_open_questions(analysis, fields.get("plan", asked)))
+    if terms is not None and terms.plan is not None and terms.plan.impossible and model["kind"] not in STUDIES:
+        raise fields["plan"].error(f"a task of the kind {model['kind']} cannot exclude people: leave out `impossible`")
     if terms is not None and terms.policy is not None:
         _require_rule(fields.get("model") or fields["policy"], model, terms.policy)
     fixed = {**kind_of(model["kind"]).fixed(trainers), **follows}

@@ -138,6 +138,7 @@ class Comparing(Analysis):
             yield f"There are few people for {columns}, so any difference may be exaggerated."
         if isinstance(report.flow, Flow):
             yield report.flow.limitation(self.outcome)
+        yield self.ineligible and f"{capitalised(self.ineligible)}."
         yield self._whose_groups(findings)
         if self.is_timed:
             yield from self._of_time()
@@ -253,9 +254,10 @@ class Comparing(Analysis):
 
     def table_questions(self, table: Table) -> Iterator[Question]:
         if self.is_timed and self.terms.schema.start is None:
-            yield from several_rows(table, must_answer=table.has_periods and bool(self.plan.design))
+            yield from several_rows(table)
         if self.is_risk:
-            yield from no_outcome(table, self.terms, self._not_randomised)
+            settled = (self.plan.about, *self.plan.impossible)
+            yield from no_outcome(table, self.terms, [name for name in self.columns if name not in settled])
 
     def check_design(self) -> None:
         if self._first_day and self.plan.design.get(FIRST_DAY) is False:

@@ -1,16 +1,17 @@
 """What analysts and data managers are asked before anything is sent, and what their answers rule out."""
 
-from dataclasses import replace
-
 import numpy as np
 import pandas as pd
 import pytest
 from studies import schema, tables_of
+from studytask import Study
 
 from fabric_fl.analyses.studies import analysis_of, new_study
 from fabric_fl.data import TableError, Terms
 from fabric_fl.data.errors import OpenQuestionError
 from fabric_fl.data.plan import Plan
+from fabric_fl.explain.headline import headline
+from fabric_fl.explain.planned import planned
 from fabric_fl.questions.taskfile import TaskFileError, read_task_file
 
 SCHEMA = """columns:
@@ -52,6 +53,7 @@ def test_a_task_file_without_answers_runs_with_a_warning_for_each_question(tmp_p
         ("{kind: logistic}", "design: {same-length: false}", "Ask how soon it occurs"),
         ("{kind: logistic, columns: [days]}", "design: {same-length: true}", "“days” is the time of observation"),
         (COX, "design: {firstday: true}", "firstday"),
+        ("{kind: numpy-mlp}", "impossible: {sex: male}", "cannot exclude people"),
     ],
 )
 def test_an_answer_that_rules_the_analysis_out_rejects_the_task_file_at_its_line(tmp_path, model, plan, reason):
@@ -103,25 +105,55 @@ def cox(table, *, design, counts=None):
         ),
     ],
 )
-def test_a_data_manager_is_warned_until_an_answer_accepts_or_rejects_the_table(table, key, text, accepted, rejected):
+def test_a_data_manager_has_to_answer_unless_the_plan_is_of_an_earlier_version(table, key, text, accepted, rejected):
     table = table()
     analysis = cox(table, design=True)
 
-    (warning,) = analysis.check_table(table, {})
+    (warning,) = cox(table, design=False).check_table(table, {})
+    with pytest.raises(OpenQuestionError) as asked:
+        analysis.check_table(table, {})
     with pytest.raises(TableError) as refused:
         analysis.check_table(table, {key: rejected})
 
     assert warning.startswith(f"{text} Answer with --answer {key}=")
+    assert (asked.value.message, asked.value.question.key) == (text, key)
     assert refused.value.code == "FL-DATA-DESIGN"
     assert analysis.check_table(table, {key: accepted}) == []
 
 
-def test_rows_that_look_like_periods_need_an_answer_unless_the_task_is_of_an_earlier_version():
-    table = replace(patients(lambda frame: frame.days % 3 == 0, "group: {name: patient}\n"), has_periods=True)
+def test_people_in_whom_the_plan_calls_the_outcome_impossible_are_excluded_and_counted(tmp_path, worker):
+    numbers = np.arange(720)
+    people = pd.DataFrame({"transplant": numbers // 3 % 2, "sex": np.where(numbers < 360, "female", "male"), "days": 1})
+    people["relapse"] = ((numbers < 360) & (numbers % 5 == 0)) * 1
+    plan = "plan: {question: Why, about: transplant, impossible: {sex: male}}"
+    study = Study(tmp_path, worker, f"{{kind: logistic, columns: [transplant, sex]}}\n{plan}", SCHEMA, people)
+    task = study.create()
+    study.run()
+    report = study.report()
+    answer = headline(task, report)
 
-    with pytest.raises(OpenQuestionError, match="Are these successive periods"):
-        cox(table, design=True).check_table(table, {})
-    assert len(cox(table, design=False).check_table(table, {})) == 1
+    assert report.flow.lines[1:] == (
+        ("excluded because the outcome is impossible in their category of sex", "about 360"),
+        ("analysed", "360"),
+    )
+    assert "20 in 100 with transplant, 20 in 100 without transplant" in answer.sentence
+    assert answer.cautions[1:] == ("People with sex male are excluded, because relapse is impossible in them.",)
+    assert "people with sex male are excluded, because relapse is impossible in them" in planned(task)
+
+
+def test_an_organisation_is_warned_if_the_outcome_occurred_where_the_plan_calls_it_impossible():
+    table = patients(lambda frame: frame.days < 4)
+    analysis = analysis_of("cox", {"time": "days"}, Terms(table.schema, plan=Plan("?", impossible={"sex": ("male",)})))
+
+    (warning,) = analysis.check_table(table, {})
+
+    assert "impossible in people with sex male, but your table has it in 2 such records" in warning
+
+
+@pytest.mark.parametrize("levels", ["sex: [female, male]", "sex: man", "days: 3", "relapse: yes", "transplant: yes"])
+def test_a_plan_that_calls_the_outcome_impossible_in_no_usable_level_is_rejected(tmp_path, levels):
+    with pytest.raises(TaskFileError, match="expected some, but not all, levels"):
+        notes(tmp_path, COX, f"about: transplant, impossible: {{{levels}}}")
 
 
 def test_no_outcome_is_asked_about_only_if_chance_does_not_explain_it():

@@ -37,9 +37,9 @@ def people(arms=("a", "b")):
     return frames
 
 
-def described(frames, plan=None, by="arm"):
+def described(frames, plan=None, by="arm", **options):
     tables = tables_of(frames, schema(SCHEMA))
-    study = new_study("summary", {"organisations": 3, "by": by}, replace(told_in_threes(tables), plan=plan))
+    study = new_study("summary", {"organisations": 3, "by": by, **options}, replace(told_in_threes(tables), plan=plan))
     model, rounds = run(study, tables)
     assert rounds == 3
     return study.report(model), pd.concat(frames)
@@ -71,6 +71,17 @@ def test_means_shares_and_tests_are_those_of_the_pooled_records(arms):
     assert cells(report, "smoker: yes", "p")["a"] == pytest.approx(shares, rel=1e-6)
     stages = stats.chi2_contingency(pd.crosstab(pooled.arm, pooled.stage), correction=False)[1]
     assert cells(report, "stage: one", "p")["a"] == pytest.approx(stages, rel=1e-6)
+
+
+def test_a_note_counts_the_people_who_lack_each_value():
+    frames = people(("a", "b", "c"))
+    assert "No value in this table is missing." in described(frames, columns=["age", "smoker"])[0].notes
+    frames[0].loc[:6, "age"], frames[1].loc[:1, "stage"] = np.nan, None
+
+    notes = described(frames)[0].notes
+
+    assert "People with a missing value: age 7, stage 2." in notes
+    assert "Missing values of rare are not counted, because a cell has too few people." in notes
 
 
 def test_nothing_follows_of_fewer_than_twenty_people():

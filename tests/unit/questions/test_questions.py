@@ -122,6 +122,16 @@ def test_a_trial_with_a_yes_or_no_outcome_is_asked_as_a_trial(table):
     assert seen.detectable.endswith("14 in 100 or more by therapy. With yours only: 24 in 100.")
 
 
+def test_people_in_whom_the_analyst_calls_the_outcome_impossible_are_excluded_by_the_plan(table):
+    path = table(without_dates(records(Sex=lambda number: "male" if number % 3 == 1 else "female")))
+    asked = answered(path, Said(trial="no"))
+    (need,) = asked.open
+
+    assert need.text == "Relapse occurred in none of your 40 people with sex male. Is it possible in them?"
+    assert answered(path, Said(trial="no"), **{need.field: "no"}).plan.impossible == {"Sex": ("male",)}
+    assert answered(path, Said(trial="no"), **{need.field: "yes"}).plan.impossible == {}
+
+
 def test_an_answer_about_randomisation_does_not_count_for_another_column(table):
     said = Said(trial="yes")
     shown = understand(table(records()), said).said

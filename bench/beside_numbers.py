@@ -1,0 +1,122 @@
+"""The numbers of our results and papers, under the names that `beside_r.R` gives them."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from fabric_fl.analyses.findings import Comparison, Findings
+from fabric_fl.analyses.report import Report
+from fabric_fl.pages.paper import Paper
+
+Numbers = Iterator[tuple[str, Any]]
+"""Each name with a number or a list of them. None stands for a number that is not shown."""
+
+_COMPARED_ELSEWHERE = ("time_p", "auc", "standardised", "difference", "link_p")
+_NO_RESULTS = ("step", "horizon")
+
+
+def of_regression(paper: Paper, report: Report) -> Numbers:
+    """Yield the numbers of a regression's paper, and of the findings from which its sentences are made."""
+    findings, tables = _findings(report), {table.name: table for table in paper.tables}
+    rows = [row for row in tables["ratios"].records if row["term"] != "intercept"]
+    yield "ratios", [_per_unit(row, _estimate(row), "low", "high") for row in rows]
+    yield "unadjusted", [_per_unit(row, "crude", "crude_low", "crude_high") for row in rows]
+    yield "errors", [row["standard_error"] / row["per"] for row in rows]
+    for name, column in (("p", "p"), ("unadjusted_p", "crude_p"), ("organisations_p", "organisations_p")):
+        yield name, [row[column] for row in rows]
+    yield "intercept", next((row["coefficient"] for row in report.records if row["term"] == "intercept"), None)
+    per = [row["per"] for row in rows]
+    yield (
+        "covariance",
+        [[value / per[i] / per[j] for j, value in enumerate(row)] for i, row in enumerate(paper.covariance)],
+    )
+    yield (
+        "flow",
+        [findings.people and report.flow and report.flow.excluded, int(tables["flow"].rows[-1][1].replace(",", ""))],
+    )
+    yield (
+        "people",
+        [number.replace(",", "") for row in tables["people"].rows for number in re.findall(r"-?\d[\d,.]*", row[1])],
+    )
+    yield from (fact for fact in report.facts.items() if not fact[0].startswith((*_COMPARED_ELSEWHERE, *_NO_RESULTS)))
+    yield "time_p", [p for name, p in report.facts.items() if name.startswith("time_p")]
+    yield from ((name, [getattr(each, name) for each in findings.columns]) for name in ("holm_p", "vif", "changes_p"))
+    yield "link_p", findings.link_p
+    yield "robust_joint_p", findings.joint_p if findings.is_robust else None
+    yield from _compared("", findings.comparison)
+    yield "curves", findings.curves and [curve.survival[1:] for curve in findings.curves.curves]
+    if prediction := findings.prediction:
+        yield "auc", prediction.auc and [prediction.auc.value, prediction.auc.low, prediction.auc.high]
+        yield "predictions", [prediction.low, prediction.high]
+        yield "calibration", [[each.expected, each.observed] for each in prediction.calibration]
+
+
+def of_subgroups(report: Report) -> Numbers:
+    """Yield the numbers of a regression with `within`."""
+    subgroups, rows = _findings(report).subgroups, (row for row in report.records if " where " in row["term"])
+    assert subgroups is not None
+    yield "interaction_p", subgroups.interaction_p
+    for level, (row, (_, comparison)) in enumerate(zip(rows, subgroups.comparisons, strict=True)):
+        yield f"subgroup_{level}_ratios", _per_unit(row, _estimate(row), "low", "high")
+        yield from _compared(f"subgroup_{level}_", comparison)
+
+
+def of_curves(report: Report) -> Numbers:
+    """Yield the numbers of a survival analysis."""
+    findings = _findings(report)
+    yield "log_rank", [report.facts[name] for name in ("log_rank", "log_rank_p", "records", "events")]
+    yield from _compared("survival_", findings.comparison)
+    yield from _compared("mean_time_", findings.curves and findings.curves.mean_time)
+    for name, column in (("curves", "survival"), ("at_risk", "watched"), ("events", "events")):
+        yield f"survival_{name}", [row[column] for row in report.records]
+    yield "survival_medians", [None if line[-1] == "not reached" else float(line[-1]) for line in report.lines]
+
+
+def of_table_1(paper: Paper, columns: Sequence[str]) -> Numbers:
+    """Yield the numbers of a paper's Table 1."""
+    (table,) = (table for table in paper.tables if table.name.startswith("summary-"))
+    sizes = re.findall(r"about ([\d,]+)", " ".join(table.header))
+    yield "group_sizes", [int(size.replace(",", "")) for size in sizes]
+    note = next((note for note in table.notes if "missing" in note), "")
+    for name in columns:
+        rows = [row for row in table.records if row["term"].partition(":")[0] == name]
+        lacking = re.search(rf"{name} ([\d,]*\d)", note)
+        yield f"table_{name}_missing", int(lacking[1].replace(",", "")) if lacking else 0 if note else None
+        parts = ("people", "share", "p") if name == "y" else ("people", "mean", "deviation", "p")
+        yield f"table_{name}", [[row[part] for part in parts] for row in rows]
+        yield f"table_{name}_quartiles", [[row["lower_quartile"], row["median"], row["upper_quartile"]] for row in rows]
+        yield f"table_{name}_rank_p", rows[0]["rank_p"]
+
+
+def times_of(report: Report) -> dict[str, Any] | None:
+    """Return what R has to know of a result's curves: their times, and of how many people they are."""
+    findings = _findings(report)
+    if findings.curves is None or findings.comparison is None or findings.horizon is None:
+        return None
+    times = [time.value for time in findings.curves.times[1:]]
+    return {"times": times, "horizon": findings.horizon.value, "people": findings.comparison.people}
+
+
+def _findings(report: Report) -> Findings:
+    assert report.findings is not None, report.title
+    return report.findings
+
+
+def _estimate(row: Any) -> str:
+    return "coefficient" if row["ratio"] is None else "ratio"
+
+
+def _per_unit(row: Any, *names: str) -> list[float]:
+    return [row[name] / row["per"] if row["ratio"] is None else row[name] ** (1 / row["per"]) for name in names]
+
+
+def _compared(prefix: str, comparison: Comparison | None) -> Numbers:
+    if comparison is None or comparison.difference is None:
+        return
+    estimates, ratio = [*(group.estimate for group in comparison.groups), comparison.difference], comparison.ratio
+    yield f"{prefix}risks", [each.value for each in estimates]
+    yield f"{prefix}risk_errors", [each.error for each in estimates]
+    yield f"{prefix}risk_ratio", ratio and [end and math.log(end) for end in (ratio.value, ratio.low, ratio.high)]

@@ -151,7 +151,7 @@ if (kind == "cox") {
     say("survival_at_risk", counted(\(time) pooled$time - pooled$y >= time))
     say("survival_events", diff(rbind(0, counted(\(time) pooled$y == 1 & pooled$time <= time))))
     area <- function(rows, own) {
-      curve <- survfit(Surv(time, y) ~ 1, rows, model = TRUE)
+      curve <- do.call(survfit, list(Surv(time, y) ~ 1, data = rows))
       variance <- sum(by_patient(resid(curve, times = horizon, type = "rmst"), rows)^2)
       c(summary(curve, rmean = horizon)$table[["rmean"]], variance)
     }

@@ -271,10 +271,10 @@ class Groups(Repeating):
         alike, opened = self.parts_of(model)
         if alike[0] != RANKING:
             return Report("The groups are counted, and not described yet.", (), (), ())
-        found = self._found(alike, opened)
-        if not sum(found.sizes):
+        described = self._found(alike, opened)
+        if not sum(described.sizes):
             raise too_few("no records are left")
-        return table1(found, self.flow(model, sum(found.sizes)))
+        return table1(described, self.flow(model, sum(described.sizes)))
 
     def _found(self, alike: Float64, opened: sums.Integers) -> Found:
         """Return what the rounds have opened, after the last one."""

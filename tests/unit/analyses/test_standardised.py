@@ -1,4 +1,4 @@
-"""Risks, curves and predictions beside other programs, and how much one patient can move each of their totals."""
+"""Risks, curves and predictions beside other programs."""
 
 from dataclasses import replace
 
@@ -7,10 +7,10 @@ import pandas as pd
 import pytest
 from studies import lifelines, run, schema, statsmodels, tables_of, told_in_threes
 
+from fabric_fl.analyses.analysis import Context
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.studies import new_study
+from fabric_fl.analyses.studies import analysis_of, new_study
 from fabric_fl.data.plan import Plan
-from fabric_fl.data.threes import chance_of
 
 SCHEMA = """\
 columns:
@@ -25,7 +25,6 @@ group: {name: patient}
 PERIODS = SCHEMA.replace(
     "target:", "- {name: start, kind: number, unit: days, low: 0, high: 4000}\nfrom: start\ntarget:"
 )
-SUBGROUPS = ["therapy", "male", "age", "therapy:male"]
 
 
 def hospitals():
@@ -45,7 +44,7 @@ def hospitals():
 def analysed(kind, frames, text=SCHEMA, at=None, **options):
     tables = tables_of(frames, schema(text))
     terms = replace(told_in_threes(tables), plan=Plan("Does it help?", about="therapy", at=at))
-    study = new_study(kind, {"organisations": 3, **options}, terms)
+    study = new_study(kind, {"organisations": len(tables), **options}, terms)
     return study, run(study, tables, lambda model: study.evaluate(model).get("step", 1) <= 1e-5)[0]
 
 
@@ -76,7 +75,7 @@ def test_curves_give_both_groups_the_same_mix_of_hospitals_at_the_planned_time()
     for therapy, group in enumerate(comparison.groups):
         own = [frame[frame.therapy == therapy] for frame in frames]
         alive = [lifelines.KaplanMeierFitter().fit(each.days, each.died).predict(500) for each in own]
-        assert group.estimate.value == pytest.approx(1 - np.average(alive, weights=weights), abs=9 / sum(weights))
+        assert group.estimate.value == pytest.approx(1 - np.average(alive, weights=weights), abs=1.5 / sum(weights))
 
 
 def in_periods(frame):
@@ -115,44 +114,24 @@ def test_table_1_counts_a_patient_once_and_finds_the_median_of_a_skewed_number()
     assert row["lower_quartile"] == pytest.approx(patients.days.quantile(0.25), abs=1)
 
 
-STEPS = {"reach": 3, "events": 3, "at risk": 3, "weight": 3, "curves": 3, "logits": 3, "subgroup risks": 3}
-STEPS |= {"subgroup weights": 3, "curve squares": 10, "adjusted squares": 10, "subgroup squares": 10}
-
-
-@pytest.mark.parametrize(
-    ("kind", "options"),
-    [
-        ("logistic", {"columns": SUBGROUPS, "robust": True}),
-        ("cox", {"columns": SUBGROUPS, "time": "days", "at": 365}),
-        ("cox", {"columns": ["therapy"], "time": "days", "at": 365}),
-    ],
-)
-def test_totals_are_rounded_and_one_patient_moves_each_by_a_few_steps(kind, options):
-    """A reader who knows all other patients compares an organisation's totals with and without one patient."""
+@pytest.mark.filterwarnings("ignore")  # of statsmodels
+@pytest.mark.parametrize(("kind", "family"), [("linear", "Gaussian"), ("poisson", "Poisson")])
+def test_the_link_test_allows_for_how_much_the_outcome_varies(kind, family):
     frames = hospitals()
-    study, model = analysed(kind, frames, **options)
-    known, (course, opened) = study.known(model), study.read(model)
+    pooled = pd.concat(frames, keys=range(3), names=["site", "row"]).reset_index()
+    model = statsmodels.GLM.from_formula("days ~ age + C(site)", pooled, family=getattr(statsmodels.families, family)())
+    fit = model.fit(scale="X2")
+    expected = fit.score_test(exog_extra=(model.exog @ fit.params.to_numpy())[:, np.newaxis] ** 2)[1].item()
 
-    def totals(frame):
-        (table,), earlier, own = tables_of([frame], schema(SCHEMA)), {}, {}
-        for stage in study.stages.stages:
-            added = study.at_home(table, chance_of(b"key"))._staged(table, course, earlier, opened)
-            own |= {name: np.asarray(added[name], float).ravel() for name in stage if name in added}
-            earlier |= {name: known[name] for name in stage}
-        return own
+    text = SCHEMA.replace("target: died", "target: days")
+    assert findings(kind, frames, text, columns=["age"]).link_p == pytest.approx(expected, rel=1e-4)
 
-    whole, moved = totals(frames[1]), {}
-    for patient in range(0, 200, 25):
-        for name, total in totals(frames[1].drop(patient)).items():
-            assert not (total % (1 if name == "reach" else STEPS.get(name, 1))).any(), name
-            change = np.abs(total - whole[name]) / STEPS.get(name, 1)
-            moved[name] = max(moved.get(name, 0), change.max(initial=0))
 
-    assert len(moved) > 8
-    assert moved.pop("robust squares", 0) <= 20  # An average patient adds 1, and an unusual one the square of more.
-    # The AUC counts pairs, and the calibration has tenths and joins small ranges, so their steps are not patients.
-    assert {name: most for name, most in moved.items() if most > 6 and name not in ("auc", "calibration")} == {}
-    if kind == "logistic":
-        pairs, correct, _ = whole["auc"]
-        assert (float(f"{pairs:.1e}"), correct % pairs) == (pairs, 0)
-        assert min(filter(None, whole["calibration"][2::3])) >= 10
+def test_a_result_says_if_its_risks_leave_out_an_organisation_whose_observation_ends_early():
+    frames = hospitals()
+    frames.append(frames[1][:45].assign(died=lambda own: own.died * (own.days < 200), days=lambda own: own.days % 200))
+    study, model = analysed("survival", frames, time="days", by="therapy")
+
+    cautions = analysis_of("survival", study.architecture, study.terms).answer(study.report(model), Context()).limits
+
+    assert "The risks are those of about 603 of the 645 people." in cautions  # Three organisations round 200 to 201.

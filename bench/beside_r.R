@@ -194,7 +194,7 @@ if ("w" %in% names(d)) {
 
 # Table 1, in which a patient counts once in a group
 one <- of_large_sites(all)
-one$y <- ave(one$y, one$patient, one$t, FUN = max); one <- one[!duplicated(one[c("patient", "t")]), ]
+one$y <- ave(one$y, paste(one$patient, one$t), FUN = max); one <- one[!duplicated(one[c("patient", "t")]), ]
 say("group_sizes", table(one$t))
 for (name in asked$described) {
   values <- one[[name]]; groups <- lapply(split(values, one$t), na.omit); prefix <- paste0("table_", name)

@@ -34,6 +34,7 @@ SLOW = (
     "unit/aggregation/test_worker.py",
     "unit/analyses/test_kinds_of_analysis.py",
     "unit/analyses/test_lifetable.py",
+    "unit/analyses/test_one_patient.py",
     "unit/analyses/test_recomputing.py",
     "unit/analyses/test_regression.py",
     "unit/analyses/test_rounds.py",

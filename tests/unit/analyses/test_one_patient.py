@@ -160,8 +160,8 @@ def test_that_reader_does_not_find_the_day_of_the_event(name):
     assert all(fits(patient, -1) or fits(patient, 1) for patient in frame.query("died == 1").index[:8])
 
 
-@pytest.mark.parametrize("name", [*ANALYSES.keys() - {"table 1"}])
-def test_all_totals_together_do_not_show_which_of_two_similar_patients_had_the_outcome(name):
+@pytest.mark.parametrize("name", ["risks", "columns", "rates", "adjusted curves", "curves"])
+def test_all_totals_together_often_leave_open_which_of_two_similar_patients_had_the_outcome(name):
     frame, outcome = hospitals()[1], ["died", "days", "visits"]
     seen = rounded(name, frame)
     pairs = frame.reset_index().merge(frame.reset_index(), on=["therapy", "male"])
@@ -172,9 +172,7 @@ def test_all_totals_together_do_not_show_which_of_two_similar_patients_had_the_o
         exchanged.loc[list(pair), outcome] = frame.loc[list(pair[::-1]), outcome].to_numpy()
         return rounded(name, exchanged) == seen
 
-    fitting = [fits(pair) for pair in zip(pairs.index_x[:12], pairs.index_y[:12], strict=True)]
-    print(name, fitting)
-    assert any(fitting)
+    assert sum(fits(pair) for pair in zip(pairs.index_x[:9], pairs.index_y[:9], strict=True)) >= 3
 
 
 @pytest.mark.parametrize("name", ["adjusted curves", "curves"])

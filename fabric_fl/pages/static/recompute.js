@@ -336,7 +336,7 @@ const recompute = (() => {
   function atHorizon(facts, known, it) {
     const { names, ends, horizon, grid, squares } = it.compared, at = ends.indexOf(horizon);
     const sums = names.map((_, i) => known.curves[i * ends.length + at]);
-    fromTotals(facts, names, sums, known.weight[0], known[squares] && reader(known[squares]).triangle(names.length), 1.5 * it.organisations);
+    fromTotals(facts, names, sums, known.weight[0], known[squares] && reader(known[squares]).triangle(names.length), it.organisations / 12);
     facts.horizon = grid[horizon];
   }
 
@@ -539,8 +539,9 @@ const recompute = (() => {
     const known = staged(...parts(model, it), it.stages), { groups, grid, ends } = it, [weight] = known.weight;
     const squares = reader(known[it.squares]).triangle(groups);
     const rows = range(groups).flatMap((group) => ends.map((end, step) => {
-      const risk = known.curves[group * ends.length + step] / weight, observed = (at) => known["at risk"][group * grid.length + at];
-      const reach = (reachOf(null) * Math.sqrt(squares[group][group] + 1.5 * it.organisations)) / weight / risk / (1 - risk);
+      const own = known.curves.slice(group * ends.length), horizon = ends.indexOf(it.horizon); // no step crosses the time horizon's risk
+      const risk = (horizon < 0 ? own[step] : (step < horizon ? Math.min : Math.max)(own[step], own[horizon])) / weight, observed = (at) => known["at risk"][group * grid.length + at];
+      const reach = (reachOf(null) * Math.sqrt(squares[group][group] + it.organisations / 12)) / weight / risk / (1 - risk);
       const [low, high] = [reach, -reach].map((shift) => 1 - expit(logit(risk) + shift));
       const had = (at) => known.events[group * grid.length + at], events = had(end) - (step ? had(ends[step - 1]) : 0);
       const before = observed(ends[step - 1] ?? 0), left = Math.max(before - observed(end) - events, 0);

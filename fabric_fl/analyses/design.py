@@ -158,7 +158,7 @@ class Design:
             if (values == values[0]).all():
                 told += [0] * cells
             else:
-                told += [people.told(members, label) for label, members in _groups(term, table)]
+                told += [people.told(members, label) for label, members in _groups(term, table, values)]
         for first, second in self.pairs:
             differ = marks[first] != marks[second]
             label = "|".join(sorted(self.terms.terms[index].name for index in (first, second)))
@@ -268,7 +268,7 @@ def _most_common(numbers: npt.NDArray[np.float64], term: Term, table: Table) -> 
     return float(values[counts.argmax()])
 
 
-def _groups(term: Term, table: Table) -> Iterator[tuple[str, Mask]]:
+def _groups(term: Term, table: Table, values: npt.NDArray[np.float64]) -> Iterator[tuple[str, Mask]]:
     """Yield whom a column of numbers tells apart: the last group has what its name says."""
     marks = [factor for factor in term.factors if factor.kind != "number"]
     members = [factor.values(table, slice(None)) > 0 for factor in marks]
@@ -276,7 +276,7 @@ def _groups(term: Term, table: Table) -> Iterator[tuple[str, Mask]]:
     label = ""
     if len(marks) < len(term.factors):
         numbers = Predictors((Term(tuple(factor for factor in term.factors if factor.kind == "number")),))
-        known = numbers.matrix(table)[:, 0]
+        known = numbers.matrix(table)[:, 0] if marks else values
         differs = known != _most_common(known, numbers.terms[0], table)
         label = f"{numbers.terms[0].name} differs"
     for sides in product((False, True), repeat=len(marks)):

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import json
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
 from fabric_fl.cli.output import Output, with_output
-from fabric_fl.learning.kinds import KINDS, kind_of
-from fabric_fl.questions.taskfields import FIELDS, TaskField
+
+if TYPE_CHECKING:
+    from fabric_fl.questions.taskfields import TaskField
 
 
 @click.command()
@@ -17,13 +18,17 @@ from fabric_fl.questions.taskfields import FIELDS, TaskField
 @with_output
 def fields(kind: str | None, out: Output) -> None:
     """List the fields of a task file with their defaults, or those under `model` for a KIND such as logistic."""
+    from fabric_fl.learning.kinds import KINDS, kind_of
+    from fabric_fl.questions.taskfields import FIELDS
+
+    kinds = ", ".join(name for name, each in KINDS.items() if each.describe)
     if kind is None:
         texts = {name: f"{field.meaning}. {_default(field)}." for name, field in FIELDS.items()}
-        more = f"\n\n`fabric-fl task fields KIND` lists the fields under `model`. The kinds are {_kinds()}."
+        more = f"\n\n`fabric-fl task fields KIND` lists the fields under `model`. The kinds are {kinds}."
     elif (known := kind_of(kind)).describe:
         texts, more = {name: f"{meaning}." for name, meaning in known.fields.items()}, ""
     else:
-        raise click.BadParameter(f"{kind!r} is not known here. The built-in kinds are {_kinds()}.", param_hint="KIND")
+        raise click.BadParameter(f"{kind!r} is not known here. The built-in kinds are {kinds}.", param_hint="KIND")
     formatter = click.HelpFormatter(max_width=120)
     formatter.write_dl(list(texts.items()) or [(f"{kind} has no fields.", "")])
     out.text(formatter.getvalue().rstrip() + more, texts)
@@ -38,7 +43,3 @@ def _default(field: TaskField) -> str:
 
 def _in_yaml(value: Any) -> str:
     return json.dumps(value).replace('"', "")
-
-
-def _kinds() -> str:
-    return ", ".join(name for name, kind in KINDS.items() if kind.describe)

@@ -195,3 +195,4 @@ def test_the_help_of_every_command_loads_no_slow_library() -> None:
 
     assert "fabric_fl.cli.network" in loaded
     assert {"grpc", "numpy", "cryptography", "google.protobuf", "yaml", "asyncio"} & set(loaded) == set()
+    assert "fl_chaincode.records" not in loaded

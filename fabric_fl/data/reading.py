@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from importlib.util import find_spec
-from itertools import chain, compress, islice
+from itertools import chain, compress, islice, tee
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -509,6 +509,7 @@ class _Reading:
                 for plan in self._plans:
                     plan.glance(columns)
                 self._next += len(columns[0])
+                self._rows = self._typed.rest()
                 yield np.arange(self._next - len(columns[0]), self._next), rows
             self._rows = self._typed.rest()
         yield from self._blocks_of_rows(size)
@@ -568,7 +569,7 @@ class _Reading:
         half = odd * _ANY_SHARE >= len(self._schema.columns)
         suspects = np.flatnonzero(half | self._repeats_name(taken)).tolist()
         passed = [index for index in suspects if self._is_no_record(rows.row(index))]
-        totals = self._totals.among(rows, len(numbers)) - {*passed}
+        totals = self._totals.among(rows, len(numbers), self._later) - {*passed}
         self._passed += Counter({"rows of totals": len(totals)})
         passed = sorted({*passed, *totals})
         is_record = np.ones(len(numbers), np.bool_)
@@ -582,6 +583,11 @@ class _Reading:
                 quoted = plan.at_fault(rows, cells, reading, block)
                 kept = list(compress(quoted, is_record)) if passed else quoted
                 plan.strands[reading].add(block.without(passed) if passed else block, numbers, kept)
+
+    def _later(self) -> Iterator[Row]:
+        """Return the rows after the latest block, without using them up."""
+        self._rows, later = tee(self._rows)
+        return later
 
     def _repeats_name(self, taken: Sequence[tuple[ColumnPlan, Sequence[object], dict[str, Block]]]) -> Mask:
         """Return where a column's name stands in it again: that may be a word of a level that takes any."""

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
+from itertools import islice, pairwise
 
 import numpy as np
 
@@ -44,8 +45,8 @@ class Totals:
         self._values = set(values)
         self._above: Row = ()
 
-    def among(self, rows: Stretch, count: int) -> set[int]:
-        """Return the indices of the rows of totals among the next `count` rows."""
+    def among(self, rows: Stretch, count: int, later: Callable[[], Iterable[Row]] = tuple) -> set[int]:
+        """Return the indices of the rows of totals among the next `count` rows. `later` gives the rows after these."""
         totals = set[int]()
         for position in {0, *self._texts[:_LAST]}:
             others = [other for other in self._texts if other != position]
@@ -61,17 +62,25 @@ class Totals:
             for label, indices in places.items():
                 word = heading(str(label))
                 is_bare = all(not word_of(rows.row(index)[other]) for index in indices for other in others)
-                is_last = len(indices) == 1 and indices[0] >= max(count - _LAST, 0 if self._above else 2)
-                is_alone = word in _ALONE and (bool(others) or is_last or position not in self._texts)
+                is_only_text = not others and position in self._texts
+                is_alone = word in _ALONE and (not is_only_text or self._is_last(indices, count, later))
                 is_label = (
                     word in _CERTAIN or is_alone or all(self._follows(word, rows, at, position) for at in indices)
                 )
-                if is_bare and is_label and word not in self._values:
+                is_value = word in self._values or (not others and _is_operation(word, cells, indices, is_only_text))
+                if is_bare and is_label and not is_value:
                     totals.update(indices)
                 else:
                     self._values.add(word)
         self._above = rows.row(count - 1)
         return totals
+
+    def _is_last(self, indices: Sequence[int], count: int, later: Callable[[], Iterable[Row]]) -> bool:
+        """Return whether a label occurs once, in one of the last rows of the whole table."""
+        room = _LAST - (count - indices[0])  # for rows after this stretch
+        if len(indices) > 1 or room < 0 or (indices[0] < 2 and not self._above):
+            return False
+        return next(islice((row for row in later() if any(map(word_of, row))), room, None), None) is None
 
     def _note_values(self, cells: Sequence[object], *, is_text: bool) -> None:
         """Remember words such as "average" that the first records have as values."""
@@ -83,6 +92,19 @@ class Totals:
         above = rows.row(index - 1) if index else self._above
         value = heading(word_of(above[position])) if above else ""
         return bool(value) and any(label in (f"{value} {word}", f"{word} {value}") for word in _WORDS)
+
+
+def _is_operation(word: str, cells: Sequence[object], indices: Sequence[int], is_text: bool) -> bool:
+    """Return whether "total" or "subtotal" is a value, as of a resection, because it does not close a group of rows.
+
+    It then occurs twice in succession, or the text above it comes again below it.
+    """
+    if word not in ("total", "subtotal"):
+        return False
+    if any(one + 1 == other for one, other in pairwise(indices)):
+        return True
+    last = {cell: index for index, cell in enumerate(cells)} if is_text and word == "subtotal" else {}
+    return any(index and last.get(cells[index - 1], 0) > index for index in indices)
 
 
 def _labels(cells: Sequence[object]) -> set[str]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from functools import cached_property, partial
-from itertools import islice
+from itertools import chain, islice
 from typing import Any
 
 import numpy as np
@@ -39,6 +39,7 @@ class TypedReader:
         self._text, self._width = text, width
         self._schema = {str(position): pl.String for position in range(width)}
         self._position = self._number = 0
+        self._unread = pl.DataFrame()  # Rows before the position that were in no block yet.
 
     def blocks(self, skipped: int, size: int) -> Iterator[Stretch]:
         """Yield blocks of `size` rows, after the first `skipped` rows of the file."""
@@ -50,11 +51,12 @@ class TypedReader:
                 self._position, self._number = file.tell(), self._number + frame.height
                 whole = _Frame(frame)
                 for start in range(0, frame.height, size):
+                    self._unread = frame.slice(start + size)
                     yield _Block(whole, slice(start, min(start + size, frame.height)))
 
     def rest(self) -> Iterator[Row]:
-        """Return the rows after the last block, as Python's `csv` reads them."""
-        return self._text.rows(self._position, self._number)
+        """Return the rows after the latest block, as Python's `csv` reads them."""
+        return chain(self._unread.iter_rows(), self._text.rows(self._position, self._number))
 
     def hashes(self, rows: Stretch) -> npt.NDArray[np.int64]:
         """Return a hash of each row. Equal rows have the same, whichever reader has split them."""

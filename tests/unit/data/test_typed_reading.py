@@ -156,6 +156,14 @@ def test_from_a_line_that_is_not_a_plain_row_python_reads_on(compare, tmp_path, 
     assert compare(saved(tmp_path, lines)) == 2
 
 
+@pytest.mark.parametrize("place", [47, 87, 127])  # the last row of a block, of a frame, and nearly of the file
+def test_both_readers_look_beyond_a_block_for_the_end_of_the_table(compare, tmp_path, place):
+    rows = [f"{'Average' if row == place else 'Good'},{20 + row % 50},70,1,,{row % 2}" for row in range(130)]
+    path = saved(tmp_path, ["grade,age,weight,change,ward,sick", *rows])
+    assert compare(path) > 0
+    assert len(examine(path, read_schema(tmp_path / "schema.yaml")).table) == 130 - (place == 127)
+
+
 def test_copies_are_found_whichever_reader_has_read_them(compare, tmp_path):
     lines = plain_lines()
     path = saved(tmp_path, [*lines, "", *lines[1:]])

@@ -150,13 +150,12 @@ class RowMeaning:
         """Return the table with one record for each thing that is analysed, and add what its owner should know."""
         if self._count is not None:
             return self._counted(table, findings)
-        table = self._without_copies(table, findings)
+        people, table = self._people(table), self._without_copies(table, findings)
         if self._answers.get(ROWS) == "visits":
             return _combined(table, findings)
-        if self._unnamed is not None and (doubt := self._unnamed.doubt()):
-            findings.doubts.append(doubt)
-        people = self._people(table)
         if people < len(table):
+            if self._unnamed is not None and (doubt := self._unnamed.doubt()):
+                findings.doubts.append(doubt)
             self._several_rows(table, people, findings)
         return replace(table, has_periods=self._periods is not None)
 

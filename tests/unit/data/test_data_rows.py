@@ -17,7 +17,13 @@ COUNTS = [["sex", "sick", "n"], ["f", "yes", 12], ["f", "no", 30], ["m", "yes", 
 
 @pytest.mark.parametrize(
     ("label", "last"),
-    [("{} Average", "Grand Average"), ("Total {}", "Total"), ("{} Ergebnis", "平均"), ("小计", "合计")],
+    [
+        ("{} Average", "Grand Average"),
+        ("Total {}", "Total"),
+        ("{} Ergebnis", "平均"),
+        ("小计", "合计"),
+        ("Subtotal", "Total"),
+    ],
 )
 def test_subtotals_with_plausible_numbers_are_no_records(tmp_path, label, last):
     rows = [["ward", "age", "sick"]]
@@ -34,6 +40,18 @@ def test_subtotals_with_plausible_numbers_are_no_records(tmp_path, label, last):
 def test_records_with_a_word_for_totals_stay(tmp_path, words):
     path = write_csv(tmp_path, [["what", "age", "sick"], *([word, 40, 1] for word in words)])
     assert len(read_table(path, AGE)) == len(words)
+
+
+@pytest.mark.parametrize("words", [["partial", "subtotal", "none", "partial"], ["", "total", "total", "", "", "none"]])
+def test_patients_with_a_total_or_subtotal_resection_stay(tmp_path, words):
+    path = write_csv(tmp_path, [["resection", "age", "sick"], *([word, 40, 1] for word in words)])
+    assert len(read_table(path, AGE)) == len(words)
+
+
+@pytest.mark.parametrize(("place", "rows", "records"), [(399, 410, 410), (399, 402, 401), (409, 410, 409)])
+def test_a_word_for_totals_is_a_label_at_the_end_of_the_table_and_not_of_a_block(tmp_path, place, rows, records):
+    cells = [["Average" if row == place else "Good", 40, row % 2] for row in range(rows)]
+    assert len(read_table(write_csv(tmp_path, [["grade", "age", "sick"], *cells]), AGE)) == records
 
 
 def few_kinds(count):
@@ -60,6 +78,12 @@ def test_overlapping_exports_and_a_patient_who_is_there_twice_are_asked_about(tm
     )
     assert open_questions(frame, AGE) == {}
     assert open_questions(frame.iloc[[*range(50), 7]], AGE) == {"repeated-rows": "include"}
+
+
+def test_patients_do_not_have_several_records_once_the_copies_are_excluded():
+    frame = pandas.DataFrame([[at, 30 + at, at % 2] for at in range(30)] * 2, columns=["patient_id", "age", "sick"])
+    assert "same value in several records" in read_table(frame, AGE).doubts[0]
+    assert read_table(frame, AGE, ReadingOptions(answers={"repeated-rows": "exclude"})).doubts == ()
 
 
 def test_a_table_of_counts_is_asked_about_and_its_count_is_no_feature(tmp_path):

@@ -439,8 +439,8 @@ def need(profile: Path, *, yes: bool) -> None:
     file = profile / "participant.json"
     try:
         fields = json.loads(file.read_text(encoding="utf-8"))
-        fields.pop("approval", None)
-        fields |= {"approval": "needed"} if yes else {}
+        before = fields.pop("approval", None)
+        fields |= {"approval": "always" if before == "always" else "needed"} if yes else {}
         write_whole(file, json.dumps(fields, indent=2, ensure_ascii=False) + "\n", mode=file.stat().st_mode & 0o777)
     except (OSError, ValueError) as error:
         raise ApprovalError(f"{file} cannot be changed: {error}", remedy="Write the line there by hand.") from error

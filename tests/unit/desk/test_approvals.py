@@ -14,7 +14,7 @@ from fabric_fl.desk.approvals import BY_CERTIFICATE, BY_PASSKEY, ON_PAPER, Appro
 from fabric_fl.desk.asking import Part, Permission, ask, decline
 from fabric_fl.desk.decisions import declare_approved
 from fabric_fl.desk.folder import Desk
-from fabric_fl.desk.people import House, Passkey
+from fabric_fl.desk.people import Actor, House, Passkey
 from fabric_fl.explain.leaving import REFUSED
 from fabric_fl.ledger.memory import MemoryLedger
 from fabric_fl.ledger.waiting import declined
@@ -322,6 +322,13 @@ def test_an_organisation_that_may_not_declare_reads_why_nothing_is_approved(desk
     with pytest.raises(ApprovalError, match=r"cannot be declared for cancer: .*admin"):
         approve(desk, trainer, part)
     assert Approvals(desk).decisions("purposeful") == []
+
+
+def test_requiring_approvals_does_not_exempt_programs_that_needed_them(desk):
+    file = desk.profile / "participant.json"
+    file.write_text('{"approval": "always"}')
+    Approvals(desk).require_approvals(Actor("Eve"))
+    assert json.loads(file.read_text()) == {"approval": "always"}
 
 
 @pytest.mark.parametrize("setting", ["needed", "always"])

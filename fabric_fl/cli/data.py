@@ -513,7 +513,7 @@ def show(task: str, profile: Path, out: Output) -> None:
         rows.append((name, column.kind, _number(counts[0], few) if counts else None, said, plot))
     if (group := terms.schema.group) is not None:
         rows.append((group.name, group.kind, None, "whose records belong together; sent to nobody", ""))
-    out.table(("COLUMN", "COUNTS", "MISSING", "VALUES", "FROM LOW TO HIGH"), rows, json.loads(terms.to_text()))
+    out.table(("COLUMN", "KIND", "MISSING", "VALUES", "FROM LOW TO HIGH"), rows, json.loads(terms.to_text()))
 
 
 def _number(count: int, few: int) -> int | str:

@@ -284,7 +284,7 @@ class House:
             return replace(now, roles=given)
 
         colleague = self._change(id_, changed)
-        self.notify(by, f"made {colleague.name} {', '.join(given)}")
+        self.notify(by, f"made {colleague.name} {', '.join(map(role_name, given))}")
 
     def remove(self, id_: str, by: Actor | str) -> None:
         """Let a colleague in no more. His sessions end at once; what he did stays in the log."""

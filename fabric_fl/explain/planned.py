@@ -44,7 +44,7 @@ def _sentences(task: Task, terms: Terms, plan: Plan) -> Iterator[str]:
         if plan.trial:
             yield f"{about} was randomised, so the result may name it as the cause"
         else:
-            yield f"{about} was not randomised, so the result does not name it as the cause"
+            yield f"the result does not name {about} as the cause, because the plan does not say that it was randomised"
     yield "a record without a required value is excluded, and the result says about how many were"
     if terms.crossing is None and analysis is not None:
         yield f"no record leaves its organisation, only totals over its records, such as {_summed(schema)}"

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import logging
-import shlex
 
+from fabric_fl.commandline import command_line
 from fabric_fl.data import Terms
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.counting import require_counted
@@ -96,5 +96,5 @@ def _warn_undeclared(member: Member, purpose: str) -> None:
         declaration for declaration in member.ledger.declarations(member.msp_id) if declaration.purpose == purpose
     ]
     if not declared or declared[-1].revoked:
-        declare = shlex.join(("fabric-fl", "participant", "declare", purpose, "--data", "FILE"))
+        declare = command_line("participant", "declare", purpose, "--data", "FILE")
         logger.warning("%s has no valid declaration for %s and is not selected: `%s`", member.msp_id, purpose, declare)

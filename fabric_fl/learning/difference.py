@@ -9,6 +9,7 @@ from typing import Self
 import numpy as np
 import numpy.typing as npt
 
+from fabric_fl._words import in_words
 from fabric_fl.data.block import Mask
 from fabric_fl.learning.hashes import Hashes, Read, numbered
 
@@ -170,11 +171,6 @@ class Choice:
 
 def _many(number: int, what: str) -> str:
     return f"{number:,} {what}{'' if number == 1 else 's'}"
-
-
-def in_words(number: int) -> str:
-    """Return a number as people say it in a sentence."""
-    return "ten" if number == 10 else str(number)
 
 
 def exclusion(apart: Difference, task: str, least: int, draws: Hashes) -> Choice:

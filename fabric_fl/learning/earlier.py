@@ -16,9 +16,10 @@ from typing import Self
 
 import numpy as np
 
+from fabric_fl._words import in_words
 from fabric_fl.analyses.flow import OwnFlow
 from fabric_fl.data import Table
-from fabric_fl.learning.difference import Choice, Difference, exclusion, in_words, lots
+from fabric_fl.learning.difference import Choice, Difference, exclusion, lots
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.hashes import Hashes, Read
 from fabric_fl.learning.notes import Earlier, Notes

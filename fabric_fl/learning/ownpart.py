@@ -13,6 +13,7 @@ from pathlib import Path
 
 import numpy as np
 
+from fabric_fl._words import in_words
 from fabric_fl.analyses.flow import OwnFlow
 from fabric_fl.analyses.studies import analysis_of
 from fabric_fl.analyses.study import Study
@@ -22,7 +23,7 @@ from fabric_fl.data.block import Mask, missing_in
 from fabric_fl.data.schema import Category, Number, YesNo
 from fabric_fl.data.threes import chance_of
 from fabric_fl.data.words import heading
-from fabric_fl.learning.difference import Choice, Difference, in_words
+from fabric_fl.learning.difference import Choice, Difference
 from fabric_fl.learning.earlier import Studies
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.hashes import Read

@@ -110,6 +110,13 @@ def test_fedprox_and_scaffold_change_the_steps_as_they_do_with_numpy(algorithm):
         trained(LINE, LINE.initial, TorchTrainer((X, Y), model=line(), fit=lambda net, job: None))
 
 
+def test_a_share_cannot_be_kept_from_a_loop_that_reads_its_own_data(caplog):
+    TorchTrainer((X, Y), holdout=0.2, model=line())
+    assert "held out" not in caplog.text
+    TorchTrainer((X, Y), holdout=0.2, model=line(), fit=steps)
+    assert "may train on the share that is held out" in caplog.text
+
+
 def test_a_copy_that_fit_returns_is_the_update():
     def fit(net, job):
         steps(best := copy.deepcopy(net), job)

@@ -9,6 +9,7 @@ import random
 import threading
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from numbers import Real
 from typing import Any, Literal
 
 import numpy as np
@@ -101,6 +102,11 @@ class TorchTrainer(Holding):
         self._team: Team | None = None
         self._workers = workers
         super().__init__(data, holdout, reading)
+        if fit is not None and isinstance(holdout, Real):
+            _log.warning(
+                "`fit` reads its own data, so it may train on the share that is held out, which would distort scores "
+                "and metrics. Split the data yourself, and pass the held-out part as `holdout`"
+            )
         self._allow = allow
         self._own, self._loss, self._fit = model, loss, None if fit is None else OwnLoop(fit)
         self._device = _device(device)

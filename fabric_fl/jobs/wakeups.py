@@ -91,6 +91,8 @@ class Wakeups:
             try:
                 with self._ledger.events(self._task) as events:
                     self._close_stream = events.close
+                    if self._closed.is_set():  # The job ended before there was a stream to close.
+                        return
                     self._listens.set()
                     for function, about in events:
                         with self._happened:

@@ -2,6 +2,7 @@
 
 import contextlib
 import queue
+import threading
 from dataclasses import fields
 
 import pytest
@@ -64,6 +65,21 @@ def told(status, first, *calls):
             ledger.put(call)
         wait_for(lambda: wakeups._counts.total() == len(calls), 60)
         return wakeups.tell(status, ME)
+
+
+def test_a_stream_that_opens_after_the_job_has_ended_leaves_no_thread(monkeypatch):
+    class Late(Heard):
+        def events(self, task):
+            closed.wait()
+            return super().events(task)
+
+    monkeypatch.setattr("fabric_fl.jobs.wakeups.POLL_S", 0)
+    closed, wakeups = threading.Event(), Wakeups(Late(), TASK)
+    wakeups._close_stream = closed.set
+    with wakeups:
+        pass
+
+    wait_for(lambda: not wakeups._thread.is_alive(), 60)
 
 
 SUBMIT = ("updates:Submit", 1)

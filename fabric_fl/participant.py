@@ -138,6 +138,7 @@ class Participant:
         self.creator = Creator(msp_id, ledger, store, reader, on_wait)
         self._resources = contextlib.ExitStack()
         self._made = contextlib.ExitStack()  # closes the trainer that `train` has made
+        self._given: Trainer | None = None  # the trainer that this one has replaced
         self._member = Member(
             msp_id,
             ledger,
@@ -266,9 +267,12 @@ class Participant:
         record = member.outage.outlast(lambda: Question(self.ledger, task).current, stop)
         has_trainer = data is None and holdout is None and not options
         table = None
+        if has_trainer:
+            self._use_given()
         if record.id != task:  # The kind of model is not known until the records are counted.
             if rank():  # Rank 0 counts them.
-                self.await_task(task, record, stop)
+                if not self.await_task(task, record, stop):
+                    return self.result(record.id)
             else:
                 if not has_trainer:
                     self._use_new(record, data, holdout, {name: options[name] for name in options.keys() & {"reading"}})
@@ -279,8 +283,8 @@ class Participant:
         if not has_trainer:
             self._use_new(record, data, holdout, options, table)
         model = sequence.run(member, task, choices)
-        if not (self.has_left or choices.is_stopped or rank()) and (benefit := self.worth(task)):
-            member.on_wait(benefit)
+        if not (self.has_left or choices.is_stopped or rank()):
+            sequence.report_benefit(member, task, stop)
         return self._result(model)
 
     def result(self, task: str) -> Result:
@@ -369,6 +373,7 @@ class Participant:
             FabricFLError: the data do not fit, training diverged, or the store is full. Nothing is lost: correct the
                 cause and run again.
         """
+        self._use_given()
         return sequence.run(self._member, task, Choices(stop, accept, without_noise, progress, approval))
 
     def latest(self, task: str) -> CommittedModel:
@@ -522,7 +527,15 @@ class Participant:
             trainer.table = table
         self._made.close()
         self._made.callback(trainer.close)
+        self._given = self._member.trainer if self._given is None else self._given
         self._member.use(trainer)
+
+    def _use_given(self) -> None:
+        """Return to the trainer that was given to `connect`: data that were passed to `train` are for that call."""
+        if self._given is not None:
+            self._made.close()
+            self._member.use(self._given)
+            self._given = None
 
     def _builder(self, task: Task) -> Callable[[CommittedModel], Any]:
         """Return what makes a task's models in their own library, also after `close`."""

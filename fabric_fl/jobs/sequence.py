@@ -60,26 +60,29 @@ def await_task(member: Member, task: str, counts: Task, stop: threading.Event | 
     waiting, dismissal = stop or threading.Event(), member.dismissal()
     find = partial(member.outage.outlast, partial(member.ledger.find_task, task), stop)
     create = partial(member.outage.outlast, partial(member.create_if_counted, task), stop)
+    require_asked = partial(member.outage.outlast, partial(require_not_ended, member.ledger, counts), stop)
     create()
     if not member.has_left and find() is None:
-        member.outage.outlast(partial(require_not_ended, member.ledger, counts), stop)
+        require_asked()
         member.on_wait(awaits_creation(task, counts.sponsor, member.ledger))
     while not member.has_left and find() is None:
         if dismissal.on_ledger():
             member.leave(counts)
         elif waiting.wait(POLL_S):
             return False
-        create()
+        else:
+            require_asked()  # The creator may withdraw the question after reading the counts.
+            create()
     return not member.has_left
 
 
-def benefit(member: Member, task: str) -> str:
+def benefit(member: Member, task: str, stop: threading.Event | None = None) -> str:
     """Take part in the task that measures a finished task's benefit, and return its sentence; "" if there is none."""
     record = member.ledger.task(task)
     if why := left_out(member.ledger, record):
         member.on_wait(f"{task} has ended. {why}")
         return ""
-    judging = member.outage.outlast(partial(judging_task, member.ledger, member.store, record))
+    judging = member.outage.outlast(partial(judging_task, member.ledger, member.store, record), stop)
     if judging is None:
         return ""
     if member.msp_id in judging.trainers:
@@ -93,10 +96,20 @@ def benefit(member: Member, task: str) -> str:
                 member.on_wait(f"Nothing is added here to what all together learn: {error.message}.")
         if told := prepare(member.private, judging, judged, held):
             member.on_wait(told)
-    model = run(member, judging.id, Choices(_Patience(member.ledger, judging), progress=False))
+    model = run(member, judging.id, Choices(_Patience(member.ledger, judging, stop), progress=False))
     if not model.number:
         return ""
     return worth_results(TrainingTask.from_spec(judging), model.weights).title
+
+
+def report_benefit(member: Member, task: str, stop: threading.Event | None) -> None:
+    """Take part in a finished task's benefit, and report it or the reason why there is none."""
+    try:
+        sentence = benefit(member, task, stop)
+    except FabricFLError as error:  # the model itself is there
+        sentence = f"The benefit of {task} is not computed: {error.message}"
+    if sentence:
+        member.on_wait(sentence)
 
 
 def _run_as_only_job(member: Member, task: str, choices: Choices) -> CommittedModel:

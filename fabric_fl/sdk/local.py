@@ -138,7 +138,7 @@ class LocalNetwork(Mapping[str, Participant]):
         jobs: dict[str, Callable[[], Any]] = {}
         for name, me in self.items():
             if me.msp_id in (*record.trainers, *record.validators):
-                own = {"holdout": held_out.get(name), **options} if name in given else {}
+                own = {"holdout": held_out.get(name), **options} if name in given or name in held_out else {}
                 if own.get("model") is not None:  # A PyTorch module is trained in place.
                     own["model"] = deepcopy(own["model"])
                 jobs[name] = partial(me.train, task, given.get(name), stop=stop, progress=False, **own)

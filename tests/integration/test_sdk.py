@@ -107,6 +107,23 @@ def test_an_organisation_without_data_only_validates(network):
     assert result.history[0]["trainers"] == ("North", "South")
 
 
+def test_data_of_an_earlier_call_are_not_used_for_another_task(network):
+    north = network["North"]
+    for name in ("with-data", "without-data"):
+        north.create_task(name, MODEL, rounds=1, trainers=["North"])
+
+    for call in (north.train, north.run):
+        assert north.train("with-data", DATA["North"]).number == 1
+        with pytest.raises(DataError, match="none was given"):
+            call("without-data")
+
+
+def test_a_holdout_of_a_validator_without_data_is_not_ignored(network):
+    network["North"].create_task("held", MODEL, rounds=1, trainers=["North"], validators=NAMES)
+    with pytest.raises(DataError, match="a holdout or an option was given, but no data"):
+        network.train("held", {"North": DATA["North"]}, holdout={"East": DATA["East"]})
+
+
 def test_tables_are_counted_before_the_task_is_created_and_a_cursor_is_read_once(network, tmp_path):
     (tmp_path / "schema.yaml").write_text(SCHEMA)
     rows = [[(20 + (7 * n + site) % 60, "yes" if n % 3 else "no") for n in range(60)] for site in range(3)]

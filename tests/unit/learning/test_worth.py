@@ -1,5 +1,6 @@
 """Was it worth it, for all together? A round after the last model adds up what everybody has held out, under masks."""
 
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import numpy as np
@@ -13,6 +14,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.judged import Judged
 from fabric_fl.learning.trainer import TrainingTask
 from fabric_fl.learning.worth import differences_of
+from fabric_fl.question import Question
 from fabric_fl.questions.judging import judging_task
 
 SCHEMA = """
@@ -110,6 +112,34 @@ def test_another_task_under_this_name_is_not_taken_for_it(release):
     me = release.participant(0)
     with pytest.raises(FabricFLError, match="release-worth"):
         me.worth("release")
+    said = []
+    me._member.on_wait = said.append
+    assert me.train("release").number == 2  # the result does not depend on the benefit
+    assert said[-1].startswith("The benefit of release is not computed: release-worth is not what follows")
+    me.close()
+
+
+def test_stop_ends_the_wait_of_train_for_the_benefit(release):
+    release.task_file.write_text(release.task_file.read_text().replace("patience_s: 5", "patience_s: 1000"))
+    release.create()
+    release.run()
+    stop, me = threading.Event(), release.participant(0)
+    me._member.on_step = lambda _step, task, _round: task == "release-worth" and stop.set()
+
+    assert me.train("release", stop=stop).number == 2
+    assert stop.is_set()
+    me.close()
+
+
+def test_the_wait_for_a_task_ends_when_its_question_is_withdrawn_after_the_counts(release, monkeypatch):
+    monkeypatch.setattr("studytask.create_task", lambda *_: None)
+    release.create()
+    me = release.participant(1)
+    counts = Question(me.ledger, "release").counts
+    me._member.on_wait = lambda _: release.consortium.ledgers["Org1MSP"].withdraw_task(counts.id, "too few patients")
+
+    with pytest.raises(FabricFLError, match="release was withdrawn: “too few patients”"):
+        me.await_task("release", counts)
     me.close()
 
 

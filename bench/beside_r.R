@@ -8,11 +8,10 @@ say <- function(name, values, unit = NULL) {
   if (!is.null(unit)) say(paste0(name, "_unit"), unit)
 }
 people <- function(rows) length(unique(rows$patient))
-of_large_sites <- function(rows) rows[ave(rows$patient, rows$site, FUN = function(p) length(unique(p))) >= 10, ]
 smaller_group <- function(rows) min(sapply(0:1, function(g) people(rows[rows$t == g, ])))
 by_patient <- function(values, rows) rowsum(as.matrix(values), rows$patient)
 others <- grep("^x", names(all), value = TRUE); columns <- c("t", others)
-d <- of_large_sites(na.omit(all))
+d <- na.omit(all)
 several <- anyDuplicated(d$patient) > 0; robust <- several || kind == "poisson"
 family <- switch(kind, logistic = binomial(), poisson = poisson(), gaussian())
 outcome <- if (kind != "cox") "y" else if ("start" %in% names(d)) "Surv(start, time, y)" else "Surv(time, y)"
@@ -193,7 +192,7 @@ if ("w" %in% names(d)) {
 }
 
 # Table 1, in which a patient counts once in a group
-one <- of_large_sites(all)
+one <- all
 one$y <- ave(one$y, paste(one$patient, one$t), FUN = max); one <- one[!duplicated(one[c("patient", "t")]), ]
 say("group_sizes", table(one$t))
 for (name in asked$described) {

@@ -33,6 +33,7 @@ from fabric_fl.analyses.report import Report
 from fabric_fl.cli.examplerun import network_in
 from fabric_fl.cli.session import open_session
 from fabric_fl.data import ReadingOptions
+from fabric_fl.data.schema import LEAST
 from fabric_fl.examples.trades import table
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.studies import study_results
@@ -107,14 +108,14 @@ _ORGANISATIONS = 5
 
 
 def records(case: Case) -> Any:
-    """Return a case's columns, and the organisation of each record."""
+    """Return a case's columns, and the organisation of each record. One that is too small cannot take part."""
     data = table(*case.name.split("::"))
     named = {"y": case.y, "t": case.about, "time": case.time, "start": case.start, "w": case.within}
     named |= {f"x{place}": other for place, other in enumerate(case.others)}
     frame = data[[]].assign(**{name: (data.eval(text) * 1).round(2) for name, text in named.items() if text})
     frame["patient"] = data[case.patient or "rownames"].factorize()[0]
     frame["site"] = data[case.site].factorize()[0] if isinstance(case.site, str) else frame.patient % case.site
-    return frame
+    return frame[frame.groupby("site").patient.transform("nunique") >= LEAST]
 
 
 def schema(case: Case, frame: Any) -> str:
@@ -235,7 +236,7 @@ def main() -> None:
         home = Path(resources.enter_context(tempfile.TemporaryDirectory(prefix="fabric-fl-bench-")))
         resources.enter_context(network_in(home, _ORGANISATIONS, lambda _: None))
         folders = (home / ".network" / f"org{number + 1}" for number in range(_ORGANISATIONS))
-        members = [resources.enter_context(Participant.connect(folder)) for folder in folders]
+        members = [resources.enter_context(Participant.connect(folder, on_wait=lambda _: None)) for folder in folders]
         for number, me in enumerate(members, 1):
             me.register(f"Organisation {number}")
         for case in (case for case in CASES if given.name in case.name):

@@ -12,7 +12,7 @@ from fabric_fl.analyses.report import Report
 from fabric_fl.pages.paper import Paper
 
 Numbers = Iterator[tuple[str, Any]]
-"""Each name with a number or a list of them. None stands for a number that is not shown."""
+"""Each name with a number or a list of them. None stands for a number that is not shown, and a slice for a range."""
 
 _COMPARED_ELSEWHERE = ("time_p", "auc", "standardised", "difference", "link_p")
 _NO_RESULTS = ("step", "horizon")
@@ -72,7 +72,7 @@ def of_curves(report: Report) -> Numbers:
     yield from _compared("mean_time_", findings.curves and findings.curves.mean_time)
     for name, column in (("curves", "survival"), ("at_risk", "watched"), ("events", "events")):
         yield f"survival_{name}", [row[column] for row in report.records]
-    yield "survival_medians", [None if line[-1] == "not reached" else float(line[-1]) for line in report.lines]
+    yield "survival_medians", [_range(line[-1]) for line in report.lines]
 
 
 def of_table_1(paper: Paper, columns: Sequence[str]) -> Numbers:
@@ -103,6 +103,11 @@ def times_of(report: Report) -> dict[str, Any] | None:
 def _findings(report: Report) -> Findings:
     assert report.findings is not None, report.title
     return report.findings
+
+
+def _range(text: str) -> slice:
+    first, _, last = text.removeprefix("over ").partition(" to ")
+    return slice(float(first), float(last or "inf"))
 
 
 def _estimate(row: Any) -> str:

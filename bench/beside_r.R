@@ -145,7 +145,7 @@ if (kind == "cox") {
     sites <- longest_observed(all, asked$survival$people); times <- asked$survival$times; horizon <- asked$survival$horizon
     say_kaplan_meier("survival_", sites, horizon); say("survival_curves", mixed(sites, at(times)))
     each <- sort(unique(all$time))
-    say("survival_medians", apply(mixed(sites, at(each)), 2, \(curve) each[which(curve <= 0.5)[1]]), sd(all$time))
+    say("survival_medians", apply(mixed(sites, at(each)), 2, \(curve) c(each[curve <= 0.5], max(each))[1]), sd(all$time))
     pooled <- do.call(rbind, sites); counted <- \(chosen) sapply(0:1, \(g) sapply(times, \(time) people(pooled[pooled$t == g & chosen(time), ])))
     say("survival_at_risk", counted(\(time) pooled$time - pooled$y >= time))
     say("survival_events", diff(rbind(0, counted(\(time) pooled$y == 1 & pooled$time <= time))))

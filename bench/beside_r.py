@@ -202,10 +202,17 @@ def side_by_side(ours: dict[str, Any], r: dict[str, Any]) -> Iterator[tuple[str,
         column = next(column for column, names in (ROUNDED | EXACT).items() if re.fullmatch(names, name))
         units = r.get(f"{name}_unit", np.where(r[name], abs(r[name]), 1.0) if column in EXACT else 1.0)
         for value, theirs, unit in zip(shown, r[name].tolist(), np.broadcast_to(units, len(shown)), strict=True):
-            if value is not None:  # A printed number is compared to its last decimal.
-                pair = float(value), round(theirs, len(value.partition(".")[2])) if isinstance(value, str) else theirs
+            if value is not None:
+                pair = _comparable(value, theirs)
                 apart = _z(pair[0]) - _z(pair[1]) if column.endswith(", z") else (pair[0] - pair[1]) / unit
                 yield column, name, *pair, math.inf if math.isnan(apart) else abs(apart)
+
+
+def _comparable(ours: Any, theirs: float) -> tuple[float, float]:
+    """Return two numbers: for a printed one R's with as many decimals, and for a range its point nearest to R's."""
+    if isinstance(ours, slice):
+        return min(max(theirs, ours.start), ours.stop), theirs
+    return float(ours), round(theirs, len(ours.partition(".")[2])) if isinstance(ours, str) else theirs
 
 
 def _z(p: float) -> float:

@@ -89,8 +89,12 @@ class LifeCurve:
 
     @property
     def median(self) -> float | None:
-        """Return when half have had an event; None if that is not seen."""
-        return median_time([*self.start[:1], *self.end], [1.0, *self.survival])
+        """Return when half have had an event, on the line between two steps; None if that is not seen."""
+        times, survival = [*self.start[:1], *self.end], [1.0, *self.survival]
+        at = next((at for at, share in enumerate(survival) if share <= 0.5), None)
+        return (
+            None if at is None else float(np.interp(0.5, [survival[at], survival[at - 1]], [times[at], times[at - 1]]))
+        )
 
     def records(self) -> Iterator[dict[str, Any]]:
         """Yield each step with all digits."""
@@ -402,17 +406,5 @@ def _line(curve: LifeCurve, times: Sequence[float]) -> tuple[str, ...]:
         zip(curve.end.tolist(), zip(curve.survival.tolist(), curve.watched.tolist(), strict=True), strict=True)
     )
     cells = ("{:.3f} ({:,})".format(*known[time]) if time in known else "" for time in times)
-    return (curve.group or "all", *cells, median_text(curve.median))
-
-
-def median_time(times: Sequence[float], survival: Sequence[float]) -> float | None:
-    """Return when half have had the event, on the line between two steps; None if a curve from 1 stays above a half."""
-    place = next((place for place, share in enumerate(survival) if share <= 0.5), None)
-    if place is None:
-        return None
-    return float(np.interp(0.5, [survival[place], survival[place - 1]], [times[place], times[place - 1]]))
-
-
-def median_text(median: float | None) -> str:
-    """Return a median with the three digits that steps allow."""
-    return "not reached" if median is None else f"{float(f'{median:.3g}'):g}"
+    median = "not reached" if curve.median is None else f"{float(f'{curve.median:.3g}'):g}"  # Steps allow three digits.
+    return (curve.group or "all", *cells, median)

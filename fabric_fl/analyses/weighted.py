@@ -22,7 +22,7 @@ from fabric_fl.analyses.design import Design
 from fabric_fl.analyses.findings import ColumnFindings, Curve, Curves, Findings
 from fabric_fl.analyses.inference import Wald, wald
 from fabric_fl.analyses.kaplanmeier import time_and_groups
-from fabric_fl.analyses.lifetable import LifeTable, headings, median_text, median_time
+from fabric_fl.analyses.lifetable import LifeTable, headings
 from fabric_fl.analyses.options import Options
 from fabric_fl.analyses.report import Report, equals_p
 from fabric_fl.analyses.risksets import Observed, check_periods, check_start, log_rank
@@ -176,7 +176,7 @@ class WeightedCurves(Grouped):
 
     def _line(self, curve: Curve, times: list[float], shown: list[int]) -> tuple[str, ...]:
         cells = (f"{curve.survival[at]:.2f} ({curve.at_risk[at]:,})" for at in shown)
-        return self._name(curve), *cells, median_text(median_time(times, curve.survival))
+        return self._name(curve), *cells, _median(times, curve)
 
     def _records(self, known: Known, findings: Findings, curves: Curves) -> Iterator[dict[str, Any]]:
         """Yield each step of each curve with all digits. Only the time horizon has an interval."""
@@ -216,6 +216,12 @@ class WeightedCurves(Grouped):
             )
         else:
             yield f"There are no curves, because {event} occurred in too few people."
+
+
+def _median(times: list[float], curve: Curve) -> str:
+    """Return the step in which half have had the event. The totals do not show where in the step that happens."""
+    at = next((at for at, share in enumerate(curve.survival) if share <= 0.5), None)
+    return f"over {times[-1]:g}" if at is None else f"{times[at - 1]:g} to {times[at]:g}"
 
 
 def _is_robust(known: Known) -> bool:

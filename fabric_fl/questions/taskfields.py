@@ -69,7 +69,8 @@ FIELDS: Mapping[str, TaskField] = {
     "plan": TaskField(
         "what the other organisations are asked: the `question`, the `population` such as Heart failure, `about` which "
         "column, whether it was a `trial`, `until` when they can join, a `message`, and the `curves` that follow a cox "
-        "model automatically, such as {time: days, by: therapy}",
+        "model automatically, such as {time: days, by: therapy}. docs/results.md explains `design`, `impossible`, "
+        "`predicts` and `looks`",
         otherwise="no plan",
     ),
     "purpose": TaskField("trainers must have declared data for this purpose", otherwise="any data"),

@@ -70,9 +70,8 @@ def contradictions(table: Table, plan: Plan) -> Iterator[str]:
     for name, levels in plan.impossible.items():
         column = table.schema.column(name)
         for level in levels:
-            if records := int(
-                ((table.values[name] == column.answers.index(level)) & (table.values[target] == 1)).sum()
-            ):
+            members = table.values[name] == column.answers.index(level)
+            if records := int(np.count_nonzero(table.values[target][members] == 1)):
                 yield (
                     f"The plan calls {spoken(target)} impossible in people {with_level(column, level)}, but your table "
                     f"has it in {counted(records, 'such record')}. They are excluded. Check them."

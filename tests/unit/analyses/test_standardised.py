@@ -78,6 +78,17 @@ def test_curves_give_both_groups_the_same_mix_of_hospitals_at_the_planned_time()
         assert group.estimate.value == pytest.approx(1 - np.average(alive, weights=weights), abs=1.5 / sum(weights))
 
 
+def test_the_median_time_is_given_as_the_step_that_holds_it():
+    frames = [
+        frame.assign(days=frame.days.where(frame.died == 0, 10 + frame.days % 20)) for frame in hospitals()[2:] * 3
+    ]
+    study, model = analysed("survival", frames, at=365, time="days")
+
+    first, last = map(float, study.report(model).lines[0][-1].split(" to "))
+
+    assert first <= lifelines.KaplanMeierFitter().fit(frames[0].days, frames[0].died).median_survival_time_ <= last
+
+
 def in_periods(frame):
     first = frame.assign(start=0, days=frame.days // 2, died=0)
     return pd.concat([first, frame.assign(start=frame.days // 2)], ignore_index=True)

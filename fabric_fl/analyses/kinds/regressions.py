@@ -30,8 +30,9 @@ from fabric_fl.data.words import heading
 SAME_LENGTH_QUESTION = design_question(
     SAME_LENGTH, "Was everyone observed for the same length of time?", "risks can be compared", "ask how soon it occurs"
 )
-_FOLLOW_UP = "time days weeks months years followup follow up survival futime tte until to of in observed then"
-"""The words of which the name of a time of observation consists, apart from the name of the outcome."""
+_TIME_WORDS = {"time", "days", "weeks", "months", "years", "followup", "follow", "survival", "futime", "tte"}
+_OTHER_WORDS = {"up", "until", "to", "of", "in", "observed", "then"}
+"""The name of a time of observation has one of the time words, and otherwise only these or the outcome's."""
 
 
 class Regression(Comparing):
@@ -56,7 +57,8 @@ class Regression(Comparing):
     @cached_property
     def _terms(self) -> list[list[str]]:
         """Return the terms of the model, each with its one or two columns."""
-        known = [column.name for column in self.terms.schema.features if column.name != self.fields.get("time")]
+        times = (self.fields.get("time"), self.terms.schema.start if self.is_timed else None)
+        known = [column.name for column in self.terms.schema.features if column.name not in times]
         return [[name] if name in known else name.split(":") for name in self.fields.get("columns") or known]
 
     @property
@@ -301,6 +303,6 @@ class Cox(Regression):
 
 def _times_observed(terms: Terms) -> list[str]:
     """Return the columns whose names say only that they are a time, such as "days" or "time to death"."""
-    words = {*_FOLLOW_UP.split(), *heading(f"{terms.schema.target} {spoken(terms.schema.target)}").split()}
+    words = {*_TIME_WORDS, *_OTHER_WORDS, *heading(f"{terms.schema.target} {spoken(terms.schema.target)}").split()}
     numbers = (column.name for column in terms.schema.features if isinstance(column, Number))
-    return [name for name in numbers if (own := set(heading(name).split())) and own <= words]
+    return [name for name in numbers if (own := set(heading(name).split())) & _TIME_WORDS and own <= words]

@@ -67,6 +67,22 @@ def test_a_logistic_regression_does_not_adjust_for_the_time_of_observation():
     assert new_study("logistic", {"organisations": 3}, terms).fields["columns"] == ["transplant", "sex"]
 
 
+def test_a_column_is_no_time_of_observation_because_the_outcome_has_its_name():
+    terms = Terms(schema(SCHEMA.replace("relapse", "low_birth_weight").replace("name: days", "name: weight")))
+
+    assert "weight" in new_study("logistic", {"organisations": 3}, terms).fields["columns"]
+    assert not list(analysis_of("logistic", {}, terms).questions())
+
+
+def test_the_plan_of_a_cox_regression_is_not_adjusted_for_the_start_of_a_period():
+    start = (
+        "- {name: since, kind: number, low: 0, high: 5000, unit: days}\ngroup: {name: patient}\nfrom: since\ntarget:"
+    )
+    terms = Terms(schema(SCHEMA.replace("target:", start)), plan=Plan("?", about="transplant"))
+
+    assert analysis_of("cox", {"time": "days"}, terms).planned().endswith("by transplant, adjusted for sex")
+
+
 def patients(relapse, more=""):
     numbers = np.arange(400)
     sex = np.where(numbers % 4 < 2, "female", "male")

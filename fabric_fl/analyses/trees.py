@@ -405,8 +405,11 @@ class Trees(Study):
     def report(self, model: Model) -> Report:
         """Return how much each column has helped; of trees of depth 1 a scorecard."""
         grown = self.grown(model)
+        flow = self.flow(model, 0) if self.has_flow else None  # Earlier versions did not even count the records.
+        analysed = () if flow is None else (f"The trees were grown from {flow.summary}.", flow.sentence)
         if self.depth == 1:
-            return self.scorecard(grown).report(grown.levels, self.organisations)
+            card = self.scorecard(grown).report(grown.levels, self.organisations)
+            return replace(card, notes=(*card.notes, *analysed), flow=flow)
         gains: dict[str, float] = {}
         uses: dict[str, int] = {}
         for index, feature in enumerate(self.features):
@@ -419,8 +422,6 @@ class Trees(Study):
             for name, gain in sorted(gains.items(), key=lambda pair: -pair[1])
         ]
         trees = grown.levels // self.depth
-        flow = self.flow(model, 0) if self.has_flow else None  # Earlier versions did not even count the records.
-        analysed = () if flow is None else (f"The trees were grown from {flow.summary}.", flow.sentence)
         return Report(
             title=f"{self.target.name}: {counted(trees, 'tree')} of depth {self.depth}, "
             f"grown by {counted(self.organisations, 'organisation')}",

@@ -1,5 +1,6 @@
 """Boosted trees from histograms, compared with XGBoost on the same bins."""
 
+import committedstudy
 import numpy as np
 import pytest
 from studies import committed, example, pooled, run
@@ -142,6 +143,12 @@ def test_a_prediction_for_a_record_and_the_importance_of_columns(loans):
     report = study.report(model)
     assert sum(record["share"] for record in report.records) == pytest.approx(1)
     assert report.records[0]["column"] == "seniority"
+
+
+def test_a_scorecard_says_who_is_in_it():
+    study, model = committedstudy.study("trees", trees=2, depth=1)
+
+    assert study.report(model).flow.analysed == 900
 
 
 def test_trees_of_depth_one_are_a_scorecard():

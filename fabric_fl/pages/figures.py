@@ -69,7 +69,8 @@ def figures(report: Report, target: str) -> Iterator[tuple[str, str]]:
         yield f"{effect}s of {name}, with 95% intervals", templates.get_template("figure_forest.svg").render(values)
     if drawn.lines:
         values = {"it": drawn, "unit": report.header[-1].partition(", ")[2], "target": name}
-        caption = f"The share without {name}, with 95% intervals, and how many were still observed"
+        intervals = ", with 95% intervals" * any(line.band for line in drawn.lines)
+        caption = f"The share without {name}{intervals}, and how many were still observed"
         yield caption, templates.get_template("figure_curves.svg").render(values)
     if report.calibration:
         caption = f"Calibration: of people with similar risk, how many had {name}, with 95% intervals"

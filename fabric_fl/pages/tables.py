@@ -102,7 +102,7 @@ def findings(report: Report, target: str, *, name: str) -> Table:
         target: The name of its outcome.
         name: Of the table's file.
     """
-    if all(record.get("crude") is None for record in report.records):
+    if not report.lines or all(record.get("crude") is None for record in report.records):
         lines, reasons = _without_reasons([(row, "") for row in report.lines])
         notes = [*reasons, *(note.replace("--format csv", f"{name}.csv") for note in report.notes)]
         return Table(name, report.title, report.header, lines, notes, report.records)

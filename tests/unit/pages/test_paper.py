@@ -7,6 +7,7 @@ import io
 import re
 import xml.etree.ElementTree as ElementTree
 
+import committedstudy
 import pytest
 from studies import lifelines
 from studytask import ARRESTS, Study
@@ -14,7 +15,9 @@ from studytask import ARRESTS, Study
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.errors import FabricFLError
 from fabric_fl.models import CommittedModels
+from fabric_fl.pages.figures import figures
 from fabric_fl.pages.paper import paper_of
+from fabric_fl.pages.tables import findings
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # of lifelines
 
@@ -88,6 +91,25 @@ def test_the_paper_of_a_withdrawn_result_begins_with_a_warning(release, tmp_path
     warning = "Do not use this result: Org1MSP has withdrawn it. Its reason: “Ages < 18 were wrong”"
     assert html.escape(warning) in written(study, tmp_path)["paper.html"].partition("<h1>")[0]
     assert next(iter(paper(study, tmp_path).sheets().values())) == [[warning]]
+
+
+def test_two_columns_with_almost_the_same_information_give_a_note_instead_of_a_table(monkeypatch):
+    monkeypatch.setattr("fabric_fl.analyses.ratios.ALMOST_THE_SAME", 20)
+    study, model = committedstudy.study("logistic", columns=["age", "days", "stage"])
+
+    table = findings(study.report(model), "diabetes", name="ratios")
+
+    assert not table.rows
+    assert "age and days contain almost the same information" in table.notes[0]
+
+
+@pytest.mark.parametrize(("fields", "has_intervals"), [({}, False), ({"step": 50}, True)])
+def test_the_caption_of_curves_names_intervals_only_if_they_are_drawn(fields, has_intervals):
+    study, model = committedstudy.study("survival", time="days", **fields)
+
+    ((caption, _),) = figures(study.report(model), "diabetes")
+
+    assert ("95% intervals" in caption) is has_intervals
 
 
 def test_a_study_without_a_table_has_no_paper(release, tmp_path):

@@ -72,7 +72,7 @@ def environment() -> jinja2.Environment:
             words.marks_between,
             words.measured,
         ),
-        *(words.millionths, words.moment, words.named, words.pay_rule, words.pretty, words.round_state),
+        *(words.moment, words.named, words.pay_rule, words.pretty, words.round_state),
         *(all_of, in_words, listed, role_name, spoken),
         *(date_in_words, organisations, sentences, words.signed, thousands, words.tone, words.wait_for),
     )

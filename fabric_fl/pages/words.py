@@ -69,11 +69,6 @@ def coded(text: str) -> Markup:
     return Markup(re.sub("`([^`]+)`", r"<code>\1</code>", str(escape(text))))  # noqa: S704 -- it is escaped
 
 
-def millionths(value: int | None) -> str:
-    """Return a score or metric as a decimal."""
-    return NOTHING if value is None else f"{value / 1e6:.4f}"
-
-
 def measured(value: int, metrics: Mapping[str, int]) -> str:
     """Return a metric with as many decimals as the records carry on which it was measured."""
     examples = metrics.get(NUM_EXAMPLES)

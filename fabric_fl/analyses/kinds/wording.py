@@ -9,7 +9,7 @@ from statistics import NormalDist
 
 from fabric_fl._words import capitalised, in_words
 from fabric_fl.analyses.analysis import Headline
-from fabric_fl.analyses.findings import ColumnFindings, Comparison, Effect, Estimate, Findings
+from fabric_fl.analyses.findings import ALMOST_THE_SAME, ColumnFindings, Comparison, Effect, Estimate, Findings
 from fabric_fl.analyses.kaplanmeier import NOT_KNOWN
 from fabric_fl.analyses.kinds.sentences import Scale, duration, excludes_zero, names, p_text, who, with_level
 from fabric_fl.analyses.looks import SIGNIFICANT
@@ -18,7 +18,6 @@ from fabric_fl.data.spoken import spoken
 
 FEW = 10
 """The least number of outcomes for a comparison, and for each coefficient of a model that can be trusted."""
-_ALMOST_THE_SAME = 100  # variance inflation factor
 
 
 @dataclass(frozen=True)
@@ -128,7 +127,7 @@ class Wording:
 
     def _almost_the_same(self) -> Headline | None:
         pair = self.findings.most_alike
-        if pair is None or all((column.vif or 0) < _ALMOST_THE_SAME for column in self.findings.columns):
+        if pair is None or self.findings.highest_vif < ALMOST_THE_SAME:
             return None
         return Headline(f"{capitalised(names(pair))} contain almost the same information.", "Which one should stay?")
 

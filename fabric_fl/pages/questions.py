@@ -140,6 +140,6 @@ def _answered(view: View, lines: dict[Question, QuestionLine]) -> tuple[Entry, .
     entries, has_failed = [], False
     for question, line in lines.items():
         result = Result() if has_failed else view.results.of(view.reading, question, is_brief=True)
-        has_failed = has_failed or bool(result.problem)
+        has_failed = has_failed or result.is_unreachable
         entries.append(Entry(line, "" if result.headline is None else result.headline.sentence))
     return tuple(entries)

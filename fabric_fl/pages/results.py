@@ -7,7 +7,9 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any
 
+from fabric_fl.analyses.added import AddedKindError
 from fabric_fl.analyses.analysis import Context, Headline
+from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.report import Report
 from fabric_fl.errors import FabricFLError
 from fabric_fl.explain.best import number_to_use
@@ -40,7 +42,8 @@ class Result:
         report: The results table of an analysis.
         curves: That of the survival curves which an earlier version computed in a second task.
         benefit: That of the comparison of the common model with each organisation's own.
-        problem: Why a model cannot be fetched; "" if all were.
+        problem: Why a model cannot be fetched or read; "" if all were.
+        is_unreachable: Whether fetching has failed, so that other models may fail, too.
     """
 
     headline: Headline | None = None
@@ -48,6 +51,7 @@ class Result:
     curves: Report | None = None
     benefit: Report | None = None
     problem: str = ""
+    is_unreachable: bool = False
 
 
 class Results:
@@ -73,12 +77,13 @@ class Results:
         if task is None:
             return Result()
         report = curves = benefit = None
-        problem = ""
+        problem, is_unreachable = "", False
         try:
             report = self._report(ledger, task)
             curves, benefit = self._report(ledger, question.curves), self._report(ledger, question.benefit)
         except FabricFLError as error:
             problem = f"The newest model cannot be shown: {error.message}. {error.remedy}"
+            is_unreachable = not isinstance(error, StudyError | AddedKindError)
         said: Headline | None
         if report is not None:
             context = Context(curves, look=look_of(ledger, task)) if is_brief else context_of(ledger, task, curves)
@@ -89,7 +94,7 @@ class Results:
             said = Headline(measured.outcome.sentence)
         else:
             said = prediction_headline(terms, measured.outcome, benefit)
-        return Result(said, report, curves, benefit, problem)
+        return Result(said, report, curves, benefit, problem, is_unreachable)
 
     def compared(self, task: str) -> str:
         """Return what this organisation found when it compared a task's model with its own; "" if it has not."""

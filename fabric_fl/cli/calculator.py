@@ -32,7 +32,7 @@ def calculator(task: str, target: Path, number: int | None, profile: Path, out: 
             record = session.ledger.task(task)
             wanted = model_to_take(session.ledger, task, number)
             models = CommittedModels(session.ledger, session.reader, record)
-            made = ward(record, models.record(wanted), models.read(wanted), session.ledger.validations(task))
+            made = ward(session.ledger, record, models.record(wanted), models.read(wanted))
             warn_revoked(session.ledger, task, wanted)
         file.write_text(made.to_html(), encoding="utf-8")
     value = {"task": task, "model": wanted, "digest": made.digest, "file": str(target)}

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from fabric_fl.explain.outcome import terms_of
+from fabric_fl.explain.revoked import revoked_data
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.names import Sentence, called
 from fabric_fl.question import Question, name_of
@@ -78,3 +79,9 @@ class Validities:
             if earlier.current.sponsor == task.sponsor and later.state != CANCELLED and not later.withdrawal:
                 corrections[later.name] = earlier.name
         return corrections
+
+
+def warnings_about(ledger: FLLedger, task: str, number: int | None = None) -> tuple[Sentence, ...]:
+    """Return the warnings for users of a model, by default the newest: it is not valid, or has revoked data."""
+    notice = Validities(ledger).of(Question.of(ledger, task)).notice
+    return tuple(filter(None, (notice, *(data.sentence for data in revoked_data(ledger, task, number)))))

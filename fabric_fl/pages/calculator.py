@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import asdict, dataclass
 from typing import ClassVar
 
@@ -18,17 +17,18 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.explain.best import number_to_use
 from fabric_fl.explain.checked import checked_by_others
 from fabric_fl.explain.headline import analysis_in
+from fabric_fl.explain.validity import warnings_about
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.studies import committed_numbers, study_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.mirror import Reading, mirrored_ledger
-from fabric_fl.ledger.names import capitalised
+from fabric_fl.ledger.names import capitalised, named
 from fabric_fl.pages.alone import alone, embedded
 from fabric_fl.pages.organisation import Organisation
 from fabric_fl.pages.rendering import Page, StillPage
 from fabric_fl.pages.service import Service
 from fabric_fl.pages.site import Pages
-from fl_chaincode.records import Model, Task, Validation
+from fl_chaincode.records import Model, Task
 
 
 @dataclass(frozen=True)
@@ -42,6 +42,7 @@ class Ward:
         digest: Of the model.
         people: From whose records it is.
         checked: Who has checked it.
+        warnings: That the result was withdrawn or replaced, or has learnt from data that were revoked.
     """
 
     CAUTION: ClassVar = "It is no medical device: use it to talk, not to decide."
@@ -52,6 +53,7 @@ class Ward:
     digest: str
     people: str
     checked: str
+    warnings: tuple[str, ...]
 
     @property
     def data(self) -> Markup:
@@ -63,14 +65,14 @@ class Ward:
         return alone("calculator_file.html", "calculator.js", asdict(self.it), {"ward": self})
 
 
-def ward(task: Task, model: Model, blob: ModelBlob, validations: Iterable[Validation]) -> Ward:
+def ward(ledger: FLLedger, task: Task, model: Model, blob: ModelBlob) -> Ward:
     """Return the calculator that a committed model makes.
 
     Args:
+        ledger: On a network or on a copy.
         task: The model's.
         model: As the ledger has it.
         blob: Its weights.
-        validations: Of the task.
 
     Raises:
         StudyError: It makes none (FL-CALCULATOR); the message says why.
@@ -85,7 +87,10 @@ def ward(task: Task, model: Model, blob: ModelBlob, validations: Iterable[Valida
     study, numbers = study_of(TrainingTask.from_spec(task)), committed_numbers(blob)
     it = analysis.calculator(numbers)
     people = study.report(numbers).title.rstrip(".")
-    return Ward(it, task.id, model.j, model.digest, f"{people}.", checked_by_others(task, model.digest, validations))
+    checked = checked_by_others(task, model.digest, ledger.validations(task.id))
+    names = {participant.msp_id: participant.name for participant in ledger.participants()}
+    warnings = tuple(named(warning, names, ids=False) for warning in warnings_about(ledger, task.id, model.j))
+    return Ward(it, task.id, model.j, model.digest, f"{people}.", checked, warnings)
 
 
 def ward_of(ledger: FLLedger, organisation: Organisation, task: Task) -> Ward:
@@ -97,7 +102,7 @@ def ward_of(ledger: FLLedger, organisation: Organisation, task: Task) -> Ward:
     number = number_to_use(ledger, task.id)
     if not number:
         raise StudyError("there is no model yet", code="FL-CALCULATOR", remedy="Try again when the task has ended.")
-    return ward(task, ledger.model(task.id, number), organisation.model(task, number), ledger.validations(task.id))
+    return ward(ledger, task, ledger.model(task.id, number), organisation.model(task, number))
 
 
 @dataclass(frozen=True, kw_only=True)

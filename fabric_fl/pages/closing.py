@@ -20,8 +20,7 @@ from fabric_fl.explain.context import context_of
 from fabric_fl.explain.headline import Headline, analysis_in, headline
 from fabric_fl.explain.methods import methods
 from fabric_fl.explain.outcome import Outcome, guesses, outcome, terms_of
-from fabric_fl.explain.revoked import revoked_data
-from fabric_fl.explain.validity import Validities
+from fabric_fl.explain.validity import warnings_about
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.kinds import kind_of, part_of
 from fabric_fl.ledger import FLLedger
@@ -194,10 +193,6 @@ def closing_report(
             measured.append(Curve(NUM_EXAMPLES, "", ((result.last, result.examples * 10**6),)))
     drawn = plots(measured, guesses(record.model.loss, terms))
     names = {participant.msp_id: participant.name for participant in ledger.participants()}
-    warnings = (
-        Validities(ledger).of(Question.of(ledger, record)).notice,
-        *(data.sentence for data in revoked_data(ledger, task)),
-    )
     return ClosingReport(
         task=record,
         head=ledger.head(task),
@@ -212,7 +207,7 @@ def closing_report(
         worth=benefit.title if benefit else left_out(ledger, record),
         began=_day(began_ms),
         ended=_day(ended_ms),
-        revoked=tuple(named(warning, names, ids=False) for warning in warnings if warning),
+        revoked=tuple(named(warning, names, ids=False) for warning in warnings_about(ledger, task)),
         sums=None if table is None or model is None else _committed_sums(record, model, table),
         curves=curves,
         answer=None if table is None else headline(record, table, context_of(ledger, record, curves)),

@@ -14,6 +14,7 @@ from contract.contract_scenario import ORG1, ORG2
 from served_pages import ATTRIBUTES, ServedPages
 from visitors import Visitor
 
+from fabric_fl.analyses.study import too_few
 from fabric_fl.blobs import BlobStore
 from fabric_fl.desk.folder import Desk
 from fabric_fl.errors import FabricFLError
@@ -174,6 +175,27 @@ def test_a_result_that_cannot_be_fetched_is_explained_and_the_list_tries_only_on
         assert {entry.result for entry in questions_page(view).answered} == {""}
         assert len(asked) == 1
         assert question_page(view, "trial").problem.endswith("no store has it. Try again later.")
+
+
+def test_a_model_without_records_does_not_hide_the_other_results_of_the_list(scene):
+    pages, _ = scene
+
+    def model(task, number):
+        if task.id == "trees":
+            raise too_few("no records are left")
+        return pages.acting.model(task, number)
+
+    with pages.service.reading() as reading:
+        answered = questions_page(View(reading, pages.service.caller, Results(SimpleNamespace(model=model)))).answered
+    assert [entry.question.name for entry in answered if not entry.result] == ["trees"]
+
+
+@pytest.mark.parametrize("page", ["calculator", "calculator.html"])
+def test_the_calculator_of_a_withdrawn_result_has_a_warning(scene, page):
+    pages, _ = scene
+
+    assert "Do not use this result: Riverside Hospital has withdrawn it." in pages.get(f"/tasks/withdrawn/{page}").text
+    assert "Do not use" not in pages.get(f"/tasks/prediction/{page}").text
 
 
 def test_the_files_for_a_paper_come_as_one_archive(scene):

@@ -88,8 +88,9 @@ class Agreed(Repeating):
             check_start(schema, self.time or "")
         taken = self._needed
         names = self._names or [column.name for column in schema.features if column.name not in taken]
-        constant = [name for name, codes in self.impossible.items() if levels(schema.column(name)) - len(codes) < 2]
-        names = [name for name in names if name not in constant]
+        constant = {name for name, codes in self.impossible.items() if levels(schema.column(name)) - len(codes) < 2}
+        names = [name for name in names if not constant & {name, *name.split(":")}]
+        self._reference = {name: level for name, level in self._reference.items() if name not in constant}
         self.design = Design(self.terms, names, self._reference, taken)
         if self.within is not None and not self.design.products_with(self.within):
             raise StudyError(

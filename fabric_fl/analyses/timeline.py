@@ -102,8 +102,8 @@ class Timeline:
         return Steps(tuple(ends), horizon)
 
     def _horizon(self, end: int, at_risk: Float64) -> int | None:
-        """Return the plan's time, or the latest whole year or month with 20 people still observed in each group."""
-        if self._planned is not None and self._planned <= end:
+        """Return the plan's time if anyone is observed then, or the latest whole year or month with 20 per group."""
+        if self._planned is not None and self._planned <= end and at_risk[:, self._planned].any():
             return self._planned
         observed = [at for at in range(1, end + 1) if at_risk[:, at].min() >= 2 * self._least]
         roundness = {"years": 2, "months": 1}

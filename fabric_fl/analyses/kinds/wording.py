@@ -92,7 +92,8 @@ class Wording:
             return self._columns()
         if column.p is None:
             why = next((f": {effect.why}" for effect in column.effects if effect.why), "")
-            return Headline(f"There is no result for {spoken(column.name)}{why}.", shows_ratio=False)
+            counted = f"People count only in organisations where {spoken(column.name)} is not the same for all."
+            return Headline(f"There is no result for {spoken(column.name)}{why}.", counted, shows_ratio=False)
         return _OneColumn(self, self.schema.column(column.name), column, column.p).headline()
 
     @property
@@ -113,6 +114,7 @@ class Wording:
         if column is None or effect is None or effect.same_outcome is None:
             return None
         yes, no = effect.same_outcome
+        yes = min(yes, self.findings.outcomes or yes)  # It is rounded, and the number of all outcomes is not.
         other_yes = max(0, (self.findings.outcomes or 0) - yes)
         other_no = max(0, self.findings.records - yes - no - other_yes)
         if yes and no:  # then all others have the same outcome, whatever rounding has left
@@ -170,7 +172,7 @@ class Wording:
         joint, many, associated = self.findings.joint_p, in_words(len(tested)), self._associated()
         p, test = (min(tested), "Holm's correction") if joint is None else (joint, "joint test")
         if p >= self.limit:
-            which = f"any of the {many} columns" if len(tested) > 1 else "the column"
+            which = {1: "the column", 2: "either column"}.get(len(tested), f"any of the {many} columns")
             return Headline(f"The data do not show that {which} is associated with {name} ({test}: {p_text(p)}).", p=p)
         if not associated:
             together = f"The {many} columns together are associated with {name} ({p_text(p)})."

@@ -157,6 +157,13 @@ def test_people_in_whom_the_plan_calls_the_outcome_impossible_are_excluded_and_c
     assert "people with sex male are excluded, because relapse is impossible in them" in planned(task)
 
 
+def test_a_column_with_one_possible_level_is_dropped_with_its_interactions():
+    terms = Terms(schema(SCHEMA), plan=Plan("?", impossible={"sex": ("male",)}))
+    options = {"columns": ["transplant", "sex", "transplant:sex"], "reference": {"sex": "male"}}
+
+    assert new_study("logistic", {"organisations": 3, **options}, terms).fields["columns"] == ["transplant"]
+
+
 def test_an_organisation_is_warned_if_the_outcome_occurred_where_the_plan_calls_it_impossible():
     table = patients(lambda frame: frame.days < 4)
     analysis = analysis_of("cox", {"time": "days"}, Terms(table.schema, plan=Plan("?", impossible={"sex": ("male",)})))

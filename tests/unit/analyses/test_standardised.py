@@ -78,6 +78,12 @@ def test_curves_give_both_groups_the_same_mix_of_hospitals_at_the_planned_time()
         assert group.estimate.value == pytest.approx(1 - np.average(alive, weights=weights), abs=1.5 / sum(weights))
 
 
+def test_risks_are_not_given_for_a_planned_time_at_which_nobody_is_observed():
+    frames = [frame.assign(died=1) for frame in hospitals()]
+
+    assert findings("cox", frames, at=3000, time="days", columns=["therapy", "age"]).horizon.value < 1500
+
+
 def test_the_median_time_is_given_as_the_step_that_holds_it():
     frames = [
         frame.assign(days=frame.days.where(frame.died == 0, 10 + frame.days % 20)) for frame in hospitals()[2:] * 3

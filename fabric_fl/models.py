@@ -1,4 +1,4 @@
-"""Committed models: which digest the ledger names, and the verified bytes from whoever has them."""
+"""Committed models: which digest the ledger names, and the verified bytes from any store that has them."""
 
 from __future__ import annotations
 

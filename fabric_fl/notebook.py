@@ -116,7 +116,7 @@ def plot(ledger: FLLedger, task: str, metric: str | None = None) -> Axes:
     record, table = ledger.task(task), history(ledger, task)
     if metric is None and kind_of(record.model.kind).answers:
         raise FabricFLError(
-            f"{task} is a study, and no chart says how good it is",
+            f"{task} is an analysis, and has no metrics to plot",
             code="FL-NOTEBOOK-METRIC",
             remedy=f"Read its table: me.results({task!r}).",
         )

@@ -1,4 +1,4 @@
-"""A devnet for anybody's tests: pytest finds this plugin by itself, and a test starts a network in one line.
+"""A devnet for your tests: pytest finds this plugin automatically, and a test starts a network in one line.
 
 ::
 
@@ -7,7 +7,7 @@
         with network.gateway("org1") as gateway:
             gateway.network("fl").contract("assets").submit("Create", "a1")
 
-Without a chaincode of their own, tests get fabric-fl's contract.
+Tests that name no chaincode get fabric-fl's contract.
 """
 
 from __future__ import annotations

@@ -42,7 +42,7 @@ class CAError(FabricError):
     """
 
     code = "FL-CA-REFUSED"
-    remedy = "The CA's log says more than it tells its clients."
+    remedy = "The CA's log has more details."
 
     def __init__(self, message: str, *, number: int = 0) -> None:
         code, remedy = _REFUSALS.get(number, (None, None))
@@ -66,7 +66,7 @@ class CAMissing(FabricError):  # noqa: N818 -- what is the matter
 
 _REFUSALS: dict[int, tuple[str | None, str | None]] = {
     20: ("FL-CA-AUTHENTICATION", "Check enrolment id and secret, or whether the certificate is expired or revoked."),
-    71: ("FL-CA-AUTHORIZATION", "Ask a registrar with the role, affiliation and attributes that this takes."),
+    71: ("FL-CA-AUTHORIZATION", "Ask a registrar with the role, affiliation and attributes that this requires."),
     73: ("FL-CA-LOCKED", "Too many wrong secrets: a registrar must set a new one."),
     74: ("FL-CA-REGISTERED", "The identity exists already: enrol it, or choose another id."),
 }
@@ -141,7 +141,7 @@ class CAClient:
 
         Args:
             enrollment_id: Who was registered.
-            secret: What the registrar was told.
+            secret: The secret that the registration returned.
             attributes: Which attributes the certificate shall carry; None for those registered for it.
             profile: ``tls`` for a TLS certificate.
             hosts: DNS names and IP addresses that the certificate shall carry.
@@ -213,7 +213,7 @@ class CAClient:
         reason: str = "unspecified",
         crl: bool = False,
     ) -> Revocation:
-        """Revoke an identity with all of its certificates, or one certificate alone.
+        """Revoke an identity with all of its certificates, or a single certificate.
 
         Raises:
             CAError: The CA refused.

@@ -384,7 +384,7 @@ def _named(
             error = unreadable.get(f"{group}.{name}")
             error = error or own.error(f"names {name!r}, which {group!r} does not describe")
             unreadable[f"own {group}.{name}"] = error
-            _log.warning("going on without: %s", error.message)
+            _log.warning("continuing without: %s", error.message)
     return tuple(known[name] for name in names if name in known)
 
 

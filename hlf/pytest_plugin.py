@@ -1,4 +1,4 @@
-"""A devnet for anybody's tests: pytest finds this plugin by itself, and a test starts a network in one line.
+"""A devnet for your tests: pytest finds this plugin automatically, and a test starts a network in one line.
 
 ::
 

@@ -18,10 +18,10 @@ def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(
         prog="fl-device", description="Train on this machine's own data, which never leaves it, for its organisation."
     )
-    parser.add_argument("file", type=Path, help="what `fabric-fl device add` has written for this machine")
+    parser.add_argument("file", type=Path, help="the file that `fabric-fl device add` wrote for this machine")
     parser.add_argument("data", type=Path, help="a table in a text file (CSV), or an .npz file with x and y")
     parser.add_argument("--decimal", choices=("point", "comma"), help="the decimal mark of the table's numbers")
-    parser.add_argument("--encoding", help="the table's encoding, such as cp1250; it is found out unless given")
+    parser.add_argument("--encoding", help="the table's encoding, such as cp1250; default: detected")
     given = parser.parse_args(arguments)
     logging.basicConfig(level=logging.INFO, format="%(message)s", stream=sys.stderr)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))

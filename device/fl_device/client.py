@@ -185,7 +185,7 @@ class Device:
             self._fetched = (digest, part if status == http.client.OK else self._fetched[1] + part)
         (_, model), self._fetched = self._fetched, ("", b"")
         if hashlib.sha256(model).hexdigest() != digest:
-            raise OSError("the model came with other bytes")
+            raise OSError("the model does not have the expected digest")
         return model
 
     def _fitting(self, task: dict[str, Any] | None) -> dict[str, Any] | None:
@@ -198,7 +198,7 @@ class Device:
         try:
             self._call("GET", f"/v1/work?examples=0&problem={error.code}")
         except (OSError, http.client.HTTPException, DeviceError, Busy) as failure:
-            logger.info("the service was not told: %s", failure)
+            logger.info("the problem could not be reported: %s", failure)
 
     def _ask(self, path: str) -> tuple[dict[str, Any], float]:
         status, pause, content = self._call("GET", path)

@@ -210,9 +210,7 @@ def leave_one_out_models(inputs: RoundInputs, included: Sequence[str], directory
             return Step(write)
 
         if reading.run(Step(prepare, ordered=False), *map(writing, range(count))):
-            raise AggregationError(
-                "an update that was valid when it was summed is not any more", code="FL-AGGREGATE-CHANGED"
-            )
+            raise AggregationError("an update became invalid after it was summed", code="FL-AGGREGATE-CHANGED")
         return {row[0]: output.finish() for row, output in zip(reading.rows, outputs, strict=True)}
 
 

@@ -28,7 +28,7 @@ class BlobError(FabricFLError):
     """Bytes that are not the canonical encoding of what they should be."""
 
     code = "FL-BLOB-INVALID"
-    remedy = "Fetch the blob again; if it stays so, its author has to publish it again."
+    remedy = "Fetch the blob again. If the error remains, its author must publish it again."
 
 
 class NotFiniteError(FabricFLError):
@@ -74,4 +74,6 @@ class WorkerError(FabricFLError):
     """The aggregation worker ended, twice, or could not be started."""
 
     code = "FL-WORKER-FAILED"
-    remedy = "Look for the reason on the process's standard error (often memory); then start again, nothing is lost."
+    remedy = (
+        "The process's standard error has the reason, often a lack of memory. Then start it again: nothing is lost."
+    )

@@ -123,5 +123,5 @@ def _storage(path: Path) -> Iterator[None]:
         raise AggregationError(
             f"{path} cannot be written: {error.strerror}",
             code="FL-AGGREGATE-STORAGE",
-            remedy="Free space in the directory, or point to another; what was committed is untouched.",
+            remedy="Free space in the directory, or choose another one; what was committed is untouched.",
         ) from error

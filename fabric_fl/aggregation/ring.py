@@ -145,7 +145,8 @@ def check_capacity(num_examples: int, bound: int) -> None:
     """
     if num_examples * bound >= 1 << 63:
         raise AggregationError(
-            f"{num_examples} examples with values up to {bound} could wrap a 64-bit sum", code="FL-AGGREGATE-CAPACITY"
+            f"{num_examples} examples with values up to {bound} could overflow a 64-bit sum",
+            code="FL-AGGREGATE-CAPACITY",
         )
 
 

@@ -184,7 +184,7 @@ class StartStream:
             return
         self.verify(0, 1)
         if self._hash.hexdigest() != self._blob.digest:
-            raise _unavailable(self._blob, "its digest is another")
+            raise _unavailable(self._blob, "it has a different digest")
 
     def state(self, step: ServerStep, offset: int, count: int) -> State:
         """Return a block of the state before the step, as float64."""
@@ -217,7 +217,7 @@ def _open(blob: BlobFile) -> FileIO:
     except OSError as error:
         raise _unavailable(blob, error.strerror or "it cannot be opened") from error
     except BlobError as error:
-        raise _unavailable(blob, "it is of another size") from error
+        raise _unavailable(blob, "it has a different size") from error
 
 
 def _unavailable(blob: BlobFile, why: str) -> AggregationError:

@@ -56,7 +56,7 @@ class Layout:
             ):
                 raise BlobError(f"tensor {name} has no shape that a model can have", code="FL-BLOB-SHAPE")
         if self.size > MAX_ELEMENTS:
-            raise BlobError(f"{self.size} elements are more than a model can have", code="FL-BLOB-SHAPE")
+            raise BlobError(f"{self.size} elements are too many for a model", code="FL-BLOB-SHAPE")
 
     @cached_property
     def size(self) -> int:

@@ -112,9 +112,9 @@ def write(path: Path, about: Mapping[str, Any], files: Mapping[str, bytes | Path
     manifest = canonical.encode({**about, "files": listed})
     if len(manifest) > _LARGEST_MANIFEST:
         raise FabricFLError(
-            f"the list of {len(listed)} files is longer than any reader takes",
+            f"the list of {len(listed)} files is too long for an export",
             code="FL-AUDIT-EXPORT-SIZE",
-            remedy="A channel of so many blocks goes into no export: audit it with `fabric-fl audit TASK`.",
+            remedy="This channel has too many blocks to be exported. Audit it with `fabric-fl audit TASK`.",
         )
     with path.open("wb") as target:
         _add(target, MANIFEST, manifest)
@@ -166,7 +166,7 @@ def _listed(files: Any) -> list[Member]:
             raise ValueError(f"{file} describes no file")
         _header(file["name"], file["size"])
         if file["size"] > _LARGEST_WHOLE and not file["name"].startswith(_STREAMED):
-            raise ValueError(f"{file} is larger than anything of its kind")
+            raise ValueError(f"{file} is too large for a file of its kind")
         members.append(Member(file["name"], 0, file["size"], file["sha256"]))
     if len({member.name for member in members}) != len(members):
         raise ValueError("a file is listed twice")
@@ -201,7 +201,7 @@ def _broken(path: Path, part: str, offset: int) -> Archive:
 
 
 def _finding(part: str, offset: int) -> Finding:
-    return Finding("file", None, f"{part} is not what it was", f"byte {offset}")
+    return Finding("file", None, f"{part} has been changed", f"byte {offset}")
 
 
 def _size(file: BinaryIO, name: str) -> int | None:

@@ -125,7 +125,7 @@ class Chain:
         if block.header.number == 0:
             self.ledger.commit(again, [VALID])
             if recorded not in (b"", b"\0") or recorded_hash:
-                yield Finding("flags", None, "the first block's flags are not those of a first block", where)
+                yield Finding("flags", None, "the first block has invalid flags", where)
             return
         configuration = is_configuration(block)
         if configuration:
@@ -164,7 +164,7 @@ class Chain:
         signatures = list(self._signed(signed, block_header_bytes(block.header)))
         signers = self._signatures.valid_identities(signatures)
         if not self.config.evaluate(_BLOCK_POLICY, signers) or len(signers) != len(signatures):
-            yield Finding("orderer", None, "no orderer of the channel has signed it as it is", where)
+            yield Finding("orderer", None, "it has no valid signature of one of the channel's orderers", where)
         value = unmarshal(common_pb2.OrdererBlockMetadata, signed.value)
         newest = block.header.number if is_configuration(block) else self._last_config
         if value.last_config.index != newest:
@@ -232,7 +232,7 @@ class Chain:
 def _read(data: bytes) -> common_pb2.Block:
     block = unmarshal(common_pb2.Block, data)
     if block.SerializeToString() != data or len(block.metadata.metadata) <= COMMIT_HASH:
-        raise MalformedMessage("it holds more than a block, or less")
+        raise MalformedMessage("it is not exactly one block")
     return block
 
 

@@ -106,7 +106,9 @@ def check_selection(
     moved = _moved(before, refused)
     if round_.moved != moved:
         who = _first_difference(round_.moved, moved)
-        yield Finding("selection", who, f"those who come last are {_names(moved)}, and not {_names(round_.moved)}")
+        yield Finding(
+            "selection", who, f"the trainers that come last should be {_names(moved)}, not {_names(round_.moved)}"
+        )
     for participant in round_.selected:
         if about.declared(participant, round_.number) is False:
             yield Finding("selection", participant, "was selected and has declared no data that covers this round")
@@ -130,7 +132,9 @@ def check_selection(
         who = _first_difference(round_.selected, expected)
         passed = [organisation for organisation in expected if organisation not in round_.selected]
         told = f"; passed over: {_names(passed)}" if passed else ""
-        yield Finding("selection", who, f"selected were {_names(round_.selected)}; it follows {_names(expected)}{told}")
+        yield Finding(
+            "selection", who, f"{_names(round_.selected)} were selected; the rules give {_names(expected)}{told}"
+        )
         return
     for participant in everybody[: everybody.index(expected[-1])] if len(expected) == task.k else everybody:
         if participant not in round_.selected and could[participant] is None and not about.is_executed:
@@ -246,13 +250,13 @@ def _settlement(records: RoundRecords, held: Settlement, openings: Mapping[str, 
     for organisation, was, expected in _differing(held.scores, conclusion.scores):
         yield Finding("medians", organisation, f"its score is {was}; the median of the opened ones is {expected}")
     for organisation, was, expected in _differing(held.grades or {}, conclusion.grades or {}):
-        yield Finding("standings", organisation, f"its grade is {was}; by its marks so far it is {expected}")
+        yield Finding("standings", organisation, f"its grade is {was}; by its scores so far it is {expected}")
     if held.gain != conclusion.gain:
         yield Finding("standings", None, f"the round gained {held.gain}; by the opened scores it is {conclusion.gain}")
     for name, was, expected in _differing(held.metrics, conclusion.metrics):
         yield Finding("medians", None, f"{name} is {was}; the median of the opened ones is {expected}")
     for organisation, was, expected in _differing(held.payments, conclusion.payments):
-        yield Finding("payments", organisation, f"it was paid {was or 0}; its due is {expected or 0}")
+        yield Finding("payments", organisation, f"it was paid {was or 0}; it should have been paid {expected or 0}")
     if (held.share, held.j) != (conclusion.share, conclusion.j):
         yield Finding("payments", None, f"model {held.j} may pay {held.share}; model {conclusion.j} {conclusion.share}")
 
@@ -296,12 +300,16 @@ def check_missed(
         return
     for participant in round_.selected:
         if (participant in round_.missed) != (participant in expected):
-            told = "did not fail to arrive" if participant in round_.missed else "is not recorded as missed, and failed"
+            told = (
+                "is recorded as missed, but arrived"
+                if participant in round_.missed
+                else "failed, but is not recorded as missed"
+            )
             yield Finding("missed", participant, f"its update {told}")
     blamed = abort.blamed(round_, about.abort_votes(round_)) if round_.refused else {}
     for participant, code in round_.refused.items():
         if blamed.get(participant) != code:
-            yield Finding("missed", participant, f"its update is recorded as {code}, which fewer than q votes say")
+            yield Finding("missed", participant, f"its update is recorded as {code}, but fewer than q votes say so")
 
 
 def _failed(round_: Round, updates: Sequence[SubmittedUpdate], attested: Sequence[Attested]) -> tuple[str, ...]:

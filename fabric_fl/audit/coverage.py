@@ -103,9 +103,9 @@ def recompute(ledger: FLLedger, reader: BlobReader, about: Mapping[str, Any], di
     except OSError as error:
         raise BlobStoreError(f"cannot write to {directory}: {error.strerror}") from error
     except Exception as error:  # noqa: BLE001 -- records that endorsers made up may be anything
-        _log.info("the records of %s could not be judged", task, exc_info=True)
-        findings.append(Finding("task", None, f"its records are not such records: {error!r}"))
-    why = "what it starts from cannot be read" if about["blobs"] else "the file has no blobs"
+        _log.info("the records of %s could not be checked", task, exc_info=True)
+        findings.append(Finding("task", None, f"its records are malformed: {error!r}"))
+    why = "its initial model cannot be read" if about["blobs"] else "the file has no blobs"
     done = {round_.number for round_ in rounds}
     rest = [
         unchecked.get(number) or UncheckedRound(number, j, models.get(number, ""), why)

@@ -53,16 +53,16 @@ def _judged(
             yield Finding("dissent", attestation.organisation, message, _where(attestation))
         elif model is not None and attestation.result != model.result:
             message = (
-                f"has attested another result than was committed; it cannot be said whose is right: {given.message}"
+                f"has attested another result than was committed; it is not known which one is correct: {given.message}"
             )
             yield Finding("dissent", attestation.organisation, message, _where(attestation))
         elif model is None:
-            message = f"it cannot be said whether its result follows from the updates: {given.message}"
+            message = f"it is not known whether its result follows from the updates: {given.message}"
             yield Finding("undecided", attestation.organisation, message, _where(attestation))
         return
     different = ", ".join(_different(round_, attestation, given))
     if different:
-        message = f"has attested what does not follow from the updates: {different}"
+        message = f"has attested a result that does not follow from the updates: {different}"
         yield Finding("dissent", attestation.organisation, message, _where(attestation))
         return
     sets = _sets(round_, model, attestation, recomputation)
@@ -70,7 +70,7 @@ def _judged(
         yield Finding(
             "dissent",
             attestation.organisation,
-            f"has attested what follows from other updates: {sets}",
+            f"has attested a result that follows from other updates: {sets}",
             _where(attestation),
         )
 

@@ -75,7 +75,7 @@ def without(
         raise FabricFLError(
             f"no model of {task_id} has been committed yet",
             code="FL-AUDIT-UNCOMMITTED",
-            remedy="So there is no model that an update could be taken out of.",
+            remedy="Run this again after the first round.",
         )
     models = CommittedModels(ledger, reader, task, patience=0)
     means = Means(task, models, reader, models.layout(0), Weights(ledger, task_id))
@@ -131,7 +131,7 @@ def state_beside(target: Path) -> Path:
 
 def _result(inputs: RoundInputs, folder: Path) -> tuple[AggregationResult | None, str]:
     if not inputs.updates:
-        return None, "nobody else's update arrived"
+        return None, "no other update arrived"
     try:
         return aggregate(inputs, folder), ""
     except AggregationError as error:

@@ -64,7 +64,7 @@ def export(
         task_id: The task.
         path: The file.
         reader: Where blobs are fetched; None for an export without.
-        organisation: MSP id of who exports: updates go into it of those rounds alone that it validates. None for who
+        organisation: MSP ID of the exporter. Only the updates of rounds that it validates are included. None for who
             may read everything.
 
     Raises:
@@ -75,7 +75,7 @@ def export(
     ledger = FLLedger.on(network, chaincode)
     task = ledger.task(task_id)
     height = network.height()  # before the blobs, so that none of a round that is committed meanwhile is lacking
-    blobs, without = Blobs({}, (), ()), "nobody asked for them"
+    blobs, without = Blobs({}, (), ()), "they were not requested"
     if reader is not None:
         without = ""
         if validated(ledger.rounds(task_id), organisation):

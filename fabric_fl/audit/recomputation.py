@@ -109,7 +109,7 @@ class Recomputation:
         except AggregationError as error:
             if error.code in _OWN:
                 raise
-            return Finding("result", None, f"what was included cannot be summed: {error}")
+            return Finding("result", None, f"the included updates cannot be summed: {error}")
         except BlobError as error:  # of what it starts from; updates that are not valid are refused
             return Finding("result", None, f"the model before it is not valid: {error}")
         if self._found:  # only the first is gone on from; an attestation can name any updates, as often as it likes

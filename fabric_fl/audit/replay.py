@@ -57,7 +57,7 @@ def replay_task(ledger: FLLedger, reader: BlobReader, task_id: str, directory: P
         ledger: read, never written.
         reader: where updates and the initial model are fetched.
         task_id: the task.
-        directory: where the recomputed models are written; emptied of them by whoever made it.
+        directory: where the recomputed models are written; the caller removes them.
 
     Raises:
         LedgerRefused: there is no such task.
@@ -98,7 +98,7 @@ class Replay:
             layout = models.layout(0)
             self._start = Start(task.model.initial, (initial, None))
         except BlobError as error:  # then no honest organisation ever had anything to start from
-            message = f"what the task starts from is not a model: {error.message}"
+            message = f"the task's initial model is not valid: {error.message}"
             self._start = Start(task.model.initial, Finding("base", task.sponsor, message))
         self._means = Means(task, models, reader, layout, Weights(ledger, task_id))
         self._about = Circumstances(ledger, task, is_executed=is_executed)
@@ -125,7 +125,7 @@ class Replay:
             self.left += self._accounted()
 
     def round(self, number: int) -> RoundReplay | UncommittedRound:
-        """Recompute one round alone, from what was committed before it.
+        """Recompute a single round, from what was committed before it.
 
         Raises:
             LedgerRefused: There is no such round.
@@ -253,7 +253,7 @@ def _outcomes(of: Model | AggregationResult) -> dict[str, str]:
 
 
 def _sorted(findings: list[Finding]) -> tuple[tuple[Finding, ...], tuple[Finding, ...], tuple[Finding, ...]]:
-    """Return the findings: what is wrong, what was outvoted, and what the records do not tell."""
+    """Return the findings: what is wrong, what was outvoted, and what the records cannot show."""
     outvoted, undecided = ("dissent", "exchange"), ("undecided",)
     wrong = tuple(finding for finding in findings if finding.what not in (*outvoted, *undecided))
     beside = (tuple(finding for finding in findings if finding.what in kinds) for kinds in (outvoted, undecided))

@@ -41,7 +41,8 @@ class Verification:
         tip: The last block's hash, base64 as `peer channel getinfo` prints it: what no peer has is made up.
         roots: SHA-256 of the root certificates that everything hangs on, by MSP id.
         findings: What does not hold, in the order of the file.
-        unjudged: How many transactions of other applications count by the peers' word alone, by chaincode and reason.
+        unjudged: How many transactions of other applications were accepted without being checked, by chaincode and
+            reason.
     """
 
     about: Mapping[str, Any]
@@ -68,8 +69,7 @@ def verify(path: Path, roots: Sequence[x509.Certificate] | None = None) -> Verif
     Args:
         path: The file.
         roots: The root certificates that its reader has from elsewhere, and no others; an empty list trusts nobody.
-            Where None is given those of the channel's configurations count, and whoever reads the answer compares their
-            fingerprints.
+            With None, those of the channel's configurations are used, and the caller must compare their fingerprints.
 
     Raises:
         BlobStoreError: There is no room for its blobs.
@@ -129,9 +129,9 @@ def _contents(archive: Archive) -> list[Finding]:
     findings, height = [], archive.about["height"]
     names = archive.names("blocks")
     if len(names) != height or names != [f"blocks/{number:08d}.block" for number in range(height)]:
-        findings.append(Finding("file", None, f"there are {len(names)} blocks and {height} belong there", MANIFEST))
+        findings.append(Finding("file", None, f"there are {len(names)} blocks instead of {height}", MANIFEST))
     if not names:
-        findings.append(Finding("file", None, "without a first block nothing can be judged", MANIFEST))
+        findings.append(Finding("file", None, "the first block is missing, so nothing can be checked", MANIFEST))
     blobs = {member for member in archive.members if _BLOB.fullmatch(member)} if archive.about["blobs"] else set()
     known = {*names, *archive.names("certificates"), *blobs}
     findings += [

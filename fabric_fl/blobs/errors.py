@@ -104,7 +104,7 @@ class BlobUnavailableError(BlobStoreError):
         gone = set(reasons.values()) == {BlobMissingError.code}
         nowhere = f", and participant.json names no store of {' and '.join(unknown)}" if unknown else ""
         super().__init__(
-            f"nobody could give the blob {digest} ({tried}){nowhere}",
+            f"no store returned the blob {digest} ({tried}){nowhere}",
             remedy=StoreUnknownError.remedy if unknown else BlobMissingError.remedy if gone else remedy,
         )
         self.reasons = dict(reasons)

@@ -57,7 +57,7 @@ class Directory:
             present = fingerprint(os.fstat(file.fileno()))
             if self._verified.get(digest) != present:
                 if file_digest(file) != digest:
-                    raise BlobCorruptError(f"{path} does not have the digest that it is named by")
+                    raise BlobCorruptError(f"{path} does not have the digest in its name")
                 self._verified[digest] = present
         return path
 
@@ -164,7 +164,7 @@ class Directory:
             (self.root / digest).unlink(missing_ok=True)
         except OSError as error:
             if isinstance(error, PermissionError) or error.errno == errno.EROFS:
-                refusal = f"{self.root} lets nothing be deleted: {error.strerror}"
+                refusal = f"{self.root} does not allow deletion: {error.strerror}"
                 raise BlobRefusedError(refusal, remedy=DELETION_REFUSED) from error
             raise BlobUnreachableError(f"{self.root / digest} cannot be deleted: {error.strerror}") from error
 

@@ -48,7 +48,7 @@ _NO_BUCKET = {"NoSuchBucket", "ContainerNotFound"}
 
 _FEWER = {
     "code": "FL-STORE-THROTTLED",
-    "remedy": "A running job retries automatically. If it lasts, raise the store's limits, or use a store of your own.",
+    "remedy": "A running job retries automatically. If it lasts, raise the store's limits, or use a dedicated store.",
 }
 _RENEW = {
     "code": "FL-STORE-CREDENTIALS",
@@ -158,7 +158,7 @@ class Bucket(Remote):
         except (BlobMissingError, BlobRefusedError) as error:
             answer = Answer.of(error)
             if answer.status == 403 and not answer.unknown_here:
-                raise BlobRefusedError(f"{self} lets nothing be deleted", remedy=DELETION_REFUSED) from error
+                raise BlobRefusedError(f"{self} does not allow deletion", remedy=DELETION_REFUSED) from error
             if isinstance(error, BlobRefusedError):
                 raise
 
@@ -183,7 +183,7 @@ class Bucket(Remote):
     def _unread(self, error: BaseException, digest: str) -> BlobStoreError:
         answer = Answer.of(error)
         if answer.throttled:
-            return BlobUnreachableError(f"{self} asks for fewer requests ({answer})", **_FEWER)
+            return BlobUnreachableError(f"{self} is throttling requests ({answer})", **_FEWER)
         if answer.unknown_here:
             return BlobRefusedError(f"{self} does not accept the credentials ({answer})", **self._renewed())
         if answer.code in _NO_BUCKET:
@@ -191,8 +191,8 @@ class Bucket(Remote):
         if answer.status == 403:
             driver = driver_of(self._url)
             if driver is None or not driver.hides:
-                return BlobRefusedError(f"{self} refuses to be read from here ({answer})")
-            return BlobMissingError(f"{self} does not have the blob {digest}, or does not let it be read from here")
+                return BlobRefusedError(f"{self} denies read access ({answer})")
+            return BlobMissingError(f"{self} does not have the blob {digest}, or denies read access to it")
         if answer.status == 404 or isinstance(error, FileNotFoundError):
             return BlobMissingError(f"{self} does not have the blob {digest}")
         if answer.status:
@@ -202,7 +202,7 @@ class Bucket(Remote):
     def _unwritten(self, error: BaseException) -> BlobStoreError:
         answer = Answer.of(error)
         if answer.throttled:
-            return StoreWaitError(f"{self} asks for fewer requests ({answer})", **_FEWER)
+            return StoreWaitError(f"{self} is throttling requests ({answer})", **_FEWER)
         if answer.unknown_here:
             return StoreWaitError(f"{self} does not accept the credentials ({answer})", **self._renewed())
         if answer.status == 403:

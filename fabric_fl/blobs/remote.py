@@ -229,7 +229,7 @@ class Remote:
             return
         except BlobUnreachableError as error:
             if isinstance(error, BlobRefusedError) or isinstance(error.__cause__, NotImplementedError):
-                raise BlobRefusedError(f"{self} lets nothing be deleted", remedy=DELETION_REFUSED) from error
+                raise BlobRefusedError(f"{self} does not allow deletion", remedy=DELETION_REFUSED) from error
             if self.has(digest):  # drivers raise whatever they like for what is not there
                 raise
 
@@ -306,7 +306,7 @@ class Remote:
             error = error.__cause__
         status = getattr(error, "status", None)
         if isinstance(error, PermissionError) or status in _REFUSALS:
-            return BlobRefusedError(f"{self} refuses to be read from here{f' (status {status})' if status else ''}")
+            return BlobRefusedError(f"{self} denies read access{f' (status {status})' if status else ''}")
         if isinstance(status, int) and status in http.HTTPStatus._value2member_map_:
             return BlobUnreachableError(f"{self} answers with status {status}, {http.HTTPStatus(status).phrase}")
         return BlobUnreachableError(

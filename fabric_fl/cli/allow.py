@@ -22,7 +22,7 @@ def with_allow(command: F) -> F:
             return command(**others)
 
     option = click.option(
-        "--allow", multiple=True, metavar="NAME", help="Code that may be imported to make the task's model."
+        "--allow", multiple=True, metavar="NAME", help="A function that may be imported to build the task's model."
     )
     decorated: F = option(permitted)  # type: ignore[assignment]
     return decorated

@@ -1,4 +1,4 @@
-"""`fabric-fl approval`: somebody decides what may leave the house, on paper too."""
+"""`fabric-fl approval`: request and record approvals for sharing data."""
 
 from __future__ import annotations
 
@@ -36,7 +36,12 @@ def approval() -> None:
 @click.option(
     "--by", default="the data manager", show_default=True, metavar="NAME", help="The person who provides the data."
 )
-@click.option("--out", "target", type=click.Path(path_type=Path, dir_okay=False), help="A page to print, .html.")
+@click.option(
+    "--out",
+    "target",
+    type=click.Path(path_type=Path, dir_okay=False),
+    help="Also write the request to this HTML file, for printing.",
+)
 @with_reading
 @with_corrections
 @with_profile
@@ -100,7 +105,7 @@ def paper(task: str, by: str, newer: bool, profile: Path, out: Output) -> None:
         raise click.UsageError("--newer needs a request about a table in one file. Run `approval ask` again with one.")
     decision = approvals.approve(task, asked.digest, by, ON_PAPER, newer=newer, declare=declare)
     declared = f" The table is declared for {asked.declares.purpose}." if asked.declares else ""
-    out.text(f"{_told(decision)}{declared} `participant run` takes part now.", _decided(decision))
+    out.text(f"{_told(decision)}{declared} `participant run` can take part now.", _decided(decision))
 
 
 @approval.command()

@@ -85,7 +85,7 @@ def audit_task(task: str, profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def export_(task: str, file: Path, no_blobs: bool, profile: Path, out: Output) -> None:
-    """Write all of TASK into FILE: blocks, certificates and, as a validator of the task, blobs."""
+    """Export the evidence for TASK to FILE: blocks, certificates and, if you validate the task, blobs."""
     from fabric_fl.audit import export
     from hlf.profile import ConnectionProfile
 
@@ -107,11 +107,12 @@ def export_(task: str, file: Path, no_blobs: bool, profile: Path, out: Output) -
 @click.option(
     "--roots",
     type=click.Path(path_type=Path, exists=True),
-    help="PEM file, or a folder of them: the root certificates that count. Otherwise compare the fingerprints shown.",
+    help="The trusted root certificates: a PEM file, or a folder of them. "
+    "Without it, compare the printed fingerprints.",
 )
 @with_output
 def verify_(file: Path, roots: Path | None, out: Output) -> None:
-    """Check an export without network, ledger or TensorFlow; exit code 1 when anything does not hold."""
+    """Verify an export, without network, ledger or TensorFlow. The exit code is 1 if any check fails."""
     from fabric_fl.audit import verify
     from fabric_fl.audit.roots import read_roots
 
@@ -140,7 +141,7 @@ def replay_(task: str, organisations: tuple[str, ...], output: Path | None, prof
     """Rebuild TASK's models from the others' recorded updates, as if ORG had not taken part; no retraining.
 
     A file whose name ends in .keras becomes a plain Keras model, as `models export` writes it. The server step's state
-    goes beside either, to FILE.state.safetensors.
+    is written to FILE.state.safetensors.
     """
     from fabric_fl.audit.exclusion import state_beside, without
 

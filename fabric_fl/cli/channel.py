@@ -20,7 +20,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 @click.group()
 def channel() -> None:
-    """Propose a change of the channel: FILE is for its members' administrators to sign."""
+    """Propose changes to the channel. Each command writes a FILE that the members' administrators sign."""
 
 
 def _with_file(command: F) -> F:
@@ -50,7 +50,7 @@ def admit(organisation: str, file: Path, home: Path, out: Output) -> None:
 @click.argument("organisation")
 @_with_file
 def dismiss(organisation: str, file: Path, home: Path, out: Output) -> None:
-    """Propose that ORGANISATION is no longer a member."""
+    """Propose to remove ORGANISATION from the channel."""
     _write(_change(home).dismiss(organisation), file, out, "administrators of a majority of the members")
 
 
@@ -81,8 +81,8 @@ def _write(proposal: bytes, file: Path, out: Output, signers: str) -> None:
         f'peer channel update -f {quoted} -c "$CHANNEL" -o "$ORDERER_ADDRESS" --tls --cafile "$ORDERER_CA"',
     ]
     lines = [
-        f"{file} needs the signatures of {signers}: each but the last signs, the last one sends it.",
-        "An administrator's shell begins with `. .network/ORG/admin.env`, where ORG is your organisation.",
+        f"{file} needs the signatures of {signers}. They sign it in turn, and the last one submits it.",
+        "Each administrator first runs `. .network/ORG/admin.env`, where ORG is your organisation.",
         *commands,
     ]
     out.text("\n  ".join(lines), {"file": str(file), "signers": signers, "commands": commands})

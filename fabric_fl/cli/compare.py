@@ -24,7 +24,11 @@ if TYPE_CHECKING:
 @click.command()
 @click.argument("task")
 @click.option("--number", type=click.IntRange(1), help="Number of the common model; default: the best.")
-@click.option("--data", type=click.Path(path_type=Path), help="Default: the file that the organisation took part with.")
+@click.option(
+    "--data",
+    type=click.Path(path_type=Path),
+    help="The table to train on. Default: the file that your organisation took part with.",
+)
 @click.option("--holdout", help="With --data: the held-out records, as a file or a share of the table such as 0.2.")
 @with_reading
 @with_allow
@@ -55,9 +59,9 @@ def compare(
     own = OwnData.kept(private, task) if data is None else OwnData(data, share_or_file(holdout), reading)
     if own is None:
         raise FabricFLError(
-            f"this organisation has not taken part in {task} with `participant run` from here",
+            f"this organisation has not taken part in {task} with `participant run` from this folder",
             code="FL-DATA-FILE",
-            remedy="Name the file that it trained on with --data, and --holdout as it was then.",
+            remedy="Pass the file that it trained on with --data, and the same --holdout as in training.",
         )
     if own.is_log:
         raise FabricFLError(

@@ -55,8 +55,7 @@ def show(profile: Path, out: Output) -> None:
 def vote(kind: str, subject: str, request_id: str | None, no: bool, profile: Path, out: Output) -> None:
     """Vote to add or remove a member, to suspend or reinstate a participant, or to cancel a task.
 
-    SUBJECT is an MSP id, or the task's id. Votes for the same thing add up; the one that completes the majority
-    carries it out.
+    SUBJECT is an MSP ID, or a task's ID. The motion takes effect as soon as a majority has voted for it.
     """
     from fabric_fl.desk import decisions
 

@@ -187,7 +187,7 @@ def service(
         raise FabricFLError(str(error), code="FL-COORDINATOR-UNIT", remedy="Rename the folder or file.") from error
     write_whole(path, text)
     install = [f"sudo cp {shlex.quote(shown(path))} /etc/systemd/system/", f"sudo systemctl enable --now {path.name}"]
-    lines = [f"The unit is {shown(path)}. With it the page comes back after each reboot:"]
+    lines = [f"The unit is {shown(path)}. These commands start the web interface after each reboot:"]
     out.text("\n".join([*lines, *(f"  {command}" for command in install)]), {"unit": str(path), "install": install})
 
 
@@ -199,13 +199,15 @@ def service(
     help="PEM file of the authority that issued the server's TLS certificate.",
 )
 @click.option("--open", "opens", is_flag=True, help="Open the link in this machine's browser.")
-@click.option("--icon", is_flag=True, help="Put an icon among this user's programs that logs in and opens the page.")
+@click.option(
+    "--icon", is_flag=True, help="Add an icon to your programs menu that logs in and opens the web interface."
+)
 @with_profile
 @with_output
 def login(url: str | None, ca: Path | None, opens: bool, icon: bool, profile: Path, out: Output) -> None:
     """Log in to the web interface at URL with the profile's identity, and print a link for the browser.
 
-    Without URL it is the page that was started last from this profile.
+    The default URL is that of the web interface that was last started with this profile.
     """
     import webbrowser
 
@@ -228,7 +230,7 @@ def login(url: str | None, ca: Path | None, opens: bool, icon: bool, profile: Pa
 
 def _require_extra() -> None:
     if any(find_spec(name) is None for name in _EXTRA):
-        message = "the pages need packages that are not installed"
+        message = "the web interface needs packages that are not installed"
         raise FabricFLError(message, code="FL-COORDINATOR-EXTRA", remedy=f"Install it: {install_command('web')}")
 
 

@@ -44,7 +44,8 @@ def await_counts(
             time.sleep(_LOOK_S)
     except KeyboardInterrupt:
         click.echo(
-            f"\nThe initial counts continue without this command. To create the task when it is done:\n  {again}",
+            "\nThe initial counts continue without this command. "
+            f"To create the task when they are complete:\n  {again}",
             err=True,
         )
         sys.exit(130)

@@ -79,7 +79,9 @@ def with_reading(command: F) -> F:
         with_answers,
         click.option("--encoding", help="Encoding of a text file, such as cp1250; default: detected."),
         click.option(
-            "--dates", type=click.Choice(["day-first", "month-first", "year-first"]), help="How 03/04/2020 is meant."
+            "--dates",
+            type=click.Choice(["day-first", "month-first", "year-first"]),
+            help="Whether the day or the month comes first in a date such as 03/04/2020.",
         ),
         click.option(
             "--decimal", type=click.Choice(["point", "comma", ".", ","]), help="The decimal mark of the file's numbers."
@@ -88,17 +90,17 @@ def with_reading(command: F) -> F:
             "--level",
             multiple=True,
             metavar="COLUMN=WORD=LEVEL",
-            help="Which level of a category a word of the file means, such as sex=w=female.",
+            help="Map a word in the file to a level of a category, such as sex=w=female.",
         ),
         with_yes_and_no,
-        click.option("--missing", multiple=True, help="A word that means in this file that a value is missing."),
+        click.option("--missing", multiple=True, help="A word that stands for a missing value in this file."),
         click.option("--absent", multiple=True, metavar="COLUMN", help="A column that the file does not have."),
         click.option("--unit", multiple=True, metavar="COLUMN=UNIT", help="The unit of a column's numbers."),
         click.option(
             "--column",
             multiple=True,
             metavar="HEADER=COLUMN",
-            help=r"Which column a header of the file means. In the name of a column, write \= for =.",
+            help=r"Map a header in the file to a column of the schema. In the name of a column, write \= for =.",
         ),
     ):
         chosen = option(chosen)
@@ -155,7 +157,7 @@ def _with_optional_profile(command: F) -> F:
         show_envvar=True,
         type=click.Path(path_type=Path),
         callback=remember,
-        help="With --task: the organisation's folder, as `network up` writes it.",
+        help="With --task: your organisation's folder, such as .network/org1.",
     )(command)
 
 
@@ -181,7 +183,7 @@ def _pairs(given: tuple[str, ...], option: str) -> dict[str, str]:
     for text in given:
         left, right = split_pair(text)
         if not left or not right:
-            raise click.BadParameter(f"{text!r} has no = between two names", param_hint=option)
+            raise click.BadParameter(f"{text!r} is not of the form NAME=NAME", param_hint=option)
         pairs[left] = and_also(pairs.get(left, ""), right) if option == "--column" else right
     return pairs
 
@@ -209,7 +211,12 @@ def words_by_column(given: tuple[str, ...], option: str) -> dict[str, list[str]]
 
 @data.command()
 @click.argument("file", type=click.Path(path_type=Path))
-@click.option("--schema", required=True, type=click.Path(path_type=Path), help="What the columns mean.")
+@click.option(
+    "--schema",
+    required=True,
+    type=click.Path(path_type=Path),
+    help="File with the schema, which says what the columns mean.",
+)
 @with_reading
 def read(file: Path, schema: Path, reading: ReadingOptions) -> None:
     """Print the records of FILE as the schema reads them, as a JSON list. Nothing is sent."""
@@ -230,7 +237,7 @@ def read(file: Path, schema: Path, reading: ReadingOptions) -> None:
 @click.option(
     "--schema", type=click.Path(path_type=Path), help="File with the schema, which says what the columns mean."
 )
-@click.option("--task", help="Or the task whose schema it is.")
+@click.option("--task", help="Use this task's schema instead of --schema.")
 @_with_optional_profile
 @click.option("--show-values/--no-show-values", default=None, help="Show cells of the file; default: on a terminal.")
 @with_reading
@@ -244,7 +251,7 @@ def check(
     reading: ReadingOptions,
     out: Output,
 ) -> None:
-    """List what in FILE does not fit the schema, and open questions; exit status 1 if it cannot be read."""
+    """Check FILE against the schema, and list problems and open questions. The exit code is 1 if it cannot be read."""
     from fabric_fl.data import examine
 
     terms = _schema_of(schema, task, profile)
@@ -256,7 +263,7 @@ def check(
     records = len(examined.table) if examined.table is not None else 0
     notes = list(examined.notes)
     if not problems and complete < terms.least:
-        problems = [f"complete records: {complete}; an organisation takes part with {terms.least} or more"]
+        problems = [f"complete records: {complete}; an organisation needs at least {terms.least} to take part"]
     questions = [question.sentence for question in examined.questions]
     lines = [*problems, *notes, *questions]
     if lacking := _lacking(terms, examined.problems):
@@ -296,7 +303,7 @@ def _unknown(schema: Schema, problems: Sequence[Problem]) -> str | None:
 
 @data.command()
 @click.argument("file", type=click.Path(path_type=Path))
-@click.option("--task", required=True, help="The task that says what the columns mean.")
+@click.option("--task", required=True, help="The task whose schema is used.")
 @with_reading
 @with_profile
 @with_output
@@ -342,10 +349,14 @@ def match(file: Path, task: str, reading: ReadingOptions, profile: Path, out: Ou
 
 @data.command()
 @click.argument("file", type=click.Path(path_type=Path))
-@click.option("--task", help="The task that says what the columns mean.")
-@click.option("--schema", type=click.Path(path_type=Path), help="Or a file with the schema.")
+@click.option("--task", help="The task whose schema is used.")
+@click.option("--schema", type=click.Path(path_type=Path), help="File with the schema, instead of --task.")
 @click.option(
-    "--out", "folder", required=True, type=click.Path(path_type=Path), help="The folder to make, for --data afterwards."
+    "--out",
+    "folder",
+    required=True,
+    type=click.Path(path_type=Path),
+    help="The folder to create. Pass it to --data afterwards.",
 )
 @_with_optional_profile
 @with_reading
@@ -359,7 +370,7 @@ def pack(
     reading: ReadingOptions,
     out: Output,
 ) -> None:
-    """Write FILE into a folder from which training reads as much as it needs at a time.
+    """Convert FILE to a folder that training can read in parts.
 
     FILE may be larger than the memory. It is read once; --data and --holdout take the folder instead of a table.
     """
@@ -379,11 +390,11 @@ def pack(
 
 @data.command()
 @click.argument("file", type=click.Path(path_type=Path))
-@click.option("--task", required=True, help="The task for which it would be sent.")
+@click.option("--task", required=True, help="The task that would use the table.")
 @click.option(
-    "--out", "target", required=True, type=click.Path(path_type=Path, dir_okay=False), help="The page to write, .html."
+    "--out", "target", required=True, type=click.Path(path_type=Path, dir_okay=False), help="The HTML file to write."
 )
-@click.option("--holdout", type=float, help="The share that `participant run` is to keep for validation, such as 0.2.")
+@click.option("--holdout", type=float, help="The share of records that `participant run` will hold out, such as 0.2.")
 @with_reading
 @with_corrections
 @with_profile
@@ -429,7 +440,7 @@ def preview(
         "sent_before": sent.sent_before,
         "told": list(sent.told),
     }
-    out.text("\n".join((*sent.told, f"{target} says what {me} would send of {file.name}. Nothing was sent.")), value)
+    out.text("\n".join((*sent.told, f"{target} shows what {me} would send from {file.name}. Nothing was sent.")), value)
 
 
 @data.command()
@@ -473,7 +484,7 @@ def forget(name: str, profile: Path, out: Output) -> None:
     private = ConnectionProfile.load(profile).participant.private
     with open_session(profile) as session:
         tasks = forget_patient(session.ledger, private, name)
-    where = f"deleted from what is kept of {', '.join(tasks)}" if tasks else "no analysis that is kept here has read it"
+    where = f"deleted from what is kept of {', '.join(tasks)}" if tasks else "no stored analysis includes this patient"
     out.text(f"{name}: {where}.", {"studies": list(tasks)})
 
 
@@ -512,7 +523,7 @@ def show(task: str, profile: Path, out: Output) -> None:
         name = f"{column.name} (target)" if target else column.name
         rows.append((name, column.kind, _number(counts[0], few) if counts else None, said, plot))
     if (group := terms.schema.group) is not None:
-        rows.append((group.name, group.kind, None, "whose records belong together; sent to nobody", ""))
+        rows.append((group.name, group.kind, None, "keeps each person's records together; never sent", ""))
     out.table(("COLUMN", "KIND", "MISSING", "VALUES", "FROM LOW TO HIGH"), rows, json.loads(terms.to_text()))
 
 
@@ -542,5 +553,5 @@ def _terms_of(task: Task) -> Terms:
     from fabric_fl.data import SchemaError, Terms
 
     if task.data is None:
-        raise SchemaError(f"{task.id} does not say what columns mean", remedy="Its participants bring arrays.")
+        raise SchemaError(f"{task.id} has no schema", remedy="Its trainers provide arrays instead of tables.")
     return Terms.from_text(task.data)

@@ -38,7 +38,7 @@ def add(name: str, url: str, file: Path, profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def list_(profile: Path, out: Output) -> None:
-    """List the machines: when each last called, its examples, its share of the last round."""
+    """List the machines, with their last contact, number of examples and share of the last round."""
     from fabric_fl.devices.register import Register, ago
 
     with Register(_folder(profile)) as register:
@@ -64,7 +64,7 @@ def list_(profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def remove(name: str, profile: Path, out: Output) -> None:
-    """Reject the machine NAME from its next call on."""
+    """Remove the machine NAME. Its next request is rejected."""
     from fabric_fl.devices.register import Register
 
     with Register(_folder(profile)) as register:

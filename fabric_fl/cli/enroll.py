@@ -24,7 +24,7 @@ class IdentityExists(FabricFLError):  # noqa: N818 -- what is the matter
 @click.option(
     "--secret-file",
     type=click.File("r"),
-    help="File with the enrolment secret, - for stdin. Default: FABRIC_FL_ENROLLMENT_SECRET, else it is asked for.",
+    help="File with the enrolment secret, - for stdin. Default: FABRIC_FL_ENROLLMENT_SECRET, or a prompt.",
 )
 @click.option("--attribute", "attributes", multiple=True, help="An attribute to put into the certificate.")
 @click.option("--out", "target", type=click.Path(path_type=Path), help="MSP directory to write. Default: PROFILE/msp.")
@@ -38,7 +38,7 @@ def enroll(
     profile: Path,
     out: Output,
 ) -> None:
-    """Make a key, get a certificate for ENROLLMENT_ID and write both as the MSP directory that `peer` reads."""
+    """Create a key, get a certificate for ENROLLMENT_ID, and write both to an MSP directory that `peer` can read."""
     import os
 
     from hlf.ca import CAClient

@@ -35,9 +35,9 @@ def example(trade: str, home: Path | None, plain: bool, seeds: int | None, out: 
     loans default, and `plant` the strength of concrete; each divides one data set among four organisations.
 
     `study` analyses a trial of four clinics, and compares the result with that of the pooled records. `cross` does so
-    with columns that three organisations have of the same people. `machines` learns
-    from simulated logs when machines are due for service. It needs no network; --home keeps its files for one. `scans`
-    has images, and needs PyTorch; --home keeps each clinic's script, and a picture.
+    for a linked analysis: three organisations hold different columns about the same people. `machines` learns
+    from simulated logs when machines are due for service. It needs no network; --home keeps its files, so that you can
+    run it on one. `scans` has images, and needs PyTorch; --home keeps each clinic's script, and a picture.
     """
     if trade == "machines":
         if plain:
@@ -53,7 +53,7 @@ def example(trade: str, home: Path | None, plain: bool, seeds: int | None, out: 
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # ends the network, too
     if trade == "cross":
         if plain:
-            raise click.UsageError("columns of different organisations stay apart: there is nothing to leave out")
+            raise click.UsageError("a linked analysis is always encrypted")
         _crossed(home, tell, out)
         return
     if trade == "scans":
@@ -172,7 +172,7 @@ def _study(running: RunningExample, processes: Processes, tell: Callable[[str], 
     example = TRADES[running.task]
     report = running.findings(processes)
     columns = [record["term"].partition(":")[0] for record in report.records]
-    tell("the same analysis of the pooled records, which nobody but this example has in one place")
+    tell("the same analysis of the pooled records, which only this example has in one place")
     pooled = pooled_hazards(example.load(), example.model["time"], "preterm", columns)
     pairs = list(zip(report.records, pooled, strict=True))
     difference = max(abs(record["coefficient"] / record["per"] / other.coefficient - 1) for record, other in pairs)

@@ -39,7 +39,7 @@ def run_crossed(home: Path, tell: Tell, engine: str | None = "devnet") -> tuple[
     tell(f"{crossed.QUESTION}\nData: {crossed.CREDIT}. {crossed.NOTE}")
     for name, holder in crossed.HOLDERS.items():
         tell(f"{name}: {', '.join(holder.columns.values())} in {holder.file}")
-    tell(f"{crossed.ALONE}: no columns; it computes along")
+    tell(f"{crossed.ALONE}: no columns; it only helps to compute")
     with network_in(home, len(tables), tell, engine):
         profiles = {home / ".network" / f"org{number}": table for number, table in enumerate(tables.values(), 1)}
         for profile, name in zip(profiles, tables, strict=True):
@@ -58,5 +58,5 @@ def run_crossed(home: Path, tell: Tell, engine: str | None = "devnet") -> tuple[
         with open_session(next(iter(profiles))) as session:
             models = CommittedModels(session.ledger, session.reader, task)
             report: Report = part_of(task.model.kind, "results")(TrainingTask.from_spec(task), models.read(1))
-    tell("the same analysis of the joined table, which nobody but this example has")
+    tell("the same analysis of the joined table, which only this example has")
     return report, *crossed.joined_odds()

@@ -73,7 +73,7 @@ def new_file(path: Path) -> Iterator[Path]:
         raise FabricFLError(
             f"cannot write {path}: {error.strerror or error}",
             code="FL-OUTPUT-FILE",
-            remedy="Name a file in a folder that exists, may be written to and has room; nothing was changed.",
+            remedy="Choose a folder that exists, is writable and has free space. Nothing was changed.",
         ) from error
     finally:
         with suppress(OSError):  # it was told already, or is there under its own name

@@ -34,7 +34,7 @@ def started(profile: Path) -> str:
     try:
         return (profile / "coordinator" / _ADDRESS).read_text(encoding="utf-8")
     except FileNotFoundError as error:
-        message = "no page was started from this profile"
+        message = "no web interface was started with this profile"
         remedy = "Name its address, such as https://fl.hospital.example. `fabric-fl coordinator serve` starts one here."
         raise FabricFLError(message, code="FL-LOGIN-ADDRESS", remedy=remedy) from error
 

@@ -28,8 +28,12 @@ if TYPE_CHECKING:
 
 @click.command()
 @click.argument("guest")
-@click.option("--contact", default="", help="Whom the newcomer may call: a name and a number.")
-@click.option("--model", "task", help="A task whose best model they can try on their own patients; they then have it.")
+@click.option("--contact", default="", help="Your contact person for the newcomer: a name and a phone number.")
+@click.option(
+    "--model",
+    "task",
+    help="Include this task's best model, to be tried on the newcomer's patients. Anyone who has the file can use it.",
+)
 @click.option(
     "--page",
     default="",
@@ -70,9 +74,8 @@ def invite(
         invitation = Members(profile, session.ledger).invite(guest, contact, days=days, model=model, page=page)
         file.write_bytes(invitation.to_bytes())
     text = (
-        f"{target} invites {guest}, until {invitation.ends:%A, %d %B %Y}. Send it to them. There:\n"
-        f"  fabric-fl join {shlex.quote(target.name)}\n"
-        "What they send back is for `fabric-fl consortium agree request.fl`."
+        f"{target} invites {guest}, until {invitation.ends:%A, %d %B %Y}. Send it to them. They run:\n  fabric-fl "
+        f"join {shlex.quote(target.name)}\nWhen their request arrives, run `fabric-fl consortium agree request.fl`."
     )
     out.text(text, {"file": str(target), "guest": guest, "ends": invitation.ends.isoformat()})
 
@@ -91,7 +94,7 @@ def _model(session: Session, task: str) -> bytes:
     record = session.ledger.task(task)
     if not can_be_checked(record.to_json()):
         raise FabricFLError(
-            f"the models of {task} do not answer yes or no, so nobody can try them on a table",
+            f"the models of {task} do not predict a yes-no outcome, so they cannot be tried on a table",
             code="FL-JOIN-MODEL",
             remedy="Name another task, or leave --model out.",
         )
@@ -101,23 +104,23 @@ def _model(session: Session, task: str) -> bytes:
 
 @click.command()
 @click.argument("invitation", required=False, type=click.Path(path_type=Path, dir_okay=False))
-@click.option("--name", help="What people call your organisation. Default: as the invitation says.")
-@click.option("--contact", default="", help="Whom the members may call: a name and a number.")
-@click.option("--host", help="The name by which the others reach this machine, such as node.st-lukas.example.")
-@click.option("--blobs", help="The URL under which the others read your blobs: a bucket, or a web server's.")
+@click.option("--name", help="Your organisation's name. Default: the one in the invitation.")
+@click.option("--contact", default="", help="Your contact person for the members: a name and a phone number.")
+@click.option("--host", help="Host name at which the members can reach this computer, such as node.st-lukas.example.")
+@click.option("--blobs", help="URL of your blob store, where the members read your updates: a bucket or a web server.")
 @click.option(
     "--out",
     "target",
     default=Path("request.fl"),
     show_default=True,
     type=click.Path(path_type=Path, dir_okay=False),
-    help="The file for the member who has invited you.",
+    help="The request file to write, for the member that invited you.",
 )
 @click.option(
     "--try",
     "data",
     type=click.Path(path_type=Path),
-    help="Only try their model on this table of your own patients. Nothing leaves this computer.",
+    help="Only try the invitation's model on this table of your patients. Nothing leaves this computer.",
 )
 @with_reading
 @click.option("--no-wait", is_flag=True, help="Do not wait for the members; the same command continues later.")
@@ -136,9 +139,10 @@ def join(
     home: Path,
     out: Output,
 ) -> None:
-    """Join a network with the file INVITATION. Your keys are made here, and stay here.
+    """Join a network with the file INVITATION. Your keys are created on this computer, and stay there.
 
-    You can stop at any time: the same command continues. Without INVITATION it opens a page on which you do all this.
+    You can stop at any time: the same command continues. Without INVITATION, it opens a page that guides you through
+    the steps.
     """
     if invitation is None:
         _serve_page(home)
@@ -152,7 +156,7 @@ def join(
         from fabric_fl.cli.joinmodel import try_model
 
         made, notes = try_model(invited, data, reading)
-        lines = [made.sentence, *notes, "Nothing has left this computer."]
+        lines = [made.sentence, *notes, "Nothing has been sent."]
         out.text("\n".join(lines), {**asdict(made), "notes": list(notes)})
         return
     newcomer = Newcomer(invited, home, tell=lambda line: click.echo(line, err=True))
@@ -160,7 +164,7 @@ def join(
     if request is None:
         invited.check_good(datetime.datetime.now().astimezone().date())
         if newcomer.needs_address and not host:
-            host = click.prompt("By which name do the others reach this machine", err=True)
+            host = click.prompt("Host name at which the members can reach this computer", err=True)
         request = newcomer.prepare(name or invited.guest, contact, host or "localhost", blobs)
         with new_file(target) as file:
             file.write_text(request.text, encoding="utf-8")

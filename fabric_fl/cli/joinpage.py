@@ -81,7 +81,7 @@ class FolderJoining:
     def tried(self, table: Path) -> str:
         """Return how well the invitation's model does on a table."""
         made, notes = apart(try_model, self._invited(), table, seconds=seconds_for(table.stat().st_size))
-        return " ".join([made.sentence, *notes, "Nothing has left this computer."])
+        return " ".join([made.sentence, *notes, "Nothing has been sent."])
 
     def ask(self, name: str, contact: str, host: str, blobs: str) -> None:
         """Begin to prepare the own part; then wait for the members."""

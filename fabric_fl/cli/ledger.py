@@ -54,7 +54,7 @@ def list_(kind: str, where: tuple[str, ...], profile: Path, out: Output) -> None
 def history(key: str, profile: Path, out: Output) -> None:
     """Print a line for each version of the record under KEY, the newest first, with the certificate that signed it.
 
-    The time is what the transaction's client said, and proves nothing.
+    Times are stated by the clients, and are not verified.
     """
     from fabric_fl.ledger.creators import creator
 

@@ -68,7 +68,7 @@ def withdraw(offer: str, profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def confirm(offer: str, reference: str, profile: Path, out: Output) -> None:
-    """Confirm that the money for the organisation's own OFFER has come under REFERENCE."""
+    """Confirm that the money for your OFFER has arrived under REFERENCE. The buyer then gets the tokens."""
     with open_session(profile) as session:
         record = session.ledger.confirm_offer(offer, reference)
     out.text(_told(record), record.to_json())
@@ -80,7 +80,7 @@ def confirm(offer: str, reference: str, profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def cancel(seller: str, offer: str, profile: Path, out: Output) -> None:
-    """Ask to cancel SELLER's OFFER, which was taken; done when the other side has asked, too."""
+    """Ask to cancel SELLER's OFFER after it was taken. It is cancelled when both buyer and seller have asked."""
     with open_session(profile) as session:
         record = session.ledger.cancel_offer(seller, offer)
     asked = f" Asked for by {', '.join(record.cancelled_by)}." if record.ended_by is None else ""
@@ -94,7 +94,7 @@ def cancel(seller: str, offer: str, profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def vote(seller: str, offer: str, outcome: str, profile: Path, out: Output) -> None:
-    """Vote on SELLER's OFFER, which was taken, and end it so if a majority of the consortium has voted for it."""
+    """Vote on a dispute about SELLER's OFFER. An outcome takes effect when a majority has voted for it."""
     from fabric_fl.desk import decisions
 
     with open_session(profile) as session:
@@ -124,7 +124,7 @@ def list_(seller: str | None, buyer: str | None, status: str | None, profile: Pa
 @with_profile
 @with_output
 def volumes(profile: Path, out: Output) -> None:
-    """Show what was sold in each currency and of each provider's services."""
+    """Show the volume of trades, by currency and by each provider's services."""
     with open_session(profile) as session:
         sums = session.ledger.volumes()
     rows: list[tuple[object, ...]] = [

@@ -23,10 +23,10 @@ def masks() -> None:
 @with_profile
 @with_output
 def rehearse(task: str, wait: int, profile: Path, out: Output) -> None:
-    """Mask zeros with the other members of your group in TASK; exit code 1 if one of them masks wrongly.
+    """Check that the masks of your group in TASK cancel. The exit code is 1 if a member masks incorrectly.
 
-    Each member runs this at about the same time, where its trainer runs. It uses separate keys, so it reveals nothing
-    about any update.
+    Each member runs this at about the same time, on the computer that trains. It masks zeros with separate keys, so it
+    reveals nothing about any update.
     """
     from fabric_fl.jobs.journal import Journal
     from fabric_fl.jobs.rehearsal import rehearse as rehearsed

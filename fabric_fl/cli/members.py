@@ -29,9 +29,9 @@ _waits = click.option("--no-wait", is_flag=True, help="Do not wait for the other
 @with_profile
 @with_output
 def agree(who: str, words: str | None, inside: bool, no_wait: bool, profile: Path, out: Output) -> None:
-    """Agree that WHO becomes a member: its name, or the file that it has sent (request.fl).
+    """Vote to admit WHO: an organisation's name, or the file that it has sent (request.fl).
 
-    Your administrator signs the change of the channel, which this machine computes itself. Then it waits until enough
+    This computes the change of the channel, and signs it as your administrator. It then waits until enough
     members have agreed, and adds the newcomer to your part of the network.
     """
     with open_session(profile) as session:
@@ -54,7 +54,10 @@ def refuse(who: str, profile: Path, out: Output) -> None:
         members = _members(profile, session.ledger)
         question = members.question(who)
         motion = members.refuse(question)
-    out.text(f"You have refused. The others read it: {', '.join(motion.against or ())}.", motion.to_json())
+    out.text(
+        f"You have voted against it. The other members can see your vote: {', '.join(motion.against or ())}.",
+        motion.to_json(),
+    )
 
 
 @click.command()
@@ -63,18 +66,18 @@ def refuse(who: str, profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def dismiss(who: str, no_wait: bool, profile: Path, out: Output) -> None:
-    """Agree that WHO, an MSP id, is no longer a member. Its records stay, and can be verified as before."""
+    """Vote to dismiss the member with the MSP ID WHO. Its records stay, and can be verified as before."""
     with open_session(profile) as session:
         members = _members(profile, session.ledger)
         _follow(members, members.dismiss(who), who, no_wait=no_wait, out=out)
 
 
 @click.command()
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @with_profile
 @with_output
 def leave(yes: bool, profile: Path, out: Output) -> None:
-    """Leave the network for good. What your organisation owns and has contributed stays on the ledger."""
+    """Leave the network permanently. What your organisation owns and has contributed stays on the ledger."""
     from fabric_fl.desk import decisions
     from hlf.profile import ConnectionProfile
 
@@ -83,11 +86,11 @@ def leave(yes: bool, profile: Path, out: Output) -> None:
         members = _members(profile, session.ledger)
         members.check_leaving()
         if not yes:
-            click.confirm(f"{session.msp_id} will never take part again. Go on?", abort=True, err=True)
+            click.confirm(f"{session.msp_id} will never take part again. Continue?", abort=True, err=True)
         members.leave()
         done = decisions.withdraw(session.ledger, session.msp_id, settings.private, settings.store)
     text = (
-        f"{done.said} It is off the channel when a majority has agreed: each with `fabric-fl consortium dismiss "
+        f"{done.said} It is removed from the channel when a majority has run `fabric-fl consortium dismiss "
         f"{session.msp_id}`. Then `fabric-fl network down` ends your part."
     )
     out.text(text, done.record.to_json())
@@ -105,7 +108,7 @@ def follow(no_wait: bool, profile: Path, out: Output) -> None:
     with open_session(profile) as session:
         following = _members(profile, session.ledger).keep_following(lambda line: click.echo(line, err=True), _PAUSE_S)
         waits = next(each for each in following if no_wait or not each)
-    out.text("" if waits else "Your part of the network knows all members.", {"waits": waits})
+    out.text("" if waits else "Your part of the network is up to date.", {"waits": waits})
 
 
 def _members(profile: Path, ledger: object) -> Members:
@@ -125,19 +128,21 @@ def _compare(question: Question, heard: str | None) -> None:
     if question.request is None:
         return
     request = question.request
-    click.echo(f"{request.name} ({request.entry.msp_id}) asks to join. Your programs will call:", err=True)
+    click.echo(f"{request.name} ({request.entry.msp_id}) asks to join. Your programs will connect to:", err=True)
     for address in question.addresses:
         inside = ", in your own network" if address.inside else ", not found from here" if address.is_unknown else ""
         click.echo(f"  {address.what}  {address.address}{inside}", err=True)
     if heard is None:
-        click.echo(f"Call {request.name}, at a number that you know already. They read:", err=True)
+        click.echo(
+            f"Call {request.name}, at a number that you already know. They should read out these words:", err=True
+        )
         click.echo(f"  {' '.join(question.words)}", err=True)
         same = click.confirm("Are these the same six words?", err=True)
     else:
         same = tuple(heard.lower().replace(",", " ").split()) == question.words
     if not same:
         raise InvitationError(
-            "the six words differ: a file was changed on its way",
+            "the six words differ: a file was changed in transit",
             remedy=f"Do not agree. Call {request.name}, and have the files sent again.",
         )
 
@@ -152,7 +157,7 @@ def _follow(members: Members, motion: Motion, name: str, *, no_wait: bool, out: 
             click.echo(waits, err=True)
             said = waits
         if no_wait:
-            out.text(f"You have agreed about {name}. The same command continues later.", motion.to_json())
+            out.text(f"Your vote on {name} is recorded. The same command continues later.", motion.to_json())
             return
         time.sleep(_PAUSE_S)
         motion = members.again(motion)

@@ -21,16 +21,16 @@ if TYPE_CHECKING:
 
 
 @click.command()
-@click.option("--name", help="The new name; default: as it is.")
-@click.option("--description", help="Who or what it is, in a sentence; default: as it is.")
+@click.option("--name", help="The new name; default: unchanged.")
+@click.option("--description", help="A description in one sentence; default: unchanged.")
 @click.option(
     "--contact",
-    help='Whom others call, with a number or an address; "" takes it back. Everybody on the channel reads it.',
+    help='A contact person, with a phone number or an address; "" removes it. All members can read it.',
 )
 @with_profile
 @with_output
 def update(name: str | None, description: str | None, contact: str | None, profile: Path, out: Output) -> None:
-    """Change the organisation's profile."""
+    """Change your organisation's name, description or contact."""
     from fabric_fl.desk import decisions
 
     with open_session(profile) as session:
@@ -42,7 +42,7 @@ def update(name: str | None, description: str | None, contact: str | None, profi
 @with_profile
 @with_output
 def suspend(profile: Path, out: Output) -> None:
-    """Suspend the organisation: none of its certificates writes any more, until it is reinstated."""
+    """Suspend your organisation. It cannot write to the ledger until it is reinstated."""
     from fabric_fl.desk import decisions
 
     with open_session(profile) as session:
@@ -54,7 +54,7 @@ def suspend(profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def reinstate(profile: Path, out: Output) -> None:
-    """End a suspension that the organisation began itself; the consortium ends its own with a motion."""
+    """End a suspension that your organisation chose itself. A suspension by the consortium ends only by a motion."""
     from fabric_fl.desk import decisions
 
     with open_session(profile) as session:
@@ -63,11 +63,11 @@ def reinstate(profile: Path, out: Output) -> None:
 
 
 @click.command()
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @with_profile
 @with_output
 def withdraw(yes: bool, profile: Path, out: Output) -> None:
-    """End the organisation's participation for good. What it owns and has contributed stays.
+    """End your organisation's participation permanently. What it owns and has contributed stays.
 
     The keys of its masks and its copies of tables are deleted from its private folder.
     """
@@ -77,7 +77,7 @@ def withdraw(yes: bool, profile: Path, out: Output) -> None:
     settings = ConnectionProfile.load(profile).participant
     with open_session(profile) as session:
         if not yes:
-            click.confirm(f"{session.msp_id} will never take part again. Go on?", abort=True, err=True)
+            click.confirm(f"{session.msp_id} will never take part again. Continue?", abort=True, err=True)
         done = decisions.withdraw(session.ledger, session.msp_id, settings.private, settings.store)
     _tell(done, out)
 
@@ -116,8 +116,8 @@ def declare(
 @click.option(
     "--epsilon", help="Set the privacy budget: how much all training for PURPOSE may reveal about one record."
 )
-@click.option("--delta", help="The chance that it reveals more. Default: 0.00001, or as it is.")
-@click.option("--of", "participant", help="MSP id of another organisation. Default: yours.")
+@click.option("--delta", help="The chance that it reveals more. Default: the present value, or 0.00001.")
+@click.option("--of", "participant", help="MSP ID of another organisation. Default: yours.")
 @click.option(
     "--spent",
     type=click.FloatRange(0, 1000),
@@ -143,7 +143,7 @@ def privacy(
     from fabric_fl.ledger.budgets import spent_of
 
     if purpose is None and (epsilon, spent) != (None, None):
-        raise click.UsageError("an organisation sets its own budget for a PURPOSE")
+        raise click.UsageError("you can only set your own organisation's privacy budget, and must name a PURPOSE")
     with open_session(profile) as session:
         if spent is not None:
             known = session.ledger.budget(session.msp_id, purpose or "")
@@ -158,7 +158,7 @@ def privacy(
             out.table(("PURPOSE", "BUDGET", "DELTA"), rows, value)
             return
         if purpose is None or participant is not None:
-            raise click.UsageError("an organisation sets its own budget for a PURPOSE")
+            raise click.UsageError("you can only set your own organisation's privacy budget, and must name a PURPOSE")
         done = decisions.set_budget(session, purpose, epsilon, delta)
     out.text(done.said, {**done.record.to_json(), "used": done.record.used})
 
@@ -169,7 +169,7 @@ def privacy(
 @with_profile
 @with_output
 def revoke(purpose: str, number: int, profile: Path, out: Output) -> None:
-    """Revoke declaration NUMBER for PURPOSE for good: no round trains on it any more, and its models are marked."""
+    """Permanently revoke declaration NUMBER for PURPOSE. No later round trains on it, and its models are marked."""
     from fabric_fl.desk import decisions
 
     with open_session(profile) as session:
@@ -187,11 +187,11 @@ def _tell(done: Done[Record], out: Output) -> None:
 
 
 @click.command()
-@click.option("--of", "participant", help="MSP id of another organisation. Default: yours.")
+@click.option("--of", "participant", help="MSP ID of another organisation. Default: yours.")
 @with_profile
 @with_output
 def declarations(participant: str | None, profile: Path, out: Output) -> None:
-    """List what an organisation has declared to train on."""
+    """List the data that an organisation has declared."""
     with open_session(profile) as session:
         listed = session.ledger.declarations(participant or session.msp_id)
     rows = [
@@ -213,7 +213,7 @@ def declarations(participant: str | None, profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def todo(profile: Path, out: Output) -> None:
-    """List what the tasks wait for from this organisation, and what it may vote on."""
+    """List your organisation's pending steps in all tasks, and its open votes."""
     with open_session(profile) as session:
         actions = session.ledger.todo()
     rows = [

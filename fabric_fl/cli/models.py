@@ -76,7 +76,7 @@ def fetch(task: str, number: int | None, target: Path, profile: Path, out: Outpu
     "--as",
     "form",
     type=click.Choice(list(export_forms())),
-    help="For Keras, PyTorch (its whole state), ONNX, XGBoost or TFF's own programs; default: by the file's name.",
+    help="The format: for Keras, PyTorch (its whole state), ONNX, XGBoost or TFF. Default: from the file's extension.",
 )
 @click.option(
     "--out", "target", required=True, type=click.Path(path_type=Path), help="A file; with --as tff a new folder."
@@ -153,7 +153,7 @@ def _require_fitting(target: Path, form: str) -> None:
 def predict(
     task: str, data: Path, target: Path, number: int | None, reading: ReadingOptions, profile: Path, out: Output
 ) -> None:
-    """Write the table with what a committed model of TASK predicts beside each record.
+    """Add the predictions of a committed model of TASK to a table.
 
     The table needs the columns that the model was trained on, and may have others. The headers and units that you
     passed to `participant run` apply here, too.
@@ -196,7 +196,7 @@ def predict(
             with file.open("w", encoding="utf-8-sig", newline="") as text:  # the mark tells Excel that it is UTF-8
                 text.writelines(csv_line(*row, separator=separator) for row in cells)
     lacking = int(np.isnan([*predictions.values()]).any(axis=0).sum())
-    lines = [f"{target} has what model {wanted} of {task} says of {len(table)} records.", *table.notes]
+    lines = [f"{target} has the predictions of model {wanted} of {task} for {len(table)} records.", *table.notes]
     if lacking:
         why = "lack a value that the model needs, or have one that does not fit"
         lines[0] += f" {lacking} of them {why}: their predictions are empty."

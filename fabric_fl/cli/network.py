@@ -18,7 +18,7 @@ from fabric_fl.network.plan import Plan, load_asked
 
 _CONSORTIUM = Path("network/consortium.yaml")
 
-_home = home_option("Directory for all that the network writes.")
+_home = home_option("The network's folder.")
 
 
 @click.group()
@@ -41,13 +41,21 @@ class _Chaincode(click.ParamType[ExternalChaincode]):
 
 @network.command()
 @click.option("--consortium", type=click.Path(path_type=Path, dir_okay=False), help=f"Default: {_CONSORTIUM}.")
-@click.option("--orgs", type=click.IntRange(1, 50), help="org1 … orgN on this machine instead of a consortium file.")
-@click.option("--engine", help="fabric or devnet; default: ENGINE, else what is installed.")
-@click.option("--chaincode", "chaincodes", type=_Chaincode(), multiple=True, help="A chaincode process of your own.")
+@click.option(
+    "--orgs", type=click.IntRange(1, 50), help="Start org1 … orgN on this machine, without a consortium file."
+)
+@click.option("--engine", help="fabric or devnet; default: ENGINE, or Fabric if it is installed.")
+@click.option(
+    "--chaincode",
+    "chaincodes",
+    type=_Chaincode(),
+    multiple=True,
+    help="Add a chaincode whose process you run yourself.",
+)
 @click.option(
     "--org", "here", multiple=True, help="Run only this organisation's part; the others run theirs elsewhere."
 )
-@click.option("--memory", is_flag=True, help="Keep the ledger off the disk (devnet).")
+@click.option("--memory", is_flag=True, help="Keep the ledger in memory (devnet only).")
 @_home
 @with_output
 def up(
@@ -60,12 +68,12 @@ def up(
     home: Path,
     out: Output,
 ) -> None:
-    """Start what does not run yet; return when every organisation's gateway endorses.
+    """Start the network's processes, and wait until every organisation's gateway endorses.
 
     Without options, an existing network starts with the options of its last `up`.
     """
     if consortium and orgs:
-        raise click.UsageError("--orgs and --consortium exclude each other.")
+        raise click.UsageError("Use either --orgs or --consortium.")
     place = Home.at(home)
     last = load_asked(place) if place.record.exists() else None
     wanted = _consortium(consortium, orgs, last)
@@ -109,7 +117,7 @@ def first_commands(profile: str, channel: str) -> list[str]:
 @_home
 @with_output
 def down(wipe: bool, home: Path, out: Output) -> None:
-    """End exactly what `up` started; the state stays."""
+    """Stop the processes that `up` started. The network's state is kept."""
     ran = networks.down(home, wipe=wipe)
     out.text("The network is down." if ran else "No network was running.", {"home": str(home), "was_running": ran})
 
@@ -146,7 +154,7 @@ def logs(name: str | None, lines: int, follow: bool, home: Path) -> None:
 @_home
 @with_output
 def restart(name: str, home: Path, out: Output) -> None:
-    """End one process and start it again; NAME is one that `status` lists."""
+    """Restart one process; NAME is one that `status` lists."""
     networks.restart(name, home)
     out.text(f"{name} was started again.", {"home": str(home), "restarted": name})
 
@@ -160,7 +168,7 @@ def service(home: Path, out: Output) -> None:
 
     unit = write_unit(home)
     install = [f"sudo cp {shlex.quote(shown(unit))} /etc/systemd/system/", f"sudo systemctl enable --now {UNIT}"]
-    lines = [f"The unit is {shown(unit)}. With it the network comes back after each reboot:"]
+    lines = [f"The unit is {shown(unit)}. These commands start the network after each reboot:"]
     out.text("\n".join([*lines, *(f"  {command}" for command in install)]), {"unit": str(unit), "install": install})
 
 
@@ -178,7 +186,7 @@ def renew(home: Path, out: Output) -> None:
         else ["No certificate expires within a month."]
     )
     if done.clients:
-        lines.append(f"Start the participants of {', '.join(done.clients)} again within the month: nothing is lost.")
+        lines.append(f"Restart the training jobs of {', '.join(done.clients)} within a month. Nothing is lost.")
     out.text("\n".join(lines), vars(done))
 
 
@@ -187,14 +195,14 @@ def renew(home: Path, out: Output) -> None:
 @_home
 @with_output
 def share(file: Path, home: Path, out: Output) -> None:
-    """Write to FILE what the other organisations' machines need of this one: certificates, never a key."""
+    """Write the certificates that the other organisations need to FILE. It contains no keys."""
     from fabric_fl.network.fabric import exchange, sharing
 
     content = sharing.share(home)
     file.write_bytes(content)
     fingerprint = exchange.fingerprint(content)
     out.text(
-        f"{file} is for the other organisations. Its fingerprint, to be told them another way:\n{fingerprint}",
+        f"{file} is for the other organisations. Send them its fingerprint by another route:\n{fingerprint}",
         {"file": str(file), "fingerprint": fingerprint},
     )
 
@@ -230,10 +238,12 @@ def import_(files: tuple[Path, ...], home: Path, out: Output) -> None:
         fingerprint = exchange.fingerprint(content)
         lines = [f"{', '.join(received.organisations)}: {fingerprint}"]
         if file == files[-1] and received.lacking:
-            lines.append(f"Not here yet: {', '.join(received.lacking)}.")
+            lines.append(f"Still missing: {', '.join(received.lacking)}.")
         elif file == files[-1] and received.founded:
             share = runnable("fabric-fl network share FILE")
-            lines.append(f"The channel's first block is made: `{share}` now holds it for the others.")
+            lines.append(
+                f"The channel's first block was created. `{share}` now includes it, for the other organisations."
+            )
         out.line("\n".join(lines), vars(received) | {"file": str(file), "fingerprint": fingerprint})
 
 

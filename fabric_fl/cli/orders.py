@@ -31,7 +31,7 @@ def orders() -> None:
 @with_profile
 @with_output
 def place(provider: str, service: str, quantity: int, job: str, request_id: str, profile: Path, out: Output) -> None:
-    """Order QUANTITY units of PROVIDER's SERVICE for JOB at its present price, and lock what they cost."""
+    """Order QUANTITY units of PROVIDER's SERVICE for JOB at its present price, and lock the tokens."""
     with open_session(profile) as session:
         record = wallet_of(session).order(provider, service, quantity, job, request_id)
     out.text(_told(record), record.to_json())
@@ -42,7 +42,7 @@ def place(provider: str, service: str, quantity: int, job: str, request_id: str,
 @with_profile
 @with_output
 def confirm(order: str, profile: Path, out: Output) -> None:
-    """Confirm that the organisation's own ORDER was carried out, which pays the provider."""
+    """Confirm that your ORDER was carried out. This pays the provider."""
     with open_session(profile) as session:
         record = session.ledger.confirm_order(order)
     out.text(_told(record), record.to_json())
@@ -67,7 +67,7 @@ def refund(buyer: str, order: str, profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def vote(buyer: str, order: str, outcome: str, profile: Path, out: Output) -> None:
-    """Vote on BUYER's ORDER, and end it so if a majority of the consortium has voted for it."""
+    """Vote on a dispute about BUYER's ORDER. An outcome takes effect when a majority has voted for it."""
     from fabric_fl.desk import decisions
 
     with open_session(profile) as session:

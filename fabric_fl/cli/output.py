@@ -111,7 +111,7 @@ def with_output(command: F) -> F:
         default="table",
         show_default=True,
         callback=lambda _context, _option, form: Output(form),
-        help="A table for people, JSON for programs.",
+        help="Output format: a table, or JSON for programs.",
     )
     return option(command)
 

@@ -18,11 +18,11 @@ from fabric_fl.errors import FabricFLError
 @with_profile
 @with_output
 def paper(task: str, folder: Path, profile: Path, out: Output) -> None:
-    """Write the tables, figures and methods of the study TASK for a journal.
+    """Write the tables, figures and methods of the analysis TASK for a journal.
 
     No data are needed. The folder has the page paper.html, which browsers print and word processors open, each table as
     CSV with all digits, all tables in tables.xlsx, and each figure as SVG. The newest description (`summary`) and
-    curves (`survival`) of the same columns by the same organisations belong to it.
+    curves (`survival`) of the same columns by the same organisations are included.
     """
     from fabric_fl.data.spreadsheet import write_workbook
     from fabric_fl.models import CommittedModels
@@ -38,7 +38,7 @@ def paper(task: str, folder: Path, profile: Path, out: Output) -> None:
         raise FabricFLError(
             f"cannot make the folder {folder}: {error.strerror}",
             code="FL-OUTPUT-FILE",
-            remedy="Name one in a folder that exists and may be written to.",
+            remedy="Choose a path in a folder that exists and is writable.",
         ) from error
     names = list(contents := made.contents())
     for name in names:

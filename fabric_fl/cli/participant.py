@@ -34,9 +34,9 @@ if TYPE_CHECKING:
     from fl_chaincode.records import Task
 
 _LOOK_S = 0.5
-_SOURCES = "Name what to learn from: a table with --data, a log of decisions with --log, or machines with --devices."
-_LEFT = "{} takes part no more, for good."
-_NO_TASK = "Check its id; `fabric-fl task list` shows what there is. With --wait you begin as soon as it is created."
+_SOURCES = "Name the data: a table with --data, a log of decisions with --log, or machines with --devices."
+_LEFT = "{} has permanently stopped taking part."
+_NO_TASK = "Check its ID; `fabric-fl task list` shows the tasks. With --wait, this command waits until it is created."
 
 
 @click.group()
@@ -66,12 +66,12 @@ def list_(profile: Path, out: Output) -> None:
 
 @participant.command()
 @click.argument("name")
-@click.option("--description", default="", help="Who or what it is, in a sentence.")
-@click.option("--contact", help="Whom others call, with a number or an address. Everybody on the channel reads it.")
+@click.option("--description", default="", help="A description in one sentence.")
+@click.option("--contact", help="A contact person, with a phone number or an address. All members can read it.")
 @with_profile
 @with_output
 def register(name: str, description: str, contact: str | None, profile: Path, out: Output) -> None:
-    """Record the organisation on the ledger under NAME; repeating it changes nothing."""
+    """Register your organisation on the ledger under NAME; repeating it changes nothing."""
     from fabric_fl.desk import decisions
 
     with open_session(profile) as session:
@@ -89,7 +89,7 @@ def register(name: str, description: str, contact: str | None, profile: Path, ou
 )
 @click.option("--log", type=click.Path(path_type=Path), help="To learn a rule for decisions: an .npz file with a log.")
 @click.option(
-    "--devices", metavar="ADDRESS", help="Train on your devices, which call this address, such as 0.0.0.0:8443."
+    "--devices", metavar="ADDRESS", help="Train on your devices, which connect to this address, such as 0.0.0.0:8443."
 )
 @click.option(
     "--enough",
@@ -106,7 +106,11 @@ def register(name: str, description: str, contact: str | None, profile: Path, ou
     help="Seconds after which fewer devices are enough.",
 )
 @click.option(
-    "--least", type=click.IntRange(1), default=10, show_default=True, help="But never fewer devices than this."
+    "--least",
+    type=click.IntRange(1),
+    default=10,
+    show_default=True,
+    help="The smallest number of devices with which a round can end.",
 )
 @click.option("--holdout", help="The held-out records: another such file, or a share of the table such as 0.2.")
 @click.option("--masked-only", is_flag=True, help="Do not train if validators can read your updates.")
@@ -233,7 +237,9 @@ def run(
         value = {"task": task, "model": model.number, "digest": model.digest, "metrics": metrics}
         if kind == COUNTS:
             follows = counted_task(task)
-            out.text(f"{task} has ended: the data is counted. To train, run this command for {follows}.", value)
+            out.text(
+                f"{task} has ended: the initial counts are complete. To train, run this command for {follows}.", value
+            )
             return
         said = _worth(me, task, lines)  # without a holdout, too: the others wait for all
         value |= {"worth": said} if said else {}
@@ -310,7 +316,7 @@ def _kind_of(task: str, profile: Path, *, wait: bool) -> str | None:
                 remedy = f"{_meant(task, session.ledger)}{_NO_TASK}"
                 raise FabricFLError(f"there is no task {task}", code="FL-TASK-UNKNOWN", remedy=remedy)
             if not told:
-                _say(f"{task} waits until somebody creates it. {_meant(task, session.ledger)}".rstrip())
+                _say(f"{task} does not exist yet. Waiting until it is created. {_meant(task, session.ledger)}".rstrip())
                 told = True
             time.sleep(_LOOK_S)
     return _usable_kind(record) if record.id == task else None
@@ -359,7 +365,7 @@ def _ask_about_answers(me: Participant, task: str) -> None:
     if me.table is None or record.data is None or me.msp_id not in record.trainers or not sys.stdin.isatty():
         return
     if question := me.table.one_answer(record.data):
-        click.confirm(f"{question} Take part with them all the same?", abort=True, err=True)
+        click.confirm(f"{question} Take part with them anyway?", abort=True, err=True)
 
 
 def _ask_about_corrections(me: Participant, task: str, private: Path) -> None:

@@ -20,7 +20,7 @@ def with_request_id(command: F) -> F:
     option = click.option(
         "--request-id",
         callback=lambda _context, _option, given: given or uuid.uuid4().hex,
-        help="Name of this request: repeated with the same one, it is carried out once. Default: a new one.",
+        help="ID of this request. If you repeat the command with the same ID, it acts only once. Default: a new ID.",
     )
     return option(command)
 

@@ -20,7 +20,7 @@ def prices() -> None:
 
 @prices.command()
 @click.argument("services", metavar="SERVICE=TOKENS...", nargs=-1, required=True)
-@click.option("--description", default="", help="What the services are, in a line.")
+@click.option("--description", default="", help="A description of the services, in one line.")
 @with_request_id
 @with_profile
 @with_output
@@ -37,7 +37,7 @@ def publish(services: tuple[str, ...], description: str, request_id: str, profil
 @with_profile
 @with_output
 def show(provider: str | None, profile: Path, out: Output) -> None:
-    """Show the price list of PROVIDER, or those of all."""
+    """Show the price list of PROVIDER, or of all providers."""
     from fl_chaincode.records import PriceList
 
     with open_session(profile) as session:

@@ -12,8 +12,8 @@ _COMMANDS = {
     "FL-GATEWAY-ENDORSE": _ANSWERS,
     "FL-GATEWAY-EVALUATE": _ANSWERS,
     "FL-GATEWAY-TLS": (
-        "`fabric-fl doctor` shows certificates that end, and `fabric-fl network renew` renews those of servers that "
-        "fabric-fl started."
+        "`fabric-fl doctor` shows certificates that expire, and `fabric-fl network renew` renews those of servers "
+        "that fabric-fl started."
     ),
     "FL-IDENTITY-EXPIRED": "`fabric-fl enroll ENROLLMENT_ID` enrols it.",
     "FL-PROFILE": "`fabric-fl network up` creates the folders of a local network, and repairs their files.",

@@ -80,7 +80,7 @@ def verdict(replay: TaskReplay) -> str:
         return f"Verdict: {replay.task} does not hold."
     count = len(replay.rounds)
     if not count:
-        return "Verdict: there is nothing to judge yet."
+        return "Verdict: there is nothing to verify yet."
     if replay.outcome == NOT_RECOMPUTED:
         done = count - len(_lost(replay)) - len(_past(replay))
         if status(replay) == 0:
@@ -101,7 +101,7 @@ def first(replay: TaskReplay) -> str | None:
         if findings or (isinstance(replayed, RoundReplay) and replayed.outcome == DIFFERS):
             named = dict.fromkeys(finding.organisation for finding in findings if finding.organisation)
             who = ", ".join(named) or "the contract itself (`fabric-fl audit verify FILE` names the transaction)"
-            return f"round {replayed.number} is the first that differs; what does not agree is of {who}"
+            return f"round {replayed.number} is the first that differs; the difference comes from {who}"
     return f"the task's account differs: {replay.findings[0]}" if replay.findings else None
 
 

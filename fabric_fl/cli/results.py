@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     type=click.Choice(["table", "csv", "json", "formula"]),
     default="table",
     show_default=True,
-    help="A table for people, all digits for programs, or the prediction as a spreadsheet's formula.",
+    help="A table, CSV or JSON with all digits, or the prediction as a formula for a spreadsheet.",
 )
 @click.option(
     "--decimal",

@@ -51,7 +51,7 @@ def list_(task: str, profile: Path, out: Output) -> None:
 @click.option(
     "--tensorboard",
     type=click.Path(path_type=Path, file_okay=False),
-    help="Folder where each model's metrics go for TensorBoard; needs TensorFlow Federated.",
+    help="Write each model's metrics to this folder, for TensorBoard; needs TensorFlow Federated.",
 )
 @with_profile
 @with_output
@@ -113,7 +113,7 @@ def _short(progress: RoundProgress) -> str:
     if progress.status == ABORTED:
         return joined("; ", filter(None, (f"round {progress.round}: aborted, without a model", progress.refused)))
     state = "being checked" if progress.status == SEALED else progress.status
-    return f"round {progress.round}: {state}, {progress.agreeing} of {progress.q} equal results are there"
+    return f"round {progress.round}: {state}, {progress.agreeing} of {progress.q} equal results so far"
 
 
 def _sentence(progress: RoundProgress) -> str:

@@ -47,7 +47,7 @@ _WIDTH = 50  # bars in a line at most
 @click.option(
     "--holdout",
     type=click.Path(path_type=Path),
-    help="What to measure this on: a table, or an .npz file with x_holdout and y_holdout, or x and y.",
+    help="With --shapley: your held-out records, as a table, or an .npz file with x_holdout and y_holdout, or x and y.",
 )
 @with_allow
 @with_profile
@@ -220,7 +220,7 @@ def _explain(ledger: FLLedger, task_id: str, msp_id: str, out: Output) -> None:
         raise click.UsageError(f"There is nothing to explain: {task_id} has the scoring rule none, and pays nothing.")
     if msp_id not in (*task.trainers, *task.validators):
         named = ", ".join(sorted({*task.trainers, *task.validators}))
-        raise click.UsageError(f"{msp_id} has no part in {task_id}; there are {named}.")
+        raise click.UsageError(f"{msp_id} does not take part in {task_id}. Its organisations are {named}.")
     rounds = list(pay_rounds(ledger, task, msp_id))
     value = {"task": task_id, "participant": msp_id, "rounds": [round_.to_json() for round_ in rounds]}
     out.text("\n".join(explain(task, msp_id, rounds)), with_decimals(value))

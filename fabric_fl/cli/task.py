@@ -38,7 +38,8 @@ with_plain = click.option(
 with_accept = click.option(
     "--accept",
     is_flag=True,
-    help="Create it although it and other tasks together reveal an update, or a column names the organisations.",
+    help="Create the task even if, with other tasks, it reveals an update, or if a column identifies the "
+    "organisations.",
 )
 
 
@@ -176,18 +177,18 @@ def replace(file: Path, plain: bool, accept: bool, profile: Path, out: Output) -
     from fabric_fl.questions.resolving import resolve
 
     def waits(old: str) -> None:
-        click.echo(f"{old} ends with its round; its budget pays for the new task, which waits for it.", err=True)
+        click.echo(f"{old} ends with its round; its reward budget pays for the new task, which waits for it.", err=True)
 
     draft = _read(file, profile, plain)
     with open_session(profile) as session:
         draft = resolve(session.ledger, draft, newest_of(session.ledger, draft.spec["id"]))
         ready = counted_again(session.ledger, session.store, session.reader, draft)
         if ready is None:
-            out.text("The participants count their data first; then run this command again.", {})
+            out.text("The organisations first share initial counts. Then run this command again.", {})
             return
         made = replace_task(session.ledger, session.store, session.msp_id, ready, waits, accept=accept)
     ends = f" {made.cancelled} ends with its round." if made.cancelled else ""
-    out.text(f"Task {made.task.id} is there: `me.run({made.task.id!r})` takes part.{ends}", made.task.to_json())
+    out.text(f"Task {made.task.id} exists: `me.run({made.task.id!r})` takes part.{ends}", made.task.to_json())
 
 
 @task.command(name="list")
@@ -294,7 +295,7 @@ def show(task: str, every: bool, profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def start(task: str, profile: Path, out: Output) -> None:
-    """Start TASK, as its creator, without the trainers who have not joined yet; they can still come later."""
+    """Start TASK, as its creator, without the trainers who have not joined yet; they can still join later."""
     from fabric_fl.desk import decisions
 
     with open_session(profile) as session:
@@ -341,7 +342,7 @@ def withdraw(task: str, reason: str, profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def validators(task: str, profile: Path, out: Output) -> None:
-    """Show who validates TASK at present, and whom they have voted for."""
+    """Show the current validators of TASK, and their votes for new ones."""
     with open_session(profile) as session:
         present = session.ledger.electorate(task)
     votes = {vote.organisation: vote for vote in present.votes}
@@ -357,11 +358,13 @@ def validators(task: str, profile: Path, out: Output) -> None:
 @task.command()
 @click.argument("task")
 @click.argument("organisations", nargs=-1, required=True)
-@click.option("--q", required=True, type=click.IntRange(1), help="How many of them must agree.")
+@click.option(
+    "--q", required=True, type=click.IntRange(1), help="The quorum: how many of them must compute the same result."
+)
 @with_profile
 @with_output
 def elect(task: str, organisations: tuple[str, ...], q: int, profile: Path, out: Output) -> None:
-    """Vote, as a validator of TASK, for ORGANISATIONS (MSP ids) as its validators from the next round on."""
+    """Vote, as a validator of TASK, for ORGANISATIONS (MSP IDs) as its validators from the next round on."""
     from fabric_fl.desk import decisions
 
     with open_session(profile) as session:

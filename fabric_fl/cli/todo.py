@@ -30,7 +30,7 @@ def todo(profile: Path, out: Output) -> None:
     steps, names, me = _steps(profile)
     click.get_current_context().find_root().meta.pop(ASKED, None)  # this is said already
     value = [asdict(step) | {"who": list(step.who)} for step in steps]
-    out.text("\n".join(_lines(steps, names, me)) or "Nothing is to be done.", value)
+    out.text("\n".join(_lines(steps, names, me)) or "There is nothing to do.", value)
 
 
 def last_line(profile: Path) -> None:

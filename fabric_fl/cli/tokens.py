@@ -36,7 +36,9 @@ def tokens() -> None:
 @tokens.command()
 @click.argument("to")
 @click.argument("amount", type=click.IntRange(1))
-@click.option("--request-id", required=True, help="The same for every organisation that agrees to this issue.")
+@click.option(
+    "--request-id", required=True, help="ID of this issue. All organisations that agree to it must pass the same one."
+)
 @with_profile
 @with_output
 def issue(to: str, amount: int, request_id: str, profile: Path, out: Output) -> None:
@@ -68,13 +70,13 @@ def transfer(to: str, amount: int, request_id: str, profile: Path, out: Output) 
     "--expected",
     type=click.IntRange(0),
     required=True,
-    help="What SPENDER may spend now, which AMOUNT replaces; refused if that has changed.",
+    help="The current allowance, which AMOUNT replaces. The command fails if it has changed.",
 )
 @with_request_id
 @with_profile
 @with_output
 def approve(spender: str, amount: int, expected: int, request_id: str, profile: Path, out: Output) -> None:
-    """Let SPENDER spend AMOUNT of the organisation's tokens; 0 ends it."""
+    """Allow SPENDER to spend AMOUNT of your organisation's tokens; 0 ends the allowance."""
     with open_session(profile) as session:
         record = session.ledger.approve(request_id, spender, amount, expected=expected)
     out.text(f"{spender} may spend {amount} tokens (request {request_id}).", record.to_json())
@@ -100,7 +102,7 @@ def allowance(owner: str, spender: str, profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def transfer_from(owner: str, to: str, amount: int, request_id: str, profile: Path, out: Output) -> None:
-    """Pay AMOUNT tokens of OWNER, who has approved it, to TO."""
+    """Pay AMOUNT of OWNER's tokens to TO, from the allowance that OWNER gave you."""
     with open_session(profile) as session:
         record = wallet_of(session).transfer_from(owner, to, amount, request_id)
     out.text(f"{amount} tokens of {owner} paid to {to} (request {request_id}).", record.to_json())

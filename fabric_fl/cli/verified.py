@@ -19,7 +19,7 @@ def verified_rows(verification: Verification, *, compare: bool) -> Iterator[Row]
 
     Args:
         verification: What checking gave.
-        compare: Whether the reader has still to compare the root certificates, because he gave none.
+        compare: Whether the reader must still compare the root certificates, because none were given.
     """
     for row in _rows(verification):
         yield tuple(_shown(cell) if isinstance(cell, str) else cell for cell in row)  # type: ignore[misc]

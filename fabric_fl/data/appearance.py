@@ -86,7 +86,7 @@ def appearances(path: Path, most_cells: int) -> dict[str, Appearance]:
     """Return how each sheet of an .xlsx, .ods or .xls file looks, by its name.
 
     Raises:
-        TooLargeError: A sheet has more than `most_cells` cells, or claims to.
+        TooLargeError: A sheet has more than `most_cells` cells, according to its own description.
         ValueError: The file is damaged. So it is with the errors of zipfile and expat.
     """
     if not zipfile.is_zipfile(path):

@@ -51,7 +51,7 @@ class ArrayFile:
             if "mmap length" in str(error):
                 raise TableError(f"{path} was cut short", code="FL-DATA-SHAPE", remedy=_PACK_AGAIN) from error
             raise TableError(
-                f"{path} is not a file of numpy: {error}",
+                f"{path} is not a numpy file: {error}",
                 code="FL-DATA-FILE",
                 remedy="Write it with numpy.save, or numpy.lib.format.open_memmap.",
             ) from error
@@ -59,7 +59,7 @@ class ArrayFile:
             raise TableError(f"{path} holds no rows", code="FL-DATA-SHAPE", remedy=_PACK_AGAIN)
         if not mapped.flags.c_contiguous:
             raise TableError(
-                f"{path} is in Fortran order, in which a row's numbers lie apart",
+                f"{path} is in Fortran order, so it cannot be read row by row",
                 code="FL-DATA-SHAPE",
                 remedy="Write it in C order: numpy.save(file, numpy.ascontiguousarray(array)).",
             )

@@ -17,7 +17,7 @@ _MEMORY = 20_000  # cells whose reading is remembered
 _MISFIT = -2
 _MISSING = -1
 OTHER = 2
-"""Stands for a word of which the file's owner has said nothing, while he has of another one of yes and no."""
+"""Stands for a word of which the file's owner has said nothing, while another one is known as yes or no."""
 
 
 class WordCells:

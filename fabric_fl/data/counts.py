@@ -64,7 +64,7 @@ def count_in_threes(table: Table, chance: Chance) -> Counts:
 
 def _require_room(counted: Counts) -> None:
     if any(max(counts) > MOST for counts in counted.values()):
-        raise TableError(f"more than {MOST} records fall into one place", code="FL-DATA-SIZE", remedy="Take a sample.")
+        raise TableError(f"more than {MOST} records fall into one range", code="FL-DATA-SIZE", remedy="Take a sample.")
 
 
 def require_enough(table: Table, least: int, which: str = "complete ") -> None:
@@ -75,7 +75,7 @@ def require_enough(table: Table, least: int, which: str = "complete ") -> None:
     """
     if len(table) < least:
         raise TableError(
-            f"there are {len(table)} {which}records, and an organisation takes part with {least} or more",
+            f"there are {len(table)} {which}records, and an organisation needs at least {least} to take part",
             code="FL-DATA-TOO-FEW",
             remedy="Ask the task's creator to create it without this organisation.",
         )

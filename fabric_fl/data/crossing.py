@@ -177,7 +177,7 @@ def read_parts(paths: Sequence[Path], link: Field, *, trusted: bool) -> tuple[Sc
     if len(targets) != 1:
         files = " and ".join(str(path) for path in paths)
         raise CrossingFileError(
-            f"{files}: {len(targets) or 'none'} of them name a `target`; exactly one organisation has what is predicted"
+            f"{files}: {len(targets) or 'none'} of them name a `target`; exactly one organisation must hold the target"
         )
     ((place, target),) = targets
     if target not in known.owners:
@@ -204,8 +204,8 @@ def crossing_of(root: Field) -> tuple[Schema, Crossing]:
     for place in fields["columns"].sequence():
         given = dict(place.named(r"[a-z_]+", "the name of a field"))
         if "from" not in given:
-            raise place.error("from missing: whose column is it?")
-        owner = given["from"].word(_TEXT, "who brings it")
+            raise place.error("`from` is missing: name the organisation that holds this column")
+        owner = given["from"].word(_TEXT, "the organisation that holds it")
         if all(part.owner != owner for part in parts):
             raise given["from"].error(f"{owner} has no part")
         known.add(place, owner)
@@ -232,10 +232,10 @@ def _short(value: Fraction) -> str:
 
 def _check(schema: Schema, crossing: Crossing) -> None:
     if not 2 <= len(crossing.parts) <= 4:
-        raise CrossingFileError(f"{len(crossing.parts)} organisations bring columns, and two to four can")
+        raise CrossingFileError(f"{len(crossing.parts)} organisations provide columns; expected two to four")
     for part in crossing.parts:
         if part.owner not in crossing.owners.values():
-            raise CrossingFileError(f"{part.owner} brings no column")
+            raise CrossingFileError(f"{part.owner} provides no column")
     for column in schema.columns:
         if not isinstance(column, Number) or column.name in crossing.cuts:
             continue
@@ -243,15 +243,15 @@ def _check(schema: Schema, crossing: Crossing) -> None:
         if column.usual is None:
             raise CrossingFileError(
                 f"{name} of {owner} is a number without `cuts`",
-                remedy="Say where to cut it into levels, such as `cuts: [20, 40, 60]`: `task draft --part` does. "
-                "For a number as it is, say what is `usual`, and `numbers: trusted` in the task file.",
+                remedy="Say where to cut it into levels, such as `cuts: [20, 40, 60]`: `task draft --part` does. To "
+                "use the number uncut, give its `usual` range, and write `numbers: trusted` into the task file.",
             )
         if not crossing.trusted:
             cuts = ", ".join(proposed_cuts(column.usual))
             raise CrossingFileError(
                 f"{name} of {owner} is a number, and a holder that invents numbers can read single people's outcomes",
                 remedy=f"Cut it into levels: `cuts: [{cuts}]`. Or write `numbers: trusted` into the task file, if all "
-                "four trust each other so far.",
+                "four trust each other not to invent numbers.",
             )
 
 
@@ -282,9 +282,9 @@ def _part(fields: Mapping[str, Field], words: Mapping[str, str], rules: Sequence
             raise fields["people"].error(f"the task's link has no word {word!r}; it has {', '.join(words)}")
     if not any(all(word in people for word in rule) for rule in rules):
         wanted = " or ".join(" and ".join(rule) for rule in rules)
-        raise fields["people"].error(f"nobody is known by this: name the headers of {wanted}")
+        raise fields["people"].error(f"this does not identify a person: name the headers of {wanted}")
     return Part(
-        fields["from"].word(_TEXT, "who brings it"),
+        fields["from"].word(_TEXT, "the organisation that holds it"),
         fields["records"].integer(1, _MOST_RECORDS),
         people,
         tuple(word.word(_TEXT, "text") for word in fields["missing"].sequence()) if "missing" in fields else (),

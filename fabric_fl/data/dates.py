@@ -127,7 +127,7 @@ class DateCells:
         if order in ORDERS and _parse(word, order) == _MISFIT and is_date(word):
             own, other = ("month", "day") if order == DAY_FIRST else ("day", "month")
             return f"has the {own} first, and the other dates are read with the {other} first: write all in one order"
-        return "is not a date, or leaves the century open"
+        return "is not a date, or its century is unclear"
 
     def question(self, cell: str) -> Question | None:
         """Return the question whose answer makes a date of a cell that does not fit; None if there is none."""

@@ -217,7 +217,9 @@ def draft_schema(
     group = likeliest(repeated)
     if group is not None:
         del left_out[group]
-        notes.append(f"{group} tells apart who has several records: all of one are trained on together, or held out")
+        notes.append(
+            f"{group} identifies people with several records: each person's records are all trained on, or all held out"
+        )
     quarters = {
         drafts[name]["name"]: column.quarters
         for name, column in zip(sheet.names, sheet.cells, strict=True)
@@ -346,7 +348,7 @@ class _Cells:
             said: What its owner has said that words mean, 1 for yes and 0 for no.
             is_told: Whether its owner has said so.
             is_target: Whether it is to be predicted.
-            kind: What somebody has said that it is; "" where he has not.
+            kind: The kind that the user has chosen; "" if there is none.
         """
         if not self._given:
             return "no record has a value"
@@ -406,7 +408,9 @@ class _Cells:
         codes = WordCells(YesNo(self._name), frozenset(), said).meanings(self._counts)
         meanings = Meanings.of(self._name, codes, said)
         if question := meanings.question():
-            raise TableError(question.text, code="FL-DATA-AMBIGUOUS", remedy="Say it on the command line.")
+            raise TableError(
+                question.text, code="FL-DATA-AMBIGUOUS", remedy="Pass the answer as an option of this command."
+            )
         if meanings.opposite is not None:
             codes |= dict.fromkeys(meanings.unknown, meanings.opposite)
         own = {
@@ -443,8 +447,8 @@ class _Cells:
         if is_open and not proofs[taken] and not is_told:
             name = MARK_NAMES[taken]
             self.notes.append(
-                f"{self._name}: is the decimal mark a point or a comma? The draft takes it for a {name}. If that is "
-                f"right, read the file with --decimal {name}; otherwise draft it again with the other one"
+                f"{self._name}: is the decimal mark a point or a comma? The draft assumes a {name}. "
+                f"If that is right, read the file with --decimal {name}; otherwise draft it again with the other one"
             )
         return best
 
@@ -523,7 +527,7 @@ def _which_unit(name: str, unit: str | None, fitting: Sequence[str | None]) -> s
     others = " or ".join(str(other) for other in fitting if other != unit)
     option = shlex.quote(f"{name}={next(other for other in fitting if other != unit)}")
     if unit in fitting:
-        return f"{name}: the draft takes it for {unit}. If your file has {others}, read it with --unit {option}"
+        return f"{name}: the draft assumes {unit}. If your file has {others}, read it with --unit {option}"
     return f"{name}: your numbers look like {others}: read them with --unit {option}"
 
 

@@ -34,10 +34,15 @@ _KINDS = (
     (re.compile(rb"PAR1"), "a Parquet file", _PANDAS, "read_parquet"),
     (re.compile(rb"ARROW1|FEA1"), "a Feather file", _PANDAS, "read_feather"),
     (re.compile(rb"SQLite format 3\0"), "an SQLite database", "Pass a cursor after its query to the trainer.", ""),
-    (re.compile(rb"RD[XA][23]\n|[XA]\n\0"), "a file of R", "In R: write.csv(table, 'table.csv', row.names=FALSE).", ""),
+    (
+        re.compile(rb"RD[XA][23]\n|[XA]\n\0"),
+        "an R data file",
+        "In R: write.csv(table, 'table.csv', row.names=FALSE).",
+        "",
+    ),
     (
         re.compile(rb"\x1f\x8b|BZh|\xfd7zXZ"),
-        "a packed file",
+        "a compressed file",
         "Unpack it first. If R wrote it, use write.csv there.",
         "",
     ),
@@ -45,7 +50,7 @@ _KINDS = (
     (re.compile(rb"\{\\rtf"), "a text document", "Copy its table into a spreadsheet, and save that as CSV.", ""),
     (_JSON_LINES, "a JSON Lines file", _PANDAS.replace("!r}", "!r}, lines=True"), "read_json"),
     (re.compile(rb"(?:\xef\xbb\xbf)?\s*(?:\[\s*)?\{\s*\""), "a JSON file", _PANDAS, "read_json"),
-    (_HTML, "a web page, whatever its name", "Open it in a spreadsheet and save it as .xlsx or CSV.", ""),
+    (_HTML, "a web page, despite its name", "Open it in a spreadsheet and save it as .xlsx or CSV.", ""),
 )
 
 
@@ -93,7 +98,7 @@ def _refuse_archive(path: Path) -> None:
         raise _other(path, "a document of Apple's Numbers", "In Numbers: File, Export to, CSV.")
     is_workbook = any(name in ("[Content_Types].xml", "content.xml") for name in names)
     if not is_workbook and any(name.lower().endswith((".csv", ".txt", ".tsv", ".xlsx", ".xls")) for name in names):
-        raise _other(path, "a packed folder", "Unpack it, and name the table in it.")
+        raise _other(path, "a ZIP archive", "Unpack it, and name the table in it.")
 
 
 def _names(path: Path) -> list[str]:

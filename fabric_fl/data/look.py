@@ -185,4 +185,4 @@ def accepted(column: Column) -> str:
         return f"{column.low} to {column.high}{f' {column.unit}' if column.unit else ''}"
     if isinstance(column, Category):
         return f"{', '.join(column.answers[:-1])} or {column.answers[-1]}"
-    return "yes or no" if isinstance(column, YesNo) else "a name or number that tells people apart; it is never sent"
+    return "yes or no" if isinstance(column, YesNo) else "a name or number that identifies people; it is never sent"

@@ -281,7 +281,7 @@ class NumberCells:
             written, wanted = MARK_NAMES[other], MARK_NAMES[mark]
             return f"has a {written} before its decimals, and other numbers of the file have a {wanted}"
         if word[:1] in ("<", ">", "≤", "≥"):
-            return "is a limit, not a number: write a number there, or say --missing with it"
+            return "is a limit, not a number: replace it with a number, or pass it to --missing"
         if _clock(word):
             return "is a time, and the schema gives this column no unit of time, such as hours"
         parts = _parts_of(word, mark)

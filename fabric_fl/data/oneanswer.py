@@ -20,9 +20,9 @@ def one_answer(table: Table) -> str | None:
         return None
     all_records = f"{target.name}: all {len(given):,} records"
     if isinstance(target, YesNo) and given[0]:
-        return f"{all_records} say yes. Did somebody export the cases only?"
+        return f"{all_records} say yes. Were only the cases exported?"
     if isinstance(target, YesNo):
-        return f"{all_records} say no. Did somebody leave out the cases?"
+        return f"{all_records} say no. Were the cases left out?"
     if target.answers:
-        return f"{all_records} say {target.answers[given[0]]}. Did somebody export these only?"
-    return f"{all_records} have the same value. Did somebody export these only?"
+        return f"{all_records} say {target.answers[given[0]]}. Were only these exported?"
+    return f"{all_records} have the same value. Were only these exported?"

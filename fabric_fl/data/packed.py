@@ -75,12 +75,12 @@ def open_table(folder: Path, schema: Schema) -> Table:
     x, y, _ = open_arrays(folder)
     if not holds_table(folder):
         raise TableError(
-            f"{folder} holds arrays, and this task says what the columns of a table mean",
+            f"{folder} holds arrays, but this task has a schema and needs a table",
             code="FL-DATA-TYPE",
             remedy="Name a table, or pack one: `fabric-fl data pack FILE --task TASK --out FOLDER`.",
         )
     if read_schema(folder / TERMS) != schema:
-        message = f"{folder} was packed for a task with other columns, or other meanings of them"
+        message = f"{folder} was packed for a task with another schema"
         raise TableError(message, code="FL-DATA-TYPE", remedy=_AGAIN)
     if x.dtype.names != tuple(column.name for column in schema.features) or y.dtype.kind != "i":
         raise TableError(f"{x.path} does not have the columns of {TERMS}", code="FL-DATA-SHAPE", remedy=_AGAIN)
@@ -88,6 +88,8 @@ def open_table(folder: Path, schema: Schema) -> Table:
     if schema.group is not None:
         file = ArrayFile(folder / GROUPS)
         if len(file) != len(x) or file.dtype != np.int64:
-            raise TableError(f"{file.path} is not of the same records as {x.path}", code="FL-DATA-SHAPE", remedy=_AGAIN)
+            raise TableError(
+                f"{file.path} does not have the same records as {x.path}", code="FL-DATA-SHAPE", remedy=_AGAIN
+            )
         groups = file[:]
     return Table(schema, FileColumns(x, y, schema.target), np.arange(1, len(x) + 1), groups=groups)

@@ -43,7 +43,7 @@ def pack_table(data: Any, schema: Schema, folder: Path, options: ReadingOptions 
     if is_folder(data):
         raise TableError(f"{data} is a folder", code="FL-DATA-FILE", remedy="Name the table that is to be packed.")
     if not schema.features:
-        raise TableError("a table is packed with two columns or more", remedy="Name the file itself.")
+        raise TableError("a table needs at least two columns to be packed", remedy="Name the file itself.")
     with _new_folder(folder) as place:
         scratch = place / "parts"
         scratch.mkdir()
@@ -91,5 +91,5 @@ def _unwritable(folder: Path, why: str) -> FabricFLError:
     return FabricFLError(
         f"cannot write {folder}: {why}",
         code="FL-OUTPUT-FILE",
-        remedy="Name a new folder where there is room, and where you may write; nothing was left there.",
+        remedy="Choose a new folder in a place that is writable and has free space. No partial files were left.",
     )

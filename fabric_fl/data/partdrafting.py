@@ -28,7 +28,7 @@ class PartDraft:
     """A part that people still have to read.
 
     Attributes:
-        owner: The registered name of who brings it.
+        owner: The registered name of the organisation that holds it.
         records: So many at most.
         people: Headers that tell who somebody is, by word.
         schema: The columns.
@@ -43,7 +43,7 @@ class PartDraft:
     @property
     def questions(self) -> list[str]:
         """Return what only people know."""
-        asked = ["who brings it"] if self.owner == UNANSWERED else []
+        asked = ["the organisation that holds it"] if self.owner == UNANSWERED else []
         asked += ["which header identifies a person"] if UNANSWERED in self.people.values() else []
         return asked + [f"what is plausible for {name}" for name in self.schema.questions]
 

@@ -38,7 +38,7 @@ def people_of(
     """
     if is_folder(data):
         raise TableError(
-            "a packed table has no names any more",
+            "a packed table no longer has the columns that identify people",
             code="FL-DATA-FILE",
             remedy="Name the file from which it was made.",
         )
@@ -48,7 +48,7 @@ def people_of(
     cells = {row: [line[place] for place in places.values()] for row, line in rows if row in wanted}
     if len(cells) < len(wanted):
         raise TableError(
-            "this table can only be read once, and names and columns are read one after the other",
+            "this table can be read only once, but a linked analysis reads it twice",
             code="FL-DATA-FILE",
             remedy="Give a file or a DataFrame instead of a query's cursor.",
         )
@@ -94,7 +94,7 @@ def _place(header: Row, name: str) -> int:
     if len(places) != 1:
         known = ", ".join(str(cell) for cell in header if word_of(cell))
         raise TableError(
-            f"{len(places) or 'no'} columns are called {name!r}, which tells who somebody is",
+            f"{len(places) or 'no'} columns are called {name!r}, which identifies people",
             code="FL-DATA-HEADER",
             remedy=f"The table has {known[:400]}. What `people` names is in the creator's schema.",
         )

@@ -94,12 +94,12 @@ def plan_of(place: Field) -> Plan:
     if until and not _is_day(until):
         raise fields["until"].error(f"expected a day such as 2026-01-31, found {until}")
     return Plan(
-        question=fields["question"].string(_LINE, "a question of up to 300 letters"),
+        question=fields["question"].string(_LINE, "a question of up to 300 characters"),
         model=fields["model"].json() if "model" in fields else {},
         about=fields["about"].string(_LINE, "the name of a column") if "about" in fields else "",
         trial=trial,
         until=until,
-        message=fields["message"].string(_TEXT, "a text of up to 2,000 letters") if "message" in fields else "",
+        message=fields["message"].string(_TEXT, "a text of up to 2,000 characters") if "message" in fields else "",
         curves=_curves(fields["curves"]) if "curves" in fields else {},
         predicts="predicts" in fields and fields["predicts"].boolean(),
         design=_design(fields["design"]) if "design" in fields else {},

@@ -54,7 +54,9 @@ def policy_of(place: Field) -> Policy:
         for name, default in (("discount", Policy.discount), ("scale", Policy.scale))
     )
     if Fraction(discount) >= 1:
-        raise fields["discount"].error(f"expected less than 1, found {discount}: the sum of all rewards would not end")
+        raise fields["discount"].error(
+            f"expected less than 1, found {discount}: the sum of all rewards would be infinite"
+        )
     if not Fraction(scale):
         raise fields["scale"].error("expected more than 0")
     return Policy(actions, discount, scale, _names(fields["state"], 1) if "state" in fields else ())
@@ -65,7 +67,7 @@ def _names(place: Field, minimum: int) -> tuple[str, ...]:
     for field in place.sequence(minimum):
         name = field.word(_NAME, "a name")
         if not heading(name):
-            raise field.error("a name has letters or digits")
+            raise field.error("a name needs letters or digits")
         if heading(name) in names:
             raise field.error(f"{names[heading(name)]!r} and {name!r} are the same name")
         names[heading(name)] = name

@@ -310,7 +310,7 @@ def _check_options(schema: Schema, options: ReadingOptions) -> None:
         if column is not None and not isinstance(column, YesNo):
             others = ", ".join(other.name for other in columns.values() if isinstance(other, YesNo))
             raise _option(
-                f"{name} is not a column of yes and no", f"Name one of {others}." if others else "The schema has none."
+                f"{name} is not a yes-no column", f"Name one of {others}." if others else "The schema has none."
             )
         if common := {*options.words(options.yes, name)} & {*options.words(options.no, name)}:
             raise _option(f"{name}: {common.pop()} cannot mean yes and no", "Leave one of them out.")
@@ -469,7 +469,10 @@ class _Reading:
             text = f"row {self._wide} has more cells than the header: is a comma within a number taken for a separator?"
             findings.problems.append(Problem(text))
         if self._uneven:
-            text = f"row {self._uneven} has more or fewer cells than the header, and only blanks stand between them"
+            text = (
+                f"row {self._uneven} has more or fewer cells than the header, and its cells are separated only by "
+                "spaces"
+            )
             findings.problems.append(Problem(f"{text}: save the table as CSV"))
         hidden = int(np.isin(layout.hidden_rows, places).sum()) if layout.hidden_rows else 0
         if hidden and HIDDEN_ROWS not in self._options.answers:
@@ -678,7 +681,7 @@ class _Reading:
         """Name a column whose formulas have no results: a program wrote them, and no spreadsheet has calculated yet."""
         positions = set(plan.place.positions.values()) if plan.place is not None else set()
         if positions & self._layout.uncalculated and ((values == missing_in(values)) | (values == 0)).any():
-            text = f"{plan.column.name}: has formulas that nobody has calculated yet"
+            text = f"{plan.column.name}: has formulas that have not been calculated yet"
             self._findings.problems.append(Problem(f"{text}; open the file in a spreadsheet and save it"))
 
     def _without_effect(self, plan: ColumnPlan, column: Number, strand: Strand) -> Iterator[str]:

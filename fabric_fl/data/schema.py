@@ -258,7 +258,7 @@ class Category(Column):
 class Group(Column):
     """The column that tells patients or machines apart, which may have several records.
 
-    No model reads it, and its values never leave the house.
+    No model reads it, and its values never leave the organisation.
     """
 
     kind: ClassVar[str] = "group"

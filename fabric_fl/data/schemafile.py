@@ -89,7 +89,7 @@ def _group(place: Field, headers: dict[str, str]) -> Group:
     fields = place.mapping(("name",), ("aliases",))
     group = Group(fields["name"].word(_TEXT, "a name"), _words(fields, "aliases"))
     if not heading(group.name):
-        raise fields["name"].error("a name has letters or digits")
+        raise fields["name"].error("a name needs letters or digits")
     for name in map(heading, headers_of(group)):
         if name in headers:
             raise place.error(
@@ -108,7 +108,7 @@ def column_of(place: Field) -> Column:
     fields = place.mapping(("name", "kind"), (*_COMMON, *(name for names in _FIELDS.values() for name in names)))
     name = fields["name"].word(_TEXT, "a name")
     if not heading(name):
-        raise fields["name"].error("a name has letters or digits")
+        raise fields["name"].error("a name needs letters or digits")
     kind = fields["kind"].string("|".join(_FIELDS), "number, yes-no or category")
     for other in fields:
         if other not in ("name", "kind", *_COMMON, *_FIELDS[kind]):
@@ -170,23 +170,23 @@ def _number(
     if max(-low, high) >= _MOST_STEPS:
         raise place.error("its largest value has more than 15 digits with these decimals")
     if units and column.unit is None:
-        raise fields["units"].error("unit missing: into which one do the factors lead?")
+        raise fields["units"].error("`unit` is missing: name the unit into which the factors convert")
     known = [heading(unit) for unit in (*units, column.unit) if unit is not None]
     if len({*known}) < len(known) or "" in known:
         raise place.error("two of its units are written alike, or one has no letters")
     if (column.since is None) != (column.until is None) or (
         isinstance(column.since, str) and isinstance(column.until, str)
     ):
-        raise place.error("since and until go together, and one of them at least names headers")
+        raise place.error("give both `since` and `until`, and at least one of them as a list of headers")
     if column.since is not None and column.unit not in SPANS:
-        raise place.error(f"the time between two dates is counted in {', '.join(SPANS)}: say so in unit")
+        raise place.error(f"the time between two dates is counted in {', '.join(SPANS)}: give one of these as `unit`")
     return column
 
 
 def _usual(place: Field, fields: dict[str, Field]) -> tuple[str, str]:
     """Return between which values two thirds of a number's lie."""
     if not place.is_list:
-        raise place.error("expected two numbers: between which values do two thirds of them lie, as [20, 60]?")
+        raise place.error("expected two numbers, the range of two thirds of the values, such as [20, 60]")
     start, end = (number.word(_DECIMAL, "a number") for number in place.sequence(2, 2))
     low, high = (fields[bound].word(_DECIMAL, "a number") for bound in ("low", "high"))
     if not Fraction(low) <= Fraction(start) < Fraction(end) <= Fraction(high):

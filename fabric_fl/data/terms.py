@@ -89,7 +89,7 @@ class Terms:
         if counts is None and scaling is None and counted is None:
             return cls(schema, policy=policy, plan=plan)
         if not isinstance(counted, str | None):
-            raise SchemaError("the task's data does not name the task in which was counted")
+            raise SchemaError("the task's data does not name the task of its initial counts")
         terms = cls(schema, _counts(schema, counts), counted, policy, plan=plan)
         if scaling != {name: list(pair) for name, pair in terms.scaling.items()}:
             raise SchemaError(
@@ -207,11 +207,11 @@ def read_terms(path: Path) -> Terms:
 def _counts(schema: Schema, counts: Any) -> Counts:
     names = [column.name for column in schema.columns]
     if not isinstance(counts, dict) or sorted(counts) != sorted(names):
-        raise SchemaError("the task's counts are not of its columns")
+        raise SchemaError("the task's counts do not match its columns")
     for column in schema.columns:
         numbers = counts[column.name]
         if not isinstance(numbers, list) or len(numbers) != width(column):
-            raise SchemaError(f"the task's counts of {column.name} are of another form")
+            raise SchemaError(f"the task's counts of {column.name} have the wrong form")
         if not all(type(number) is int and 0 <= number < 1 << 53 for number in numbers):
             raise SchemaError(f"the task's counts of {column.name} are not counts")
     return {name: tuple(counts[name]) for name in names}

@@ -155,7 +155,7 @@ class _Text:
                     yield row
         except csv.Error as error:
             raise TableError(
-                f"{self.path.name}, row {number + 1}: a quotation mark is not closed, or stands within a cell "
+                f"{self.path.name}, row {number + 1}: a quotation mark is not closed, or is in the middle of a cell "
                 f"({error})",
                 code="FL-DATA-QUOTES",
                 remedy="Open the file in a spreadsheet and save it again as CSV.",

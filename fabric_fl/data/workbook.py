@@ -62,7 +62,7 @@ def sheet_layouts(path: Path, wanted: str | None = None, *, skips_hidden: bool =
     except TooLargeError:
         raise _too_large(path) from None
     except calamine.PasswordError as error:
-        raise TableError(f"{path.name} is protected by a password", remedy="Save it without one.") from error
+        raise TableError(f"{path.name} is protected by a password", remedy="Save it without a password.") from error
     except (calamine.CalamineError, zipfile.BadZipFile, expat.ExpatError, OSError, ValueError) as error:
         raise TableError(
             f"{path.name} cannot be read as a workbook: it is damaged or of another kind",
@@ -170,7 +170,7 @@ def _filled(rows: Iterator[list[object]], merged: dict[int, list[range]]) -> Ite
 
 def _too_large(path: Path) -> TableError:
     return TableError(
-        f"{path.name} has more than {MAX_CELLS} cells, or claims to",
+        f"{path.name} has more than {MAX_CELLS} cells, according to its own description",
         code="FL-DATA-SIZE",
         remedy="Delete the cells far outside the table, or save the sheet as CSV.",
     )

@@ -98,10 +98,10 @@ def _run(sender: Connection, most: int, folder: str, function: Callable[..., Any
         sender.close()
     except Exception:  # a mistake of the program; what it was stands in the page's log
         logger.exception("a table could not be read")
-        remedy = "Save it as CSV, with names above the columns, and bring it again."
+        remedy = "Save it as CSV, with names above the columns, and add it again."
         sender.send((None, ("this table could not be read", "FL-DATA-TABLE", remedy)))
 
 
 def _too_large(why: str) -> TableError:
-    remedy = "Leave out columns and sheets that nobody asks for, and bring it again."
+    remedy = "Remove the columns and sheets that are not needed, and add it again."
     return TableError(f"this table could not be read: it {why}", code="FL-DATA-SIZE", remedy=remedy)

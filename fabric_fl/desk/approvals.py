@@ -1,4 +1,4 @@
-"""Approvals: what somebody was asked, and what he decided. Nothing of it is ever written over.
+"""Approvals: what an approver was asked, and the decision. Nothing of it is ever written over.
 
 Each question has a folder in `desk/approvals`: `asked.json` is what waits for a decision, and each decision is a file
 of its own, which holds the page word for word. The digest of a page goes on the ledger when the organisation joins. It
@@ -313,7 +313,7 @@ class Approvals:
         """
         given = self.stands(task)
         if given is None:
-            raise ApprovalError(f"nothing is approved for {task}", remedy="There is nothing to take back.")
+            raise ApprovalError(f"nothing is approved for {task}", remedy="There is nothing to withdraw.")
         return self._decide(replace(given, what=TAKEN_BACK, who=who, how=how, at=_now(), why=_reason(why), proof=None))
 
     def approvers(self, asked: Asked) -> list[str]:
@@ -419,7 +419,7 @@ class Approvals:
 
     def _folder(self, task: str) -> Path:
         if not _TASK.fullmatch(task):
-            raise ApprovalError(f"{task!r} is not a question", remedy="`fabric-fl task list` shows what there is.")
+            raise ApprovalError(f"{task!r} is not a question", remedy="`fabric-fl task list` shows the tasks.")
         return self._desk.approvals / task
 
 
@@ -443,7 +443,9 @@ def need(profile: Path, *, yes: bool) -> None:
         fields |= {"approval": "always" if before == "always" else "needed"} if yes else {}
         write_whole(file, json.dumps(fields, indent=2, ensure_ascii=False) + "\n", mode=file.stat().st_mode & 0o777)
     except (OSError, ValueError) as error:
-        raise ApprovalError(f"{file} cannot be changed: {error}", remedy="Write the line there by hand.") from error
+        raise ApprovalError(
+            f"{file} cannot be changed: {error}", remedy="Add the line to that file yourself."
+        ) from error
 
 
 def _now() -> str:

@@ -167,7 +167,7 @@ def decline(ledger: FLLedger, task: str) -> str:
     except LedgerRefused as error:
         if error.code != "FL-TASK-JOINED":
             raise
-        return "The others know already that this organisation takes part: totals that include its data do not change."
+        return "The others already know that your organisation takes part. Totals that include its data do not change."
     return REFUSED
 
 

@@ -1,4 +1,4 @@
-"""What somebody has said of his own table for one task, and of all tables before: the next one needs fewer answers."""
+"""A person's answers about a table, for one task and for earlier ones, so that the next table needs fewer."""
 
 from __future__ import annotations
 

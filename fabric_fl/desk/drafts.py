@@ -27,7 +27,7 @@ class DraftMissing(FabricFLError):  # noqa: N818 -- what it is
     """A question that somebody was writing is not there."""
 
     code = "FL-DRAFT-UNKNOWN"
-    remedy = "Begin with the table again."
+    remedy = "Add the table again."
 
 
 @dataclass(frozen=True)
@@ -38,7 +38,7 @@ class Draft:
         file: The table's id at the desk.
         name: What its owner calls the table.
         person: Who writes it: nobody else sees the table's records.
-        since: When he began, in UTC.
+        since: When the draft was begun, in UTC.
         asked: MSP ids of those who are asked; none while nobody has chosen.
         until: The last day on which somebody joins.
         message: To the others.
@@ -89,7 +89,7 @@ class Drafts:
         if len(number) == 16 and number.isalnum() and number.isascii():  # an id, never a path
             with suppress(OSError, ValueError, TypeError, KeyError):
                 return _read(json.loads((self.folder(number) / _DRAFT).read_text(encoding="utf-8")))
-        raise DraftMissing("this question is not here (any more)")
+        raise DraftMissing("this draft does not exist, or was deleted")
 
     def of(self, person: Actor, number: str) -> Draft:
         """Return a person's own question. Use this for every ID that comes from a request.

@@ -38,7 +38,7 @@ class FileRefused(FabricFLError):  # noqa: N818 -- what it is
     """A table is not taken, or is not there (any more)."""
 
     code = "FL-FILE"
-    remedy = "Bring the table again."
+    remedy = "Add the table again."
 
 
 @dataclass(frozen=True)
@@ -109,7 +109,7 @@ class Arriving:
             raise FileRefused(
                 f"the table cannot be written: {error.strerror}",
                 code="FL-FILE-FULL",
-                remedy="Make room on this computer's disk, and bring the table again.",
+                remedy="Free some space on this computer's disk, and add the table again.",
             ) from error
 
 
@@ -150,7 +150,7 @@ class Files:
                     coming = Arriving(self, out)
                     yield coming
                 if not coming.size:
-                    raise FileRefused("the file is empty", remedy="Save the table again, and bring it then.")
+                    raise FileRefused("the file is empty", remedy="Save the table again, and then add it.")
                 now = datetime.datetime.now(datetime.UTC)
                 about = {"name": label(name), "size": coming.size, "since": f"{now:%Y-%m-%d %H:%M}"}
                 about |= {"person": owner.name, "person_id": owner.id}
@@ -170,7 +170,7 @@ class Files:
         if len(number) == 16 and number.isalnum() and number.isascii():  # an id, never a path
             with suppress(OSError, ValueError, TypeError):
                 return BroughtFile(number, folder / _TABLE, **json.loads((folder / _ABOUT).read_text(encoding="utf-8")))
-        raise FileRefused("this table is not here any more", code="FL-FILE-UNKNOWN")
+        raise FileRefused("this table is no longer stored", code="FL-FILE-UNKNOWN")
 
     def of(self, person: Actor, number: str) -> BroughtFile:
         """Return a person's own table. Use this for every ID that comes from a request.
@@ -226,13 +226,14 @@ class Files:
             raise FileRefused(
                 f"the table has more than {spoken(self.most)}",
                 code="FL-FILE-SIZE",
-                remedy="Leave out needless columns; `fabric-fl data pack FILE --task TASK --out FOLDER` packs any.",
+                remedy="Remove the columns that are not needed, or use `fabric-fl data pack FILE --task TASK --out "
+                "FOLDER`, which has no limit.",
             )
         if size > (self.free() if free is None else free):
             raise FileRefused(
-                f"the tables that were brought here take all of the {spoken(self._quota)} that there are for them",
+                f"the stored tables have reached their limit of {spoken(self._quota)}",
                 code="FL-FILE-FULL",
-                remedy="Delete one that is not needed any more, and bring the table again.",
+                remedy="Delete one that you no longer need, and add this table again.",
             )
 
     @contextmanager
@@ -244,9 +245,9 @@ class Files:
                 system.lock(file, wait=False)
             except OSError as error:
                 raise FileRefused(
-                    "another table of yours is still on its way",
+                    "another of your tables is still being transferred",
                     code="FL-FILE-BUSY",
-                    remedy="Wait until it is here, then bring the next one.",
+                    remedy="Wait until it has arrived, then add the next one.",
                 ) from error
             yield
 

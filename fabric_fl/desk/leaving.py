@@ -1,4 +1,4 @@
-"""What would leave the house for a task, worked out from an organisation's own table. Nothing is sent for it."""
+"""What would be sent for a task, worked out from an organisation's own table. Nothing is sent for it."""
 
 from __future__ import annotations
 

@@ -128,7 +128,7 @@ class Parts:
             PartError: It runs already.
         """
         if runs(self._private, task):
-            raise PartError(f"this organisation takes part in {task} already", remedy="End that first.")
+            raise PartError(f"this organisation takes part in {task} already", remedy="Stop that job first.")
         forget(self._private, task)  # it was about what ran before
         if reading is not None:
             options = self._file(task).with_suffix(".reading").absolute()
@@ -152,8 +152,8 @@ class Parts:
             return
         if wish is None or job.process not in wish.processes or job.machine != socket.gethostname():
             raise PartError(
-                f"{task} is taken part in by {job}, which this page did not start",
-                remedy="End it where it was started.",
+                f"{job} is taking part in {task}, and this web interface did not start it",
+                remedy="Stop that job where it was started.",
             )
         with suppress(ProcessLookupError):
             os.kill(job.process, signal.SIGTERM)
@@ -320,6 +320,6 @@ class Keeper:
                 wait = self.look()
                 self._tidy()
             except Exception:  # the next look may see more
-                logger.exception("participations cannot be looked after")
+                logger.exception("running jobs cannot be monitored")
                 wait = _LOOK_S
             self._woken.wait(wait)

@@ -1,7 +1,7 @@
 """The people of an organisation's house: who may do what on its pages, and a log of who did it.
 
 `desk/people.json` lists colleagues whom an administrator has let in, `desk/people.log` has a line for each thing that
-somebody did. Whoever has a certificate of the organisation needs no entry: its roles on the ledger say what he may do.
+somebody did. People with a certificate of the organisation need no entry: its roles on the ledger say what they may do.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class PeopleError(FabricFLError):
     """The people of the house cannot be read, or somebody is not among them."""
 
     code = "FL-PEOPLE"
-    remedy = "`/people` lists who is let in, and what each may do."
+    remedy = "`/people` lists the colleagues and their roles."
 
 
 @dataclass(frozen=True)
@@ -111,7 +111,7 @@ class Colleague:
         id: Stays, also where the name changes.
         name: As the administrator wrote it.
         roles: Of `ROLES`.
-        passkeys: With which he logs in; none before the first visit.
+        passkeys: The person's passkeys; none before the first visit.
         invited: SHA-256 of the word in a link that has not been used; "" where there is none.
         until: When that link ends, in seconds since 1970.
         linked_by: See `Actor`.
@@ -139,7 +139,7 @@ class Colleague:
 
 
 def too_old() -> PeopleError:
-    """Return what is said to whoever has a link that is good no longer."""
+    """Return the error for a link that is no longer valid."""
     return PeopleError("the link was used before, or is too old", remedy="Ask your administrator for a new one.")
 
 
@@ -181,11 +181,11 @@ class House:
             pass
 
     def colleague(self, id_: str) -> Colleague | None:
-        """Return who has this id; None where he is not let in (any more)."""
+        """Return the colleague with this ID, or None if there is none."""
         return next((colleague for colleague in self.colleagues() if colleague.id == id_), None)
 
     def invite(self, name: str, roles: Iterable[str], by: Actor | str) -> tuple[Colleague, str]:
-        """Let somebody in. Return him, and the word that his link carries: it is good once, for three days.
+        """Let somebody in. Return the colleague and the link's secret, which is valid once, for three days.
 
         Raises:
             PeopleError: The name is empty or taken, or there is no such role.
@@ -194,9 +194,9 @@ class House:
         invited, word = self._with_link(Colleague(secrets.token_hex(8), name, _checked_roles(roles)), Actor.of(by))
         with self._changing() as people:
             if name.casefold() in (other.name.casefold() for other in people.values()):
-                raise PeopleError(f"{name} is let in already", remedy="Give a new link, or another name.")
+                raise PeopleError(f"{name} has already been invited", remedy="Give a new link, or another name.")
             people[invited.id] = invited
-        self.notify(by, f"let {name} in as {', '.join(map(role_name, invited.roles))}")
+        self.notify(by, f"invited {name} as {', '.join(map(role_name, invited.roles))}")
         return invited, word
 
     def invite_again(self, id_: str, by: Actor | str) -> tuple[Colleague, str]:
@@ -229,7 +229,7 @@ class House:
         return new
 
     def accept(self, word: str, passkey: Passkey) -> Colleague:
-        """Take a passkey from whoever has the link. The link is used up, and earlier passkeys end.
+        """Accept a passkey from the person who has the link. The link is used up, and earlier passkeys end.
 
         Raises:
             PeopleError: The link was used, or is too old.
@@ -259,7 +259,7 @@ class House:
             for key in colleague.passkeys:
                 if key.id == passkey:
                     if (count or key.count) and count <= key.count:
-                        message = "this passkey has signed more often than the device says: it may have been copied"
+                        message = "this passkey's signature counter has gone backwards: it may have been copied"
                         raise PeopleError(message, remedy="Ask your administrator for a new link.")
                     key = replace(key, count=count)  # noqa: PLW2901 -- the same key, one signature later
                 keys.append(key)
@@ -287,7 +287,7 @@ class House:
         self.notify(by, f"made {colleague.name} {', '.join(map(role_name, given))}")
 
     def remove(self, id_: str, by: Actor | str) -> None:
-        """Let a colleague in no more. His sessions end at once; what he did stays in the log."""
+        """Let a colleague in no more. Their sessions end at once, and their actions stay in the log."""
         with self._changing() as people:
             colleague = people.pop(id_, None)
         if colleague is not None:
@@ -340,7 +340,7 @@ class House:
     def _change(self, id_: str, change: Callable[[Colleague], Colleague]) -> Colleague:
         with self._changing() as people:
             if id_ not in people:
-                raise PeopleError("nobody who is let in has this id")
+                raise PeopleError("no colleague has this ID")
             people[id_] = change(people[id_])
             return people[id_]
 
@@ -374,7 +374,7 @@ def checked_name(name: str) -> str:
     """
     name = " ".join(name.split())
     if not name or len(name) > _LONGEST_NAME or not name.isprintable():
-        raise PeopleError("a colleague needs a name", remedy=f"Write one of up to {_LONGEST_NAME} letters.")
+        raise PeopleError("a colleague needs a name", remedy=f"Enter one of up to {_LONGEST_NAME} characters.")
     return name
 
 

@@ -75,7 +75,7 @@ class Gathering:
         round_, self._round = self._round, None
         awaited = max(awaited, len(round_.shares))
         self.register.record(round_.id, round_.task, awaited, round_.shares)
-        logger.info("%s: %d of %d devices had a part in this round", round_.task, len(round_.shares), awaited)
+        logger.info("%s: %d of %d devices took part in this round", round_.task, len(round_.shares), awaited)
         return round_
 
     @property

@@ -245,7 +245,7 @@ class Service:
             async with asyncio.timeout(_PATIENCE_S + 4 * round_.size / _SLOWEST):
                 body = await _whole(request, 4 * round_.size)
         except (ClientDisconnect, TimeoutError):
-            return JSONResponse({"error": "the update did not come whole"}, 408)
+            return JSONResponse({"error": "the update is incomplete"}, 408)
         finally:
             self._bodies.release()
         return self._add(round_, name, examples, np.frombuffer(body, "<i4"))
@@ -321,5 +321,5 @@ def _listen(address: str) -> socket.socket:
         listener.listen(1024)
     except OSError as error:
         listener.close()
-        raise DeviceError(f"{address} cannot be listened on: {error.strerror}", code="FL-DEVICE-LISTEN") from error
+        raise DeviceError(f"cannot listen on {address}: {error.strerror}", code="FL-DEVICE-LISTEN") from error
     return listener

@@ -67,7 +67,7 @@ class DeviceTrainer:
         reading: ReadingOptions | None = None,
     ) -> None:
         if not 1 <= enough <= 100 or least < 1 or within < 0:
-            raise ValueError("enough is 1 to 100 percent, least a device or more, and within no time before now")
+            raise ValueError("`enough` must be 1 to 100, `least` at least 1, and `within` not negative")
         self._folder = Path(folder)
         self._holdout = None if holdout is None else NumpyTrainer(holdout, holdout, reading=reading)
         self._work: tuple[TrainingTask, dict[str, Any]] | None = None

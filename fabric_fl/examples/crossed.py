@@ -17,7 +17,10 @@ from fabric_fl.examples.trades import ExamplesMissingError, table
 TASK = "cross"
 QUESTION = "Who does not repay a loan? A bank knows the loans, a pension office the work, a telecom operator the homes."
 CREDIT = "modeldata's credit_data, 4,454 consumer loans"
-NOTE = "The data is of one bank: here its columns are dealt to three organisations, each of which lacks some people."
+NOTE = (
+    "The data come from one bank. Here its columns are divided among three organisations, each of which lacks some "
+    "people."
+)
 ALONE = "University"
 """Who brings no columns, and computes along."""
 
@@ -157,7 +160,7 @@ def joined_odds() -> tuple[int, list[Pooled]]:
         try:
             from statsmodels.discrete.discrete_model import Logit
         except ImportError as error:
-            raise ExamplesMissingError("the joined analysis is made by statsmodels") from error
+            raise ExamplesMissingError("the joined analysis needs statsmodels") from error
         fitted = Logit(np.asarray(frame["Status"] == "bad", np.float64), values).fit(disp=0, tol=1e-14)
     pairs = zip(fitted.params, fitted.bse, strict=True)
     return len(frame), [Pooled(float(value), float(error)) for value, error in pairs]

@@ -35,7 +35,7 @@ def pooled_hazards(sites: Sequence[Site], time: str, event: str, columns: Sequen
         try:
             from statsmodels.duration.hazard_regression import PHReg
         except ImportError as error:
-            raise ExamplesMissingError("the pooled analysis is made by statsmodels") from error
+            raise ExamplesMissingError("the pooled analysis needs statsmodels") from error
         records = [(number, record) for number, site in enumerate(sites) for record in site.records]
         times, events = (np.array([float(record[name]) for _, record in records]) for name in (time, event))
         values = np.array([[float(record[name]) for name in columns] for _, record in records])

@@ -112,7 +112,7 @@ def picture(scans: Scans, common: Array, own: Mapping[str, Array]) -> str:
                 f'<tspan text-decoration="line-through">{read[number]}</tspan></text>'
             )
     width, whole = 8 + _COLUMNS * step, len(own) * height + 28
-    legend = "Below each scan: what it shows, and struck through what the clinic's own model reads."
+    legend = "Below each scan: the true digit and, struck through, the prediction of the clinic's own model."
     parts.append(f'<text x="8" y="{whole - 10}">{escape(legend)}</text>')
     style = "font-family='sans-serif' font-size='12'"
     return (

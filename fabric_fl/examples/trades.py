@@ -315,7 +315,7 @@ columns:
 target: preterm
 """,
         _trial,
-        "The trial's report has a hazard ratio of 0.93 (95 % interval 0.63 to 1.37), p = 0.70.",
+        "The trial's report has a hazard ratio of 0.93 (95% interval 0.63 to 1.37), p = 0.70.",
         {"kind": "cox", "time": "days"},
     ),
 }

@@ -95,9 +95,9 @@ def departed(ledger: FLLedger, msp_id: str, times: Times) -> tuple[Departed, ...
         ]
         readers = [*who_reads(task, msp_id, known)] if any(records for _, records in computed) else []
         if any(records for _, records in told):
-            readers.append(f"{EVERYBODY} reads the {'measurements' if task.id in measured else 'checks'}")
+            readers.append(f"{EVERYBODY} read the {'measurements' if task.id in measured else 'checks'}")
         gone.append(_departed(task.id, (*computed, *told), readers, times))
-    return (*gone, _departed("", _said(ledger, msp_id), [f"{EVERYBODY} reads it"], times))
+    return (*gone, _departed("", _said(ledger, msp_id), [f"{EVERYBODY} read it"], times))
 
 
 def by_history(ledger: FLLedger) -> Times:

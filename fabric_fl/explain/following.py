@@ -81,7 +81,7 @@ def without_button(task: Task, name: str, absent: Collection[str]) -> Button | N
         return None
     plain = {"plain": "yes"} if _becomes_plain(task, absent) else {}
     given = {"task": task.id, "name": name, "without": " ".join(absent), **plain}
-    return Button("Go on without them", "go_on", given)
+    return Button("Continue without them", "go_on", given)
 
 
 def _goes_on(task: Task, absent: Collection[str]) -> bool:

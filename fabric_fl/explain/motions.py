@@ -8,9 +8,9 @@ from fl_chaincode.records import ADD, ADMIT, CANCEL, DISMISS, REINSTATE, REMOVE,
 _ASKED = {
     ADD: ("Shall ", " become a member, and vote with the others?"),
     REMOVE: ("Shall ", " no longer be a member, and have no vote?"),
-    SUSPEND: ("Shall ", " be suspended, so that nothing of it is written any more?"),
+    SUSPEND: ("Shall ", " be suspended, so that it cannot write to the ledger?"),
     ADMIT: ("Shall ", " join the network?"),
-    DISMISS: ("Shall ", " leave the network, and have no part in it any more?"),
+    DISMISS: ("Shall ", " leave the network permanently?"),
     REINSTATE: ("Shall ", " take part again?"),
 }
 
@@ -38,12 +38,15 @@ def standing(votes: int, majority: int) -> str:
 
 def orderers_first(who: str) -> tuple[str, tuple[str, ...]]:
     """Return why an organisation that runs orderers cannot simply leave the network, and its first steps."""
-    why = f"{who} runs orderers of this channel, which put all transactions into blocks: others take over first"
+    why = (
+        f"{who} runs orderers of this channel, which put all transactions into blocks. "
+        "Other members must take these over first"
+    )
     steps = (
         "Agree with the others on who runs an orderer in its place: the channel needs one, three or five.",
-        "One at a time, a majority of those who run orderers takes the new one in and the old one out. Fabric's "
-        "documentation shows how: Reconfiguring a Raft ordering service.",
-        "Then `fabric-fl consortium leave`. An organisation that suspends itself takes part no more meanwhile, and "
-        "its orderer keeps running.",
+        "A majority of the organisations that run orderers first adds the new one, and then removes the old one. "
+        "Fabric's documentation shows how: Reconfiguring a Raft ordering service.",
+        "Then `fabric-fl consortium leave`. Until then, an organisation can suspend itself: it no longer takes part, "
+        "and its orderer keeps running.",
     )
     return why, steps

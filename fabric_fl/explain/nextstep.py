@@ -160,7 +160,7 @@ def _membership(ledger: FLLedger, me: str, participants: Mapping[str, Participan
     if me in participants and participants[me].status != ACTIVE:
         by = participants[me].suspended_by
         if by == "organisation":
-            why = called(me) + " has suspended itself: nothing of it is written any more."
+            why = called(me) + " has suspended itself, and cannot write to the ledger."
             reinstate = Button("End the suspension", "reinstate", {})
             yield Step("end the suspension", (me,), why, command_line("participant", "reinstate"), buttons=(reinstate,))
         else:
@@ -240,7 +240,7 @@ def _left(ledger: FLLedger, status: TaskStatus, gone: frozenset[str], away: froz
         return  # the round goes on without them by itself
     why = f"{name} waits for " + all_of(left)
     away_now = f", which {'does' if len(left) == 1 else 'do'} not take part."
-    why += ", and who has left never comes back." if gone.issuperset(left) else away_now
+    why += ", and an organisation that has left cannot return." if gone.issuperset(left) else away_now
     joined = len(task.trainers) - len(status.absent)
     if joins and task.masking is None and joined >= task.min_updates:
         if away.issuperset(status.absent):
@@ -260,7 +260,7 @@ def _go_on(ledger: FLLedger, task: Task, left: tuple[str, ...], why: str) -> Ste
     # No button accepts a disclosure.
     button = (None if disclosed else without_button(task, following, left)) or cancel_button(task.id)
     if command is not None:
-        what = f"go on with {name} without " + all_of(left)
+        what = f"continue {name} without " + all_of(left)
         why += " " + disclosed if disclosed else ""
     elif task.masking is not None and len(set(task.trainers) - set(left)) < LEAST:
         what = f"end {name}, and ask again with another organisation in place of " + all_of(left)

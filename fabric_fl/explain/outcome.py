@@ -20,7 +20,7 @@ _RISING = ("accuracy", "auc", "f1", "precision", "recall")
 _TOLD = ("accuracy", "mae", "rmse", "auc", "f1", "recall", "precision", "loss")
 """Which of its metrics describes a task that has several: the first one in this order."""
 
-_WRONG = "The newest common model has gone wrong: its loss is beyond all bounds."
+_WRONG = "The newest common model has diverged: its loss is infinite."
 
 
 @dataclass(frozen=True)

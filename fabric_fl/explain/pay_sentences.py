@@ -39,7 +39,7 @@ def explain(task: Task, msp_id: str, rounds: Sequence[RoundPay]) -> Iterator[str
         yield from ("  " + line for line in (*loss, *_checking(round_, msp_id), *_training(task, msp_id, round_)))
         then = settled.payments.get(msp_id, 0)
         if then != round_.paid:
-            yield f"  The ledger paid {then} tokens instead; `fabric-fl audit {task.id}` looks into it."
+            yield f"  The ledger paid {then} tokens instead; `fabric-fl audit {task.id}` checks the payment."
 
 
 def masked(task: Task) -> Iterator[str]:
@@ -84,7 +84,7 @@ def _checking(round_: RoundPay, msp_id: str) -> Iterator[str]:
 
 def _training(task: Task, msp_id: str, round_: RoundPay) -> Iterator[str]:
     if msp_id not in round_.grades:
-        yield "Training: nothing. No update of it is in the model."
+        yield "Training: nothing. The model includes no update from it."
         return
     if round_.merit is not None:
         yield from _merit(round_.marks, round_.merit)

@@ -61,9 +61,9 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
     said = [
         who,
         (
-            f"The answer counts when {task['q']} of {validators} organisations have each computed the same one"
+            f"The result is accepted when {task['q']} of {validators} organisations have each computed the same one"
             if answers
-            else f"A model counts when {task['q']} of {validators} validators have computed the same bytes"
+            else f"A model is accepted when {task['q']} of {validators} validators have computed the same bytes"
         )
         + (f": {together(task['q'], validators, 'answer' if answers else 'model')}." if readers else "."),
         *work,

@@ -20,7 +20,7 @@ def trust(task: Task) -> str:
 def together(quorum: int, count: int, what: str = "model") -> str:
     """Return in a sentence how many of so many validators could commit a wrong model, or another wrong thing."""
     if count == 1:
-        return f"this one alone can commit a wrong {what}"
+        return f"this single validator can commit a wrong {what}"
     who = f"any {in_words(quorum)} of these {in_words(count)}"
     if quorum == count:
         who = "both" if count == 2 else f"all {in_words(count)}"

@@ -104,7 +104,9 @@ class Announcer:
 
 def awaits_creation(task: str, sponsor: str, ledger: FLLedger) -> str:
     """Return who is to create a task after its data was counted."""
-    return Waiting(with_names(f"the data is counted; {task} waits for " + called(sponsor) + " to create it", ledger))
+    return Waiting(
+        with_names(f"the initial counts are complete; {task} waits for " + called(sponsor) + " to create it", ledger)
+    )
 
 
 def with_names(text: str, ledger: FLLedger) -> str:

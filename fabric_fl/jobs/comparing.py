@@ -31,5 +31,5 @@ def compare(member: Member, task: str, chosen: int) -> tuple[Comparison, Judged]
         make_folder(member.private / task)
         comparison.keep(member.private)
     except (JournalError, OSError) as error:
-        logger.warning("the comparison is not kept: %s", error)
+        logger.warning("the comparison cannot be saved: %s", error)
     return comparison, judged

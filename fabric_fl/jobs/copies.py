@@ -17,15 +17,15 @@ def forget_ended_copies(ledger: FLLedger, private: Path) -> None:
 
 
 def forget_patient(ledger: FLLedger, private: Path, name: str) -> tuple[str, ...]:
-    """Delete a patient who asks for it from what is kept of earlier studies; return the tasks that had him.
+    """Erase a patient from what is kept of earlier analyses; return the tasks that included the patient.
 
     Args:
         ledger: Says which tasks run.
         private: The organisation's private folder.
-        name: His name or number in the tables' column `group`.
+        name: The patient's name or number in the tables' column `group`.
 
     Raises:
-        DataError: A study that runs has him.
+        DataError: A running analysis includes the patient.
     """
     return Studies(private).forget_patient(fingerprint(name), partial(_is_running, ledger))
 

@@ -29,7 +29,7 @@ def require_counted(ledger: FLLedger, task: Task) -> None:
         if digest(encode(expected)) == model.digest:
             return
     raise DataError(
-        f"the constants of {task.id} are not those that were counted",
+        f"the scaling of {task.id} does not match its initial counts",
         code="FL-DATA-CONSTANTS",
         remedy="Do not take part. Ask the creator to create the task again from the initial counts.",
     )

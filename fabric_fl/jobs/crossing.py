@@ -156,9 +156,9 @@ class CrossingRole:
             part.ledger.post_exchange(round_.task, round_.number, exchange.number, digests, sizes)
         elif dict(before.digests) != digests:
             raise DataError(
-                f"{me} has sent something else in exchange {exchange.number} before",
+                f"{me} has already sent different messages in exchange {exchange.number}",
                 code="FL-DATA-CHANGED",
-                remedy="Give the same table, and start from the same private folder as before.",
+                remedy="Use the same table and the same private folder as before.",
             )
         folder = part.journal.folder(round_.number)
         for name, numbers in written.items():
@@ -178,7 +178,7 @@ class CrossingRole:
         digests = {name: digest for record in answer.records for name, digest in record.digests.items()}
         sizes = {name: size for record in answer.records for name, size in record.sizes.items()}
         for name in sorted(digests.keys() ^ exchange.names):
-            what = "does not belong into" if name in digests else "is missing in"
+            what = "does not belong in" if name in digests else "is missing in"
             raise MessageError(f"{name} {what} exchange {exchange.number}", name, writers(name))
         messages = {
             name: self._fetch(digests[name], sizes[name], [names[seat] for seat in writers(name)])
@@ -280,9 +280,10 @@ class CrossingRole:
         answer = self._part.ledger.exchange(task, status.round.number, exchange.number)
         if exchange.number == SUMS and answer.missing and self._read != (None,):
             return CrossingError(
-                "the others have ended the task when they had looked at this organisation's columns of yes and no",
+                "the other parties ended the task after checking your organisation's yes-no columns",
                 code="FL-CROSS-GROUPS",
-                remedy="One of them singles people out among those in common: join levels, or leave it out.",
+                remedy="One of these columns singles out some of the people in common. "
+                "Combine its levels, or leave it out.",
             )
         try:
             if not (answer.missing or answer.differs):
@@ -290,7 +291,7 @@ class CrossingRole:
         except CrossingError as error:
             return error
         except (MessageError, BlobUnavailableError, LedgerRefused) as error:
-            logger.info("why %s has ended cannot be seen: %s", task, error)
+            logger.info("cannot find out why %s has ended: %s", task, error)
         return None
 
     def _tell(self, text: str) -> None:

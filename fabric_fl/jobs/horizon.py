@@ -104,9 +104,14 @@ class Horizon:
         except BlobRefusedError as error:
             if time.monotonic() - self._warned >= _DAY_S:
                 self._warned = time.monotonic()
-                logger.warning("%s keeps what is past its horizon: %s. %s", self._part.task.id, error, error.remedy)
+                logger.warning(
+                    "%s cannot delete the blobs that are past the horizon: %s. %s",
+                    self._part.task.id,
+                    error,
+                    error.remedy,
+                )
         except BlobUnreachableError as error:
-            logger.info("%s deletes later what is past its horizon: %s", self._part.task.id, error)
+            logger.info("%s will delete the blobs that are past the horizon later: %s", self._part.task.id, error)
         finally:
             self._part.journal.record_passed(asdict(passed))
         self._part.journal.forget_rounds(passed.rounds, status.head.unsettled)

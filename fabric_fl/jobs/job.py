@@ -39,7 +39,9 @@ class JobRunningError(FabricFLError):
     """Another process takes part in the task from the same private folder."""
 
     code = "FL-JOB-RUNNING"
-    remedy = "Leave that one running, or end it before you start another; with --wait, another one waits for its end."
+    remedy = (
+        "Leave that job running, or stop it before you start another. With --wait, the new job waits for it to end."
+    )
 
 
 @dataclass(frozen=True)
@@ -130,7 +132,7 @@ def _take(file: IO[str], folder: Path, task: str, waits: Callable[[str], None] |
                 time.sleep(_LOOK_S)
                 continue
         except OSError as error:  # a file system without locks: as before there were any
-            logger.warning("nothing keeps a second job for %s from starting here: %s", task, error.strerror)
+            logger.warning("cannot prevent a second job for %s from starting here: %s", task, error.strerror)
             return
         else:
             return

@@ -117,8 +117,8 @@ class MaskedRole:
             raise DataError(
                 f"your table no longer has the new patients with which you have joined {joined.task}",
                 code="FL-DATA-CHANGED",
-                remedy="Nothing was sent. Give the file again with which you have joined, or ask the creator to end "
-                f"the analysis: `fabric-fl task cancel {joined.task}`.",
+                remedy="Nothing was sent. Use the file with which you joined, or ask the creator to end the analysis: "
+                f"`fabric-fl task cancel {joined.task}`.",
             )
 
     def _require_accepted(self) -> None:
@@ -137,7 +137,7 @@ class MaskedRole:
         task, others = self._part.task, self._masked_tasks()
         known = {(case.member, case.to) for case in others.shown(task, weighed=False)}
         shown = tuple(case for case in others.shown(task) if (case.member, case.to) not in known)
-        why = "bring the same table as to" if task.max_examples == 1 else "weigh other than in"
+        why = "use the same table as in" if task.max_examples == 1 else "have other weights than in"
         self._judge(
             shown,
             lambda: (
@@ -164,7 +164,7 @@ class MaskedRole:
         if concerned and not part.accept:
             raise ShownError(
                 "; ".join(map(str, concerned)),
-                remedy=f"{remedy()} Who takes part all the same says `--accept`, or `accept=True`.",
+                remedy=f"{remedy()} To take part anyway, pass `--accept`, or `accept=True`.",
             )
         for case in concerned:
             logger.warning("%s joins %s, although %s", part.msp_id, part.task.id, case)
@@ -270,7 +270,8 @@ class MaskedRole:
             raise MaskingError(
                 f"the masking key of {record.participant} on the ledger is not the one that it has signed",
                 code="FL-MASK-SIGNATURE",
-                remedy="Send nothing: endorsers have written what nobody signed; `fabric-fl audit TASK` names them.",
+                remedy="Send nothing: the endorsers have recorded a key that its owner did not sign. "
+                "`fabric-fl audit TASK` names them.",
             )
 
     def _records(self) -> dict[str, Masking]:

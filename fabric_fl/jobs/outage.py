@@ -107,4 +107,4 @@ class LedgerOutage:
         self._unexplained.forget()
         if self._is_waiting:
             self._is_waiting = False
-            self._tell("the ledger answers again")
+            self._tell("the ledger is available again")

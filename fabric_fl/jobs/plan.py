@@ -45,7 +45,7 @@ def require_plan(ledger: FLLedger, task: Task) -> None:
         raise PlanError(
             f"{name_of(task)} was to begin by {date_in_words(terms.plan.until)}, and not all had joined by then",
             code="FL-PLAN-LAPSED",
-            remedy="Ask its creator to ask the question again, with a later day.",
+            remedy="Ask its creator to ask the question again, with a later deadline.",
         )
 
 

@@ -75,7 +75,7 @@ def culprits(parts: Parts) -> Iterator[tuple[str, str]]:
     for member, part in parts.items():
         secrets = {other: bytes.fromhex(secret) for other, secret in (part.secrets or {}).items()}
         if part.masked != _masked(member, secrets):
-            yield member, "what it has masked does not follow from its secrets: its program masks wrongly"
+            yield member, "its masks do not follow from its secrets: its program masks incorrectly"
     for member, part in parts.items():
         apart = [
             other

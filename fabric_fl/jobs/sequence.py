@@ -93,7 +93,7 @@ def benefit(member: Member, task: str, stop: threading.Event | None = None) -> s
                 if held is not None:
                     _, judged = compare(member, task, judged_number(judging))
             except LearningError as error:
-                member.on_wait(f"Nothing is added here to what all together learn: {error.message}.")
+                member.on_wait(f"Your organisation adds nothing to the combined benefit: {error.message}.")
         if told := prepare(member.private, judging, judged, held):
             member.on_wait(told)
     model = run(member, judging.id, Choices(_Patience(member.ledger, judging, stop), progress=False))
@@ -138,7 +138,7 @@ def _draw_curves(member: Member, task: Task, choices: Choices) -> None:
         if curves is not None:
             run(member, curves.id, replace(choices, stop=_Patience(member.ledger, curves, choices.stop), progress=None))
     except FabricFLError as error:  # the result itself is there
-        member.on_wait(f"No curves are drawn here beside the answer of {task.id}: {error.message}")
+        member.on_wait(f"Your organisation does not take part in the survival curves of {task.id}: {error.message}")
 
 
 class _Patience(threading.Event):

@@ -92,8 +92,8 @@ class SpentFile:
             return {}
         except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
             raise SpentError(
-                f"{self.path}, which says what was spent of privacy budgets, cannot be read: {error}",
-                remedy="Put a copy of it back. Without one, remove the file: you are then asked what was spent.",
+                f"{self.path}, which records the spent privacy budgets, cannot be read: {error}",
+                remedy="Restore a copy of it. If you have none, remove the file: you are then asked what was spent.",
             ) from error
 
     def keep(self, spent: dict[str, Spent]) -> None:
@@ -112,7 +112,7 @@ class SpentFile:
                     write_whole(self.path, json.dumps(record, sort_keys=True), mode=PRIVATE, durable=True)
         except OSError as error:
             told = f"{self.path} cannot be written: {error.strerror}"
-            remedy = "Name a file that can be written under `spent` in participant.json."
+            remedy = "Set `spent` in participant.json to a file that can be written."
             if self.named:
                 raise SpentError(told, remedy=remedy) from error
             logger.warning("only the ledger knows what is spent of privacy budgets. %s. %s", told, remedy)
@@ -201,8 +201,9 @@ class Spending:
     def _recall(self, budget: Budget, kept: Spent) -> None:
         known = self._ledger.recall_spent(budget.purpose, kept)
         self._tell(
-            f"The ledger had forgotten what {self._msp_id} has spent for {budget.purpose}, as after a restore: "
-            f"{spent_of(budget)} instead of {spent_of(known)} of {budget.epsilon}. Now it knows it again."
+            f"The ledger had too low an amount for what {self._msp_id} has spent for {budget.purpose}, as happens "
+            f"after a restore: {spent_of(budget)} instead of {spent_of(known)} of {budget.epsilon}. "
+            "This is now corrected."
         )
 
     def _asks(self, budgets: Sequence[Budget]) -> SpentError:
@@ -212,9 +213,11 @@ class Spending:
             f"`fabric-fl participant privacy {budget.purpose} --spent {spent_of(budget)}`" for budget in budgets
         )
         return SpentError(
-            f"how much has {self._msp_id} spent? {self._file.path}, which says it, is missing. The ledger says {told}, "
-            "which is too little if it was restored from a backup",
-            remedy=f"Put the file back. If it is lost, say what was spent: {answers}; more if the ledger was restored.",
+            f"how much has {self._msp_id} spent? {self._file.path}, which records it, is missing. "
+            f"The ledger says {told}, which is too little if it was restored from a backup",
+            remedy=(
+                f"Restore the file. If it is lost, state what was spent: {answers}; more if the ledger was restored."
+            ),
         )
 
 

@@ -59,7 +59,7 @@ class NamedStores(Mapping[str, BlobStore]):
         try:
             now = ParticipantFile.load(file)
         except ProfileError as error:  # somebody is still writing it
-            _log.warning("the stores stay as they were: %s", error.message)
+            _log.warning("the list of stores is unchanged: %s", error.message)
             return
         kept = {
             msp_id: store
@@ -70,7 +70,7 @@ class NamedStores(Mapping[str, BlobStore]):
         self._stores = other_stores(now, kept)
         self._settings = now
         if changed := [msp_id for msp_id in self._stores if msp_id not in kept]:
-            _log.info("%s says now where to read the blobs of %s", file, ", ".join(changed))
+            _log.info("%s now names the blob store of %s", file, ", ".join(changed))
 
 
 def own_store(settings: ParticipantFile) -> BlobStore:

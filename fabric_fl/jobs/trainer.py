@@ -165,7 +165,7 @@ class TrainerRole:
                 f"with so much noise {task.id} learns nothing. Rehearsed on your own records, its model is no better "
                 f"than the simplest guess: {worth}. No budget was charged",
                 code="FL-PRIVACY-REHEARSAL",
-                remedy="Write fewer columns, a larger epsilon or more organisations into the task's file, and say "
+                remedy="Change the task file to have fewer columns, a larger epsilon or more organisations, and run "
                 "`fabric-fl task replace FILE`. To train anyway, take part with `--accept`, or `accept=True`.",
             )
 
@@ -212,15 +212,15 @@ class TrainerRole:
             raise ModelError(
                 f"{self._part.task.id} trains with {algorithm}, which {type(self._part.trainer).__name__} lacks",
                 code="FL-MODEL-OPTION",
-                remedy="Take part with NumpyTrainer, TFFTrainer, KerasTrainer or TorchTrainer. For a trainer of your "
-                "own, see `corrects_drift` in docs/api.md.",
+                remedy="Take part with NumpyTrainer, TFFTrainer, KerasTrainer or TorchTrainer. "
+                "For a custom trainer, see `corrects_drift` in docs/api.md.",
             )
         if self._part.task.privacy is not None and not offered(self._part.trainer, "adds_noise"):
             raise ModelError(
                 f"{self._part.task.id} asks for noise in training, which {type(self._part.trainer).__name__} lacks",
                 code="FL-PRIVACY-TRAINER",
-                remedy="Take part with a trainer that adds it: NumpyTrainer, TFFTrainer, KerasTrainer, or "
-                "TorchTrainer without a loop or loss of your own. Or ask for a task without `privacy`.",
+                remedy="Take part with a trainer that adds it: NumpyTrainer, TFFTrainer, KerasTrainer, or TorchTrainer "
+                "without a custom loop or loss. Or ask for a task without `privacy`.",
             )
 
     def _rehearse(self, model: ModelBlob) -> None:

@@ -22,8 +22,8 @@ logger = logging.getLogger(__name__)
 
 _SHARES = ("accuracy", "auc", "f1", "precision", "recall")
 _ROUNDING = 1e-5
-_RESULT = "it returns TrainResult(first minus last weights, how many examples)"
-_METRICS = "it returns numbers by name, such as {'loss': 0.31, 'accuracy': 0.9}"
+_RESULT = "it must return TrainResult(initial minus final weights, number of examples)"
+_METRICS = "it must return numbers by name, such as {'loss': 0.31, 'accuracy': 0.9}"
 
 
 def trained(trainer: Trainer, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
@@ -80,7 +80,7 @@ def whole(count: Any, told: str) -> int:
     except (TypeError, ValueError, OverflowError):
         number = 0
     if number < 1 or isinstance(count, str):
-        raise TrainerError(f"{told} {_shown(count)}; it is how many examples there are, 1 or more")
+        raise TrainerError(f"{told} {_shown(count)}; expected the number of examples, 1 or more")
     return number
 
 
@@ -147,7 +147,7 @@ def rehearse(trainer: Trainer, task: TrainingTask, model: ModelBlob, *, compares
     if compares:
         metrics["loss"]
     elif "loss" not in metrics:
-        logger.warning("%s returns no loss: nobody will see how good the models are", method)
+        logger.warning("%s returns no loss, so the quality of the models cannot be shown", method)
     for name, value in metrics.items():
         if name.partition(".")[0] in _SHARES and not 0 <= value <= 1:
             logger.warning(
@@ -165,7 +165,7 @@ def slope(trainer: Trainer, gradient: Any, weights: Tensors) -> Tensors:
     if isinstance(gradient, Tensors) and gradient.size == weights.size:
         return gradient
     if gradient is None:
-        raise TrainerError(f"{method} returned None; it returns an array for each of the model's")
+        raise TrainerError(f"{method} returned None; it must return an array for each of the model's")
     return fitted(TrainResult(gradient, 1).delta, weights, method)
 
 
@@ -176,7 +176,7 @@ def held_out(trainer: Trainer, answers: Any) -> tuple[Array, Array]:
         TrainerError: These are not answers and labels of as many examples.
     """
     told = f"{_method(trainer, 'holdout_answers')} returned"
-    wanted = "it returns what the model says of each held-out example, and the labels"
+    wanted = "it must return the model's prediction for each held-out example, and the labels"
     if not isinstance(answers, tuple | list) or len(answers) != 2:
         raise TrainerError(f"{told} {_shown(answers)}; {wanted}")
     said, labels = map(np.asarray, answers)

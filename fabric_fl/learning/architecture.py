@@ -13,8 +13,8 @@ from fabric_fl.learning.errors import ModelError
 
 _UNSAFE = "FL-MODEL-UNSAFE"
 _LAYER = (
-    "Leave it out: what it does to the examples, each organisation does when it prepares its data. "
-    "fabric_fl.learning.architecture.LAYERS are the layers that a task's model may have."
+    "Remove this layer, and let each organisation do that step when it prepares its data. "
+    "fabric_fl.learning.architecture.LAYERS lists the layers that a task's model may have."
 )
 _FUNCTION = (
     "Write that step with layers such as Add, Multiply, Rescaling or ReLU. Of keras.applications, MobileNetV2, "
@@ -112,7 +112,7 @@ def _checked(text: str) -> dict[str, Any]:
 
 def _check(value: Any, depth: int) -> None:
     if depth > MAX_DEPTH:
-        raise _unsafe(f"it is nested deeper than {MAX_DEPTH}", "Put fewer models into each other.")
+        raise _unsafe(f"it is nested deeper than {MAX_DEPTH}", "Nest fewer models.")
     if isinstance(value, list):
         for item in value:
             _check(item, depth + 1)
@@ -133,7 +133,9 @@ def _check_object(value: dict[str, Any]) -> None:
     if name in ("TFOpLambda", "SlicingOpLambda"):
         raise _unsafe(f"it calls a function of TensorFlow between its layers (a {name!r}), which is code", _FUNCTION)
     if not isinstance(name, str) or name not in LAYERS | MODELS | PARTS:
-        raise _unsafe(f"it has a {_shown(name)}, which is not among the layers that are known to be data", _LAYER)
+        raise _unsafe(
+            f"it has a {_shown(name)}, which is not among the layers that are known to contain no code", _LAYER
+        )
     if not isinstance(module, str | None) or module not in MODULES:
         raise _unsafe(f"it takes {name} from the module {_shown(module)}", _OWN_CLASS)
     if registered not in (None, name):
@@ -148,7 +150,7 @@ def _check_object(value: dict[str, Any]) -> None:
 
 
 def _unsafe(reason: str, remedy: str) -> ModelError:
-    return ModelError(f"the model's architecture is refused: {reason}", code=_UNSAFE, remedy=remedy)
+    return ModelError(f"the model's architecture is rejected: {reason}", code=_UNSAFE, remedy=remedy)
 
 
 def _shown(value: Any) -> str:

@@ -74,9 +74,10 @@ def check_model(
     target = terms.schema.column(terms.schema.target)
     if not isinstance(target, YesNo):
         raise DataError(
-            f"{target.name} is of the kind {target.kind}, and a model is checked on answers of yes and no",
+            f"{target.name} is of the kind {target.kind}, but only models with a yes-no outcome can be checked",
             code="FL-CHECK-ANSWER",
-            remedy="See what it says of each record: `fabric-fl models predict TASK --data FILE --out said.csv`.",
+            remedy="To see its prediction for each record, run `fabric-fl models predict TASK --data FILE --out "
+            "predictions.csv`.",
         )
     timed = _time_of(task)
     try:
@@ -94,7 +95,9 @@ def check_model(
         time = in_units(terms.schema.column(timed), table.values[timed])[whole]
     notes = list(table.notes)
     if left := int(np.count_nonzero(~whole)):
-        notes.append(f"{left:,} of {len(table):,} records lack a value, or have one that does not fit: left out.")
+        notes.append(
+            f"{left:,} of {len(table):,} records are excluded, because they lack a value or have one that does not fit."
+        )
     return checked(scores[whole], table.values[target.name][whole] > 0, time), tuple(notes)
 
 

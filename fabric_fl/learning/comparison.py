@@ -226,7 +226,7 @@ def _tried(private: Path, judged: Judged, terms: Terms | None, task: str) -> int
         try:
             write_whole(file, json.dumps(known), mode=PRIVATE)
         except OSError as error:
-            logger.warning("it is not remembered that %s was tried: %s", task, error)
+            logger.warning("cannot record that %s was tried: %s", task, error)
     return int(tasks.index(task)) + 1
 
 

@@ -81,7 +81,7 @@ class CrossingTrainer:
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
         """Refuse a model that is not of this regression."""
         if model.tensors.size != BYTES * Layout.of(_joint(task)).size:
-            raise ModelError("the model does not have the numbers of its regression", code="FL-MODEL-SHAPE")
+            raise ModelError("the model does not have the totals of its regression", code="FL-MODEL-SHAPE")
 
     def num_examples(self, _task: TrainingTask) -> int:
         """Return 1: all seats weigh the same."""
@@ -98,12 +98,12 @@ class CrossingTrainer:
         part = joint.crossing.part(owner)
         if part is None:
             if self.table is not None:
-                logger.warning("%s brings no columns to %s: the table is not read", owner, task.id)
+                logger.warning("%s provides no columns for %s, so the table is not read", owner, task.id)
             return None
         if self.table is None:
             columns = ", ".join(name for name, known in joint.crossing.owners.items() if known == owner)
             raise DataError(
-                f"{owner} brings {columns} to {task.id}, and no table was given",
+                f"{owner} provides {columns} for {task.id}, but no table was given",
                 code="FL-DATA-TYPE",
                 remedy="Name it: `--data FILE.csv`, or NumpyTrainer('FILE.csv') in a program.",
             )
@@ -119,7 +119,7 @@ class CrossingTrainer:
             raise DataError(error.message, code=error.code, remedy=error.remedy) from error
         if len(whole) > part.records:
             raise DataError(
-                f"the table has {len(whole):,} records, and {owner} brings at most {part.records:,}",
+                f"the table has {len(whole):,} records, but the task allows {owner} at most {part.records:,}",
                 code="FL-CROSS-MANY",
                 remedy="Name the right file, or have the creator raise `records` in this organisation's part.",
             )
@@ -194,7 +194,7 @@ def describe_crossing(request: ModelRequest) -> ModelDescription:
         StudyError: It does not fit the schema.
     """
     if request.terms is None or request.terms.crossing is None:
-        raise StudyError("the task file does not say whose each column is", code="FL-TASK-CROSSING")
+        raise StudyError("the task file does not say which organisation holds each column", code="FL-TASK-CROSSING")
     joint = Joint(request.kind.removeprefix(KIND), request.fields, request.terms)
     initial = ModelBlob(Tensors.in_order([("sums", np.zeros(BYTES * Layout.of(joint).size, np.float32))]))
     return ModelDescription(request.kind, canonical(joint.fields), "none", initial)

@@ -75,9 +75,7 @@ class Examples:
         if isinstance(data, Examples):
             return data
         if not isinstance(data, tuple | list) or len(data) not in (2, 3):
-            message = (
-                "data are given as a pair (features, labels) of arrays, or with weights as (features, labels, weights)"
-            )
+            message = "expected a pair (features, labels) of arrays, or with weights as (features, labels, weights)"
             raise DataError(
                 f"{message}, and not as a {type(data).__name__}",
                 code="FL-DATA-TYPE",
@@ -100,7 +98,7 @@ class Examples:
         """
         examples = cls.of(data)
         if examples.weights is not None:
-            raise DataError("a holdout has no weights", code="FL-DATA-WEIGHTS")
+            raise DataError("a holdout cannot have weights", code="FL-DATA-WEIGHTS")
         return examples
 
     def weighted(self, classes: Mapping[int, float]) -> Examples:

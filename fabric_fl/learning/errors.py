@@ -16,16 +16,18 @@ from __future__ import annotations
 from fabric_fl.errors import FabricFLError
 
 _REMEDIES = {
-    "FL-DATA-SHAPE": "Prepare the data as the model takes it: `fabric-fl task show TASK --all` has its architecture.",
+    "FL-DATA-SHAPE": (
+        "Prepare the data in the shape that the model expects: `fabric-fl task show TASK --all` has its architecture."
+    ),
     "FL-DATA-TYPE": "Convert the data to numbers: float32 features, and labels as the loss takes them.",
     "FL-DATA-NOT-FINITE": "Remove or fill in the missing and infinite values before training.",
     "FL-DATA-EMPTY": "Give at least one example.",
     "FL-DATA-TOO-MANY": "Take part with a sample of the data, or in a task with a higher max_examples.",
     "FL-DATA-LABELS": "Number the classes from 0, as the model's output counts them.",
-    "FL-DATA-WEIGHTS": "Give each example that is trained on a weight of 0 or more, and the holdout none.",
+    "FL-DATA-WEIGHTS": "Give each training example a weight of 0 or more. The holdout cannot have weights.",
     "FL-DATA-HOLDOUT": "Give the trainer a holdout: examples that it does not train on.",
-    "FL-MODEL-UNSAFE": "Do not take part in this task, and tell its creator what the message says about the model.",
-    "FL-MODEL-SHAPE": "Tell the task's creator: weights and architecture of its model do not belong together.",
+    "FL-MODEL-UNSAFE": "Do not take part in this task, and send this message to its creator.",
+    "FL-MODEL-SHAPE": "Tell the task's creator: its model's weights do not match the architecture.",
     "FL-MODEL-KIND": "Use the trainer for this kind of model; `fabric-fl task show TASK --all` names the kind.",
     "FL-MODEL-OPTION": "Ask the task's creator for another choice; `fabric-fl task replace FILE` corrects a task.",
 }
@@ -80,4 +82,4 @@ class LearningUnavailableError(LearningError):
     """TensorFlow Federated does not run here."""
 
     code = "FL-LEARN-PLATFORM"
-    remedy = "Train on Linux x86-64 with Python 3.11, or with NumpyTrainer or a trainer of your own."
+    remedy = "Train on Linux x86-64 with Python 3.11, or with NumpyTrainer or a custom trainer."

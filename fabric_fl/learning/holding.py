@@ -50,7 +50,7 @@ class Holding(ABC):
         if self._data is None:
             raise share.leaves_nothing(is_held_out=False)
         if self._holdout is None:
-            logger.warning("%s, so this organisation scores nobody", share.leaves_nothing(is_held_out=True).message)
+            logger.warning("%s, so this organisation gives no scores", share.leaves_nothing(is_held_out=True).message)
 
     @abstractmethod
     def _to_train_on(self, data: Any) -> Any:

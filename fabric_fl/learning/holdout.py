@@ -29,7 +29,7 @@ class Share:
     def __post_init__(self) -> None:
         if not 0 < self.value < 1:
             raise DataError(
-                f"the holdout is a share between 0 and 1, not {self.value:g}",
+                f"the holdout must be a share between 0 and 1, not {self.value:g}",
                 code="FL-DATA-HOLDOUT",
                 remedy="Give a share such as 0.2, or the held-out data themselves.",
             )

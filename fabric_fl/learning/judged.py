@@ -61,10 +61,10 @@ class Judged:
         answers = offered(trainer, "holdout_answers")
         if answers is None:
             raise DataError(
-                f"{type(trainer).__name__} does not tell what a model says of its holdout",
+                f"{type(trainer).__name__} does not return predictions for its holdout",
                 code="FL-DATA-HOLDOUT",
-                remedy="Give it the method holdout_answers(task, model): it returns what the model says of each "
-                "held-out example, and the labels.",
+                remedy="Give it the method holdout_answers(task, model): it must return the model's prediction for "
+                "each held-out example, and the labels.",
             )
 
         def said(model: ModelBlob) -> tuple[Float64, Array]:

@@ -305,7 +305,7 @@ _MISSING = {
     "trainers": (
         "no trainer is known for it",
         "Take part from a program, with the trainer that the task's creator names: Participant.connect(…, "
-        "trainer=…). There, me.compare and me.evaluate tell what a model is worth.",
+        "trainer=…). There, me.compare and me.evaluate measure a model.",
     ),
     "outputs": (
         "it does not predict anything for single records",
@@ -315,7 +315,7 @@ _MISSING = {
         "it is not a network that Keras can build",
         "Take the weights as they are: `fabric-fl models fetch TASK --out FILE` writes them as safetensors.",
     ),
-    "results": ("it has no tables of results", "`fabric-fl round list TASK` shows what its models were worth."),
+    "results": ("it has no tables of results", "`fabric-fl round list TASK` shows the metrics of its models."),
 }
 
 
@@ -354,7 +354,7 @@ def require_kind(name: str, architecture: str = "") -> None:
     if added is not None and not isinstance(added.made, Kind) and as_study(added.made) is None:
         raise AddedKindError(
             f"the package {added.package} adds the kind {name}, which is neither a Study nor a Kind",
-            remedy="Tell the package's author: docs/own-studies.md shows what the entry point leads to.",
+            remedy="Tell the package's author: docs/own-studies.md shows what the entry point must name.",
         )
 
 

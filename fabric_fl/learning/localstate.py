@@ -61,7 +61,7 @@ class LocalState:
             raise LearningError(
                 f"{self._folder} cannot be written: {error.strerror}",
                 code="FL-LEARN-STATE",
-                remedy="Make room there, and start the job again. Nothing was sent.",
+                remedy="Free some space there, and start the job again. Nothing was sent.",
             ) from error
 
     def _path(self, number: int) -> Path:

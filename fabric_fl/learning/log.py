@@ -88,7 +88,7 @@ def _checked(arrays: dict[str, Array]) -> dict[str, Array]:
     arrays.setdefault("end", np.zeros(lengths["state"], np.bool_))
     for name in ("action", "reward", "end"):
         if arrays[name].size != lengths["state"]:
-            raise DataError(f"`{name}` has more than one number a step", code="FL-DATA-SHAPE")
+            raise DataError(f"`{name}` has more than one number per step", code="FL-DATA-SHAPE")
         arrays[name] = arrays[name].reshape(-1)
     actions = arrays["action"]
     if actions.min() < 0 or np.any(actions != np.rint(actions)):

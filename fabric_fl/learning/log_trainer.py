@@ -138,7 +138,7 @@ class LogTrainer:
         counts = np.bincount(self._log.action, minlength=len(policy.actions))
         never = [action for action, count in zip(policy.actions, counts, strict=True) if not count]
         if never and not self._warned:
-            logger.warning("the log never took %s: what that is worth is a guess here", ", ".join(never))
+            logger.warning("the log never took %s, so the value of that action is a guess here", ", ".join(never))
         self._warned = True
 
 
@@ -194,7 +194,7 @@ def _chosen(steps: int, share: float | None) -> npt.NDArray[np.bool_]:
     if share is None:
         return np.zeros(steps, np.bool_)
     if not 0 < share < 1:
-        raise DataError("the holdout is a share between 0 and 1, or an environment", code="FL-DATA-HOLDOUT")
+        raise DataError("the holdout must be a share between 0 and 1, or an environment", code="FL-DATA-HOLDOUT")
     return np.asarray(np.random.default_rng(0).random(steps) < share)
 
 

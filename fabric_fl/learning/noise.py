@@ -84,7 +84,9 @@ def require_sgd(optimizer: str) -> None:
     """
     if optimizer not in OPTIMIZERS:
         known = ", ".join(OPTIMIZERS)
-        raise ModelError(f"training with noise knows the optimizer {known}, not {optimizer!r}", code="FL-MODEL-OPTION")
+        raise ModelError(
+            f"training with noise supports the optimizer {known}, not {optimizer!r}", code="FL-MODEL-OPTION"
+        )
 
 
 def trained_with_noise(

@@ -145,7 +145,7 @@ class Notes:
                 raise DataError(
                     f"{task} is running with records of this patient, and has to keep the people it began with",
                     code="FL-DATA-RUNNING",
-                    remedy=f"Wait for its end, or end it: `fabric-fl task cancel {task}`. Then try again.",
+                    remedy=f"Wait until it has ended, or cancel it: `fabric-fl task cancel {task}`. Then try again.",
                 )
             for file, earlier in notes.items():
                 numbers, records = earlier.numbers, earlier.read.people == own

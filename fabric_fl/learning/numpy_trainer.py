@@ -214,10 +214,10 @@ def _widths(architecture: str, loss: str) -> list[int]:
         or not 2 <= len(widths) <= 100
         or not all(type(width) is int and 1 <= width <= 1 << 20 for width in widths)
     ):
-        raise ModelError("the architecture's layers are two or more widths", code="FL-MODEL-SHAPE", remedy=_WIDTHS)
+        raise ModelError("the architecture's layers must be two or more widths", code="FL-MODEL-SHAPE", remedy=_WIDTHS)
     if loss not in LOSSES:
         raise ModelError(
-            f"the loss is one of {', '.join(LOSSES)}, not {loss!r}",
+            f"the loss must be one of {', '.join(LOSSES)}, not {loss!r}",
             code="FL-MODEL-OPTION",
             remedy="The task's creator chooses one of these, or a Keras model, which has more.",
         )
@@ -247,7 +247,7 @@ def require_sgd(task: TrainingTask) -> None:
         ModelError: It does (FL-MODEL-OPTION).
     """
     if task.optimizer not in OPTIMIZERS:
-        message = f"this trainer knows the optimizer {', '.join(OPTIMIZERS)}, not {task.optimizer!r}"
+        message = f"this trainer supports the optimizer {', '.join(OPTIMIZERS)}, not {task.optimizer!r}"
         raise ModelError(message, code="FL-MODEL-OPTION")
 
 
@@ -256,7 +256,7 @@ def _fit(task: TrainingTask, model: ModelBlob, examples: Examples) -> None:
     examples.require_features((widths[0],))
     if task.loss == "mean_squared_error":
         if np.prod(examples.y.shape[1:], dtype=np.int64) != widths[-1]:
-            raise DataError(f"the model predicts {widths[-1]} numbers an example", code="FL-DATA-SHAPE")
+            raise DataError(f"the model predicts {widths[-1]} numbers per example", code="FL-DATA-SHAPE")
     else:
         examples.require_classes(2 if task.loss == "binary_crossentropy" else widths[-1])
 

@@ -176,7 +176,7 @@ def terms_of_records(task: TrainingTask) -> Terms:
     """
     if task.data is None:
         raise DataError(
-            "this task does not say what the columns of a record mean",
+            "this task has no schema",
             code="FL-DATA-TYPE",
             remedy="Evaluate its model on arrays, or export it.",
         )

@@ -20,7 +20,7 @@ _SWITCH = "WRAPT_DISABLE_EXTENSIONS"
 def save_program_state(folder: Path, task: Task, number: int, model: ModelBlob, state: StateBlob | None) -> Path:
     """Write the state from which a TFF process continues after a committed model; its version is the model's number.
 
-    Whoever loads it needs TFF alone, and a process over the same model with the same kind of server optimizer.
+    Loading it needs only TFF, and a process over the same model with the same kind of server optimizer.
 
     Args:
         folder: The manager's; made if it is not there, and empty if it is, so that the newest state in it is this one.
@@ -49,7 +49,7 @@ def save_program_state(folder: Path, task: Task, number: int, model: ModelBlob, 
 def _require_empty(folder: Path) -> None:
     if folder.exists() and not (folder.is_dir() and not any(folder.iterdir())):
         raise LearningError(
-            f"{folder} is there already and is not an empty folder",
+            f"{folder} already exists and is not an empty folder",
             code="FL-EXPORT-EXISTS",
             remedy="Name a new folder; a program that loads the newest state in it must find the exported one.",
         )
@@ -75,7 +75,7 @@ def _require_savable() -> None:
                 os.environ[_SWITCH] = before
     if "wrapt._wrappers" in sys.modules:
         raise LearningError(
-            "TensorFlow was loaded in this process with proxies of which it cannot save program state",
+            "TensorFlow was loaded in this process with wrapt's extensions, so it cannot save program state",
             code="FL-EXPORT-PROCESS",
             remedy=f"Export before TensorFlow is imported, or start the program with {_SWITCH}=1 in its environment.",
         )

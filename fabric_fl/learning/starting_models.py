@@ -64,7 +64,9 @@ def describe_model_of(schema: Schema, kind: str, hidden: int = 16, seed: int = 0
     if kind == KERAS:
         return describe_table_model(schema.width, answer=answer, classes=classes, hidden=hidden, seed=seed)
     if kind != NUMPY:
-        raise ModelError(f"a model's kind is {KERAS} or {NUMPY}, not {kind!r}", code="FL-MODEL-OPTION", remedy=_CHOOSE)
+        raise ModelError(
+            f"a model's kind must be {KERAS} or {NUMPY}, not {kind!r}", code="FL-MODEL-OPTION", remedy=_CHOOSE
+        )
     _require(hidden=(hidden, 0))
     return describe_mlp([schema.width, *([hidden] if hidden else []), classes], ANSWERS[answer][1], seed)
 
@@ -155,7 +157,7 @@ class _Network:
 
     def described(self, answer: str, classes: int) -> ModelDescription:
         if answer not in ANSWERS:
-            message = f"a model's answer is one of {', '.join(ANSWERS)}, not {answer!r}"
+            message = f"a model's output must be one of {', '.join(ANSWERS)}, not {answer!r}"
             raise ModelError(message, code="FL-MODEL-OPTION", remedy=_CHOOSE)
         activation, loss = ANSWERS[answer]
         if answer == "class":

@@ -69,9 +69,9 @@ def describe_again(task: Task, organisations: int) -> ModelDescription:
         noted, made = "v" in options or has_rounded_counts(terms.counted), f"{task.id} was made by an earlier version"
     if not noted:
         raise StudyError(
-            f"{made}, which kept no notes of whom a study has read: nobody can tell who is new",
-            remedy="Begin a new study with a task file: `fabric-fl task create FILE`. That one can be repeated, unless "
-            "it says `strict: false`.",
+            f"{made}, which did not record the patients of an analysis, so new ones cannot be recognised",
+            remedy="Start a new analysis with a task file: `fabric-fl task create FILE`. "
+            "That one can be repeated, unless it says `strict: false`.",
         )
     return ModelDescription(task.model.kind, study.architecture, task.model.loss, _nothing_yet(study))
 
@@ -89,11 +89,11 @@ def study_of(task: TrainingTask) -> Study:
         StudyError: It does not fit them.
     """
     if task.data is None:
-        raise ModelError("this task does not say what the columns of a table mean", code="FL-MODEL-SHAPE")
+        raise ModelError("this task has no schema, so it cannot read a table", code="FL-MODEL-SHAPE")
     study = read_study(task.kind, task.architecture, Terms.from_text(task.data))
     if task.organisations not in (None, study.organisations):
         raise ModelError(
-            f"the study adds up the records of {study.organisations} organisations, and {task.organisations} take part",
+            f"the analysis is for {study.organisations} organisations, but {task.organisations} take part",
             code="FL-MODEL-SHAPE",
             remedy="Ask the task's creator to create it from a task file, not as a copy of another task.",
         )
@@ -115,7 +115,7 @@ def committed_numbers(model: ModelBlob) -> Model:
     numbers = numbers_of(model)
     if numbers is None:
         raise StudyError(
-            "nothing has been added up yet",
+            "there are no totals yet",
             code="FL-MODEL-EMPTY",
             remedy="Ask again when the first round is committed.",
         )

@@ -50,7 +50,7 @@ class SumsTrainer:
         """Refuse arrays, a table that does not fit, and one that has changed since the task began."""
         study, _, _ = self._records(task)
         if model.tensors.size != study.size:
-            raise ModelError("the model does not have the numbers of its study", code="FL-MODEL-SHAPE")
+            raise ModelError("the model does not have the totals of its analysis", code="FL-MODEL-SHAPE")
 
     def num_examples(self, _task: TrainingTask) -> int:
         """Return 1: all organisations' sums weigh the same."""
@@ -91,7 +91,7 @@ class SumsTrainer:
         """Return what trees say of each complete held-out record, and the answers: other models need all values."""
         study = study_of(task)
         if not isinstance(study, Trees):
-            raise DataError("this study learns from all records", code="FL-DATA-HOLDOUT")
+            raise DataError("this analysis uses all records", code="FL-DATA-HOLDOUT")
         outputs, answers = self._held_out(task, model, study, complete=True)
         if task.loss != "mean_squared_error":
             outputs = 0.5 * (1 + np.tanh(0.5 * outputs))

@@ -51,7 +51,7 @@ class OwnRules:
 
     Attributes:
         least: It joins no study whose schema has a smaller `least`; None where that is only told.
-        alone: So many of its patients may be alone in their combination of properties; None for any number.
+        alone: So many of its patients may be unique in their combination of properties; None for any number.
         copies: Whether the private folder keeps the table of the last study, and of those that run.
     """
 
@@ -84,7 +84,7 @@ class OwnRules:
         if self.alone is not None and alone > self.alone:
             who = "1 of your patients is" if alone == 1 else f"{alone:,} of your patients are"
             raise DataError(
-                f"{who} alone in their combination of properties in {task}, and your participant.json allows "
+                f"{who} unique in their combination of properties in {task}, and your participant.json allows "
                 f"{self.alone or 'nobody'}",
                 code="FL-DATA-ALONE",
                 remedy='Ask the creator for fewer columns, or change "alone" in participant.json. Nothing was sent.',
@@ -107,7 +107,7 @@ class OwnTable:
 
     def __init__(self, data: Any, holdout: Any = None, reading: ReadingOptions | None = None) -> None:
         if isinstance(holdout, float) and not 0 < holdout < 1:
-            raise DataError("the holdout is a share between 0 and 1, or another table", code="FL-DATA-HOLDOUT")
+            raise DataError("the holdout must be a share between 0 and 1, or another table", code="FL-DATA-HOLDOUT")
         self._data = data
         self._holdout = holdout
         self.reading = reading
@@ -131,7 +131,7 @@ class OwnTable:
         """
         if data is None:
             raise DataError(
-                "this task does not say what the columns of a table mean",
+                "this task has no schema, so it cannot read a table",
                 code="FL-DATA-TYPE",
                 remedy="Give the trainer a pair (features, labels) of arrays, as the task's model takes them.",
             )

@@ -136,7 +136,7 @@ def _of_torch(optimizer: Any, name: str) -> Mapping[str, Any]:
         raise ModelError(
             "a task has one learning rate, and the optimizer has several groups of parameters",
             code="FL-MODEL-OPTION",
-            remedy="Use one group, or train with a loop of your own: `train(…, fit=…)`.",
+            remedy="Use one group, or train with your own loop: `train(…, fit=…)`.",
         )
     (group,) = optimizer.param_groups
     beta_1, beta_2 = group.get("betas", (None, None))
@@ -199,5 +199,5 @@ def _require_same(what: str, given: Mapping[str, Any], usual: Mapping[str, Any])
         raise ModelError(
             f"a task cannot express {what} with {', '.join(differences)}",
             code="FL-MODEL-OPTION",
-            remedy="Use the settings that docs/tasks.md lists, or train with a trainer of your own: see docs/tff.md.",
+            remedy="Use the settings that docs/tasks.md lists, or use a custom trainer: see docs/tff.md.",
         )

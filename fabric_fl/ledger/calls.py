@@ -50,7 +50,7 @@ class LedgerFormatError(FabricFLError):
     """An answer of the contract cannot be read by this version."""
 
     code = "FL-LEDGER-FORMAT"
-    remedy = "The contract is newer than this program: upgrade it."
+    remedy = "The contract is newer than this program: upgrade the program."
 
 
 class ContractCalls:
@@ -189,5 +189,5 @@ _HAPPENED = {
 def remedy_of(code: str, message: str = "") -> str:
     """Return what to do about a refusal."""
     text = next((remedy for (of, said), remedy in _HAPPENED.items() if of == code and said in message), None)
-    text = text or HELP.get(code, "A newer contract than this program: upgrade it.")
+    text = text or HELP.get(code, "The contract is newer than this program: upgrade the program.")
     return _FUNCTION.sub(lambda match: f"`fabric-fl {COMMANDS[match[0]]}`" if match[0] in COMMANDS else match[0], text)

@@ -74,7 +74,7 @@ def signed_call(
     """
     envelope, identity = _signed(ask(*_question(channel, transaction)), transaction)
     if vouch is None:
-        raise _another(transaction, f"nobody else than this peer vouches for the certificate of {identity.msp_id}")
+        raise _another(transaction, f"only this peer vouches for the certificate of {identity.msp_id}")
     try:
         vouch(identity)
     except InvalidIdentity as error:
@@ -102,7 +102,7 @@ def _signed(answer: bytes, transaction: str) -> tuple[protoutil.UnpackedEnvelope
     if protoutil.compute_tx_id(header.nonce, header.creator) != transaction:
         raise _another(transaction, "nonce and creator give another id")
     if not signed:
-        raise _another(transaction, "its signature is not of its creator")
+        raise _another(transaction, "its signature is not its creator's")
     if processed.validationCode != transaction_pb2.VALID:
         raise _another(transaction, "it is invalid")
     return envelope, identity
@@ -113,5 +113,5 @@ def _another(transaction: str, why: str) -> FabricFLError:
         f"what the peer answers is not transaction {transaction[:16]}…: {why}",
         code="FL-LEDGER-CREATOR",
         remedy="Ask another organisation's peer; `fabric-fl audit export TASK FILE` and `fabric-fl audit verify FILE` "
-        "judge the whole chain.",
+        "check the whole chain.",
     )

@@ -17,7 +17,7 @@ _WHY = {
     "FL-BLOB-HEADER": f"it is not an update for this round, or {_ARRAYS}",
     "FL-BLOB-BOUND": "it holds larger values than the task's quantisation.bound allows",
     TOO_LONG: "it is longer than the norm that the task allows",
-    "FL-EXCHANGE-DIFFERS": "the copies that two of them have of one sum differ",
+    "FL-EXCHANGE-DIFFERS": "two parties have different copies of one sum",
     MISMASKED: "honest members of its group cannot have this sum",
 }
 

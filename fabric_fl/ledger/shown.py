@@ -45,7 +45,7 @@ class Shown:
 
     def __str__(self) -> str:
         who = "everybody" if self.to is None else called(self.to)
-        about = "something like the update of " if self.nearly else "the update of "
+        about = "an approximation of the update of " if self.nearly else "the update of "
         return f"{who} could work out {about}{called(self.member)} from the sums of {listed(self.tasks)}"
 
 

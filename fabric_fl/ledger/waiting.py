@@ -21,7 +21,7 @@ _LEAST = 10
 _WORDS = {
     "join": "join",
     "update": "train",
-    "exchange": "go on computing",
+    "exchange": "continue computing",
     "reveal": "publish the update",
     "result": "recompute the round",
     "patients": "have new patients",

@@ -40,4 +40,4 @@ def outweighed(weights: Mapping[str, int]) -> str | None:
     if weights[heaviest] <= UNEQUAL * min(weights.values()):
         return None
     share = f"{weights[heaviest]} of its group's {sum(weights.values())} examples"
-    return f"{heaviest} has {share}: their sum shows much of its update; more partners with as many would hide it"
+    return f"{heaviest} has {share}: their sum reveals much of its update; more partners of similar size would hide it"

@@ -132,7 +132,7 @@ def _organisations(entries: Field, addresses: _Addresses) -> tuple[Organisation,
             raise fields["msp_id"].error(f"{ORDERER_MSP_ID} is the orderers' own")
         for attribute in ("name", "msp_id"):
             if getattr(organisation, attribute) in [getattr(other, attribute) for other in organisations]:
-                raise fields[attribute].error("another organisation has it already")
+                raise fields[attribute].error("another organisation already uses it")
         organisations.append(organisation)
     return tuple(organisations)
 
@@ -164,7 +164,7 @@ def _versions(entry: Field) -> Versions:
         ca=fields["ca"].string(_VERSION, "a release of Fabric CA such as 1.5.21"),
     )
     if versions.minor < _OLDEST:
-        raise fields["version"].error("Fabric 2.5 and newer are supported")
+        raise fields["version"].error("Fabric 2.5 or newer is required")
     return versions
 
 

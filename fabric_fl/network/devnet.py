@@ -43,7 +43,7 @@ class DevnetEngine:
         for organisation in plan.consortium.organisations:
             if len(organisation.peers) > 1:
                 raise EngineError(
-                    f"devnet has one peer an organisation, and {organisation.name} lists {len(organisation.peers)}"
+                    f"devnet has one peer per organisation, and {organisation.name} lists {len(organisation.peers)}"
                 )
 
     def programs(self, plan: Plan, home: Home) -> list[Program]:

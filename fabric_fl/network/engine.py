@@ -83,7 +83,7 @@ def choose_engine(
     if not missing:
         where = f"its programs from {binaries['peer'].parent}"
         if runtime == "docker":
-            return FabricEngine(binaries, runtime), f"Hyperledger Fabric in Docker's containers, {where} around them."
+            return FabricEngine(binaries, runtime), f"Hyperledger Fabric in Docker containers, with {where}."
         return FabricEngine(binaries), f"Hyperledger Fabric, {where}."
     if name == "fabric" or runtime == "docker":
         containers = "; there are no images of these" if runtime == "docker" else ""

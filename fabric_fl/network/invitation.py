@@ -33,7 +33,7 @@ ATTACHMENT = 4096
 """Characters of a request on the ledger at most."""
 _WORDS, _BITS = 6, 11
 _WORK = 2**15  # 32 MiB and a tenth of a second for each attempt
-_CHANGED = "this file is not whole, or was changed since it was made"
+_CHANGED = "this file is incomplete, or has been changed"
 _INVITATION, _REQUEST = "invitation", "request"
 
 
@@ -119,7 +119,7 @@ class Invitation:
         """
         if today > self.ends:
             raise InvitationError(
-                f"this invitation ended on {self.ends:%A, %d %B %Y}", remedy=f"Ask {self.host} for a new one."
+                f"this invitation expired on {self.ends:%A, %d %B %Y}", remedy=f"Ask {self.host} for a new one."
             )
 
     def _signed_bytes(self) -> bytes:

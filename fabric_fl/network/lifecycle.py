@@ -146,7 +146,7 @@ def up(
         if newcomers:
             tell(welcome(place, plan, newcomers))
         if ends := ending(place.root, datetime.datetime.now(datetime.UTC)):
-            tell(f"{len(ends)} certificates end within a month: {place.command('network', 'renew')} renews them.")
+            tell(f"{len(ends)} certificates expire within a month: {place.command('network', 'renew')} renews them.")
     return RunningNetwork(place.root, plan)
 
 
@@ -182,7 +182,9 @@ def status(home: str | Path = ".network") -> NetworkStatus:
     processes = runner_of(place).processes()
     if processes:
         return NetworkStatus(place.root, plan, processes, readiness.probe(place, plan), jobs.problems(place, plan))
-    why = "supervisord has ended, its processes have not" if leftovers.find(place) else "the network is down"
+    why = (
+        "supervisord has ended, but its processes are still running" if leftovers.find(place) else "the network is down"
+    )
     return NetworkStatus(place.root, plan, [], {organisation.name: why for organisation in plan.organisations})
 
 

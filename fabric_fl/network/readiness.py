@@ -114,11 +114,11 @@ def wait_until_ready(
     with ThreadPoolExecutor(max(1, len(plan.organisations))) as pool:
         problems = [problem for problem in pool.map(wait, plan.organisations) if problem]
     if dead:
-        raise NotReadyError(dead, remedy=f"The whole of what it said is in {home.logs}.")
+        raise NotReadyError(dead, remedy=f"Its full output is in {home.logs}.")
     if problems:
         raise NotReadyError(
             f"after {timeout_s:.0f} s not every gateway endorses. {'. '.join(problems)}",
-            remedy=f"{home.command('network', 'logs')} shows what the processes say; `up` again waits again.",
+            remedy=f"{home.command('network', 'logs')} shows the processes' messages. Run `up` again to wait longer.",
         )
     for organisation in late:
         tell(

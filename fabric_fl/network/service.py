@@ -37,7 +37,7 @@ def write_unit(home: str | Path = ".network") -> Path:
         )
     if plan.memory:
         raise NetworkError(
-            "this network keeps its ledger in memory, which a reboot empties",
+            "this network keeps its ledger in memory, so a reboot would erase it",
             remedy="Start one without --memory.",
         )
     if not place.supervisor_config.exists():

@@ -61,8 +61,8 @@ def refuse_inside(newcomer: Organisation, lookup: Lookup = addresses_of) -> None
     if inside := [f"{each.what} {each.address}" for each in addresses if each.inside]:
         raise InvitationError(
             f"{newcomer.name} names addresses in your own network: {', '.join(inside)}",
-            remedy="Ask on the telephone whether that is meant, as where all use one private network. If so, repeat "
-            "the command with --inside.",
+            remedy="Ask by phone whether these addresses are correct, for example because all members use one private "
+            "network. If so, repeat the command with --inside.",
         )
     if unknown := [f"{each.what} {each.address}" for each in addresses if each.is_unknown]:
         raise InvitationError(

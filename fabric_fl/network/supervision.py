@@ -150,8 +150,8 @@ class Supervisor:
         try:
             lines = (self._home.logs / f"{name}.log").read_text(errors="replace").strip().splitlines()
         except OSError:
-            return "it said nothing"
-        return lines[-1] if lines else "it said nothing"
+            return "it printed nothing"
+        return lines[-1] if lines else "it printed nothing"
 
     def _reload(self) -> None:
         with self._rpc() as rpc:

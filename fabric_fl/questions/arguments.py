@@ -161,7 +161,7 @@ def _take_optimizers(fields: dict[str, Any]) -> None:
 def _add(fields: dict[str, Any], part: str, settings: Mapping[str, Any], source: str) -> None:
     given = fields.get(part, {})
     if not isinstance(given, Mapping):
-        raise _error(f"{part}: expected fields with names")
+        raise _error(f"{part}: expected a mapping of field names to values")
     if twice := [name for name in settings if name in given and given[name] != settings[name]]:
         raise _error(f"{source} and {part} give different values for {twice[0]}; leave out one of them")
     fields[part] = {**settings, **given}

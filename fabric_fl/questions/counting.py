@@ -43,7 +43,7 @@ def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: Ta
     name = task.id
     if task.data != terms.uncounted.to_text():
         raise FabricFLError(
-            f"{name} has counted other columns than {draft.spec['id']} now has",
+            f"the initial counts of {name} are for other columns than {draft.spec['id']} now has",
             code="FL-DATA-COUNTED",
             remedy="Give the task another id in its file: the records are then counted again. Or restore the earlier "
             "schema.",

@@ -47,8 +47,8 @@ def require_hidden(ledger: FLLedger, spec: Mapping[str, Any], ending: str | None
     if more:
         weigh = joined(" and ", (f"{member} with {kept} examples" for member, kept in more.items()))
         raise ShownError(
-            f"`max_examples: {task.max_examples}` would give organisations another weight than in earlier tasks on the "
-            f"same data, where {weigh} counted: several sums with other weights show each single update",
+            f"`max_examples: {task.max_examples}` would give organisations other weights than in earlier tasks on the "
+            f"same data, which counted {weigh}. Several sums with different weights reveal each single update",
             remedy=f"Write `max_examples: {max(more.values())}` or more, or leave it out. If the data are different, "
             f"name a separate `purpose`. {_ACCEPTED}",
         )

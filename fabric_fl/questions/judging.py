@@ -52,7 +52,7 @@ def left_out(ledger: FLLedger, task: Task) -> str:
     if not _is_due(ledger, task):
         return ""
     if len(benefit_id(task.id)) > LONGEST_ID:
-        return f"The comparison for all together is left out: its ID would exceed {LONGEST_ID} characters."
+        return f"The combined benefit is not computed: its ID would exceed {LONGEST_ID} characters."
     judging = Question(ledger, task.id).benefit
     if judging is None:  # which model it is about plays no part here
         spec = with_newest_masks(worth_spec(task, 1), None)
@@ -66,7 +66,7 @@ def left_out(ledger: FLLedger, task: Task) -> str:
         [name for name in dict.fromkeys(name for case in shown for name in case.tasks) if name != judging.id]
     )
     members = [case.member for case in shown]
-    why = "The comparison for all together is left out: its sums, less those of " + others + ", would show what "
+    why = "The combined benefit is not computed: its totals, minus those of " + others + ", would reveal what "
     told = why + all_of(members) + (" has added." if len(members) == 1 else " have added.")
     return named(told, {participant.msp_id: participant.name for participant in ledger.participants()})
 
@@ -108,6 +108,6 @@ def created_once(
     if any(record.get(field) != spec.get(field) for field in agreed):
         raise LedgerRefused(
             "FL-CONFLICT",
-            f"{name} is not what follows from the task before it: {made.sponsor} has created it otherwise",
+            f"{name} does not match the task before it: {made.sponsor} created it with other settings",
         )
     return made

@@ -51,7 +51,8 @@ def require_unnamed(ledger: FLLedger, spec: Mapping[str, Any]) -> None:
         named = dict.fromkeys(trainers[word] for word in words if word in trainers)
         if len(named) > 1:
             raise NamedError(
-                f"{column.name} tells {', '.join(named)} apart: everybody would read what single organisations have",
+                f"{column.name} distinguishes {', '.join(named)}, so all members could read the totals of single "
+                "organisations",
                 remedy=f"Leave {column.name} out of the model's columns: the model already has an intercept for each "
                 "organisation. To create it anyway, repeat the command with `--accept`.",
             )

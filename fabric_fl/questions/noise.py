@@ -28,10 +28,10 @@ def read_privacy(given: Field, spec: Mapping[str, Any]) -> dict[str, Any]:
     }
     if "noise" in fields:
         if "epsilon" in fields or "delta" in fields:
-            raise given.error("noise follows from epsilon: name one of them")
+            raise given.error("give either epsilon or noise, because one follows from the other")
         return privacy | {"noise": f"{fields['noise'].number():f}"}
     if "epsilon" not in fields:
-        raise given.error("epsilon missing, or noise")
+        raise given.error("epsilon or noise is missing")
     epsilon, delta = (f"{fields[name].number():f}" if name in fields else DELTA for name in ("epsilon", "delta"))
     epochs, rounds = spec["training"]["epochs"], spec["rounds"]
     if not isinstance(epochs, int) or not isinstance(rounds, int):
@@ -81,7 +81,7 @@ def require_noise_alone(ledger: FLLedger, msp_id: str) -> None:
     ]
     if without:
         raise FabricFLError(
-            f"{msp_id} trains without noise in {', '.join(without)}, which no budget bounds",
+            f"{msp_id} trains without noise in {', '.join(without)}, which no privacy budget can cover",
             code="FL-PRIVACY-NOISE",
             remedy="Set the budget when these tasks have ended; `fabric-fl task cancel TASK` ends one.",
         )

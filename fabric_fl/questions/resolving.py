@@ -89,7 +89,7 @@ def _with_ids(spec: Mapping[str, Any], participants: Sequence[Participant]) -> s
     ids = {part.owner: msp_id_of(part.owner, participants) for part in terms.crossing.parts}
     for owner, msp_id in ids.items():
         if msp_id not in spec["trainers"]:
-            raise TaskFileError(f"{owner} brings columns, and is not among the trainers", code="FL-TASK-CROSSING")
+            raise TaskFileError(f"{owner} provides columns, but is not among the trainers", code="FL-TASK-CROSSING")
     names = {participant.msp_id: participant.name for participant in participants}
     renamed = terms.crossing.renamed(ids, {owner: names.get(msp_id, owner) for owner, msp_id in ids.items()})
     return replace(terms, crossing=renamed).to_text()
@@ -113,6 +113,6 @@ def msp_id_of(name: str, participants: Sequence[Participant], field: str = "trai
         return called[0]
     registered = ", ".join(f"{participant.name} ({participant.msp_id})" for participant in participants) or "nobody"
     raise TaskFileError(
-        f"{field}: {len(called) or 'nobody'} registered as {name!r}" + (", so its MSP id is needed" if called else ""),
+        f"{field}: {len(called) or 'nobody'} registered as {name!r}" + (", so its MSP ID is needed" if called else ""),
         remedy=f"Registered are: {registered}.",
     )

@@ -39,14 +39,15 @@ def next_task(  # noqa: D417 - the rest says itself
         return _repeated(task, name, without, including)
     if not kind_of(task.model.kind).continues:
         raise FabricFLError(
-            f"a model of the kind {task.model.kind} follows from who took part, and cannot continue with others",
+            f"a model of the kind {task.model.kind} depends on the organisations that took part, so it cannot "
+            "continue with others",
             code="FL-MODEL-KIND",
             remedy="Create a new task: `fabric-fl task create FILE`.",
         )
     trainers = sorted({*task.trainers, *including} - set(without))
     validators = [validator for validator in task.validators if validator not in without]
     if not trainers or not validators:
-        raise FabricFLError("nobody would be left", code="FL-TASK-FEW", remedy="Name others: --with ORG.")
+        raise FabricFLError("no trainer would be left", code="FL-TASK-FEW", remedy="Name others: --with ORG.")
     spec: dict[str, Any] = task.to_json()
     left = max(1, task.rounds - head.j)
     spec |= {
@@ -66,7 +67,8 @@ def next_task(  # noqa: D417 - the rest says itself
     elif task.masking is not None:
         if len(trainers) < LEAST:
             raise FabricFLError(
-                f"{len(trainers)} trainers are too few for masks: of a sum of two, each knows the other's part",
+                f"{len(trainers)} trainers are too few for masks: with two, each can work out the other's update from "
+                "their sum",
                 code="FL-TASK-FEW",
                 remedy="Name another trainer (--with ORG), or let updates be plain from now on (--plain).",
             )

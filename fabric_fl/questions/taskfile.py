@@ -157,7 +157,7 @@ def read_task(
     """
     fields = root.mapping(_REQUIRED, _OPTIONAL)
     if fields["trainers"].is_text(UNANSWERED):
-        raise fields["trainers"].error("still to be answered: who trains? Name them as they have registered")
+        raise fields["trainers"].error("still to be answered: list the trainers, by their registered names")
     if "policy" in fields and "data" in fields:
         raise fields["data"].error("leave it out: a rule for decisions is learnt from logs, which have no columns")
     if described is None and not {"model", "data", "policy"} & set(fields):
@@ -356,7 +356,7 @@ def _terms(fields: Mapping[str, Field], path: Path) -> Terms | None:
                 raise fields[name].error("this is for `data` that lists the files of different organisations")
         return None if data is None else read_terms(_beside(data, path))
     if "link" not in fields:
-        raise data.error("several files are the columns of different organisations, and `link` says who is the same")
+        raise data.error("several files mean a linked analysis, which needs `link` to match the records of one person")
     if "numbers" in fields:
         fields["numbers"].string(TRUSTED, TRUSTED)
     parts = [_beside(file, path) for file in data.sequence()]
@@ -382,7 +382,7 @@ def _open_questions(analysis: Analysis, place: Field) -> Iterator[str]:
 def _planned(place: Field, terms: Terms | None, model: Field) -> Terms:
     """Return the terms with the plan that the file says; its model is that of the task."""
     if terms is None:
-        raise place.error("a plan says what is asked of the columns of `data`, which is missing")
+        raise place.error("a plan needs `data`, the schema of the columns that it asks about")
     plan = plan_of(place.without("model"))
     if plan.about and plan.about not in (column.name for column in terms.schema.features):
         raise place.error(f"`about` names {plan.about!r}, which is not a column that predicts the target")

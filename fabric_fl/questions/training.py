@@ -28,7 +28,7 @@ def require_training(spec: Mapping[str, Any]) -> None:
         raise _error(f"training with noise has no {algorithm}", "Leave out `algorithm` or `privacy`.")
     if algorithm == SCAFFOLD and not (optimizer == "sgd" and _takes_the_mean(spec)):
         raise _error(
-            "scaffold works out its correction from plain gradient steps and their mean",
+            "scaffold needs plain gradient steps and their mean to compute its correction",
             "Use the optimizer sgd, the server step fedavg, and the rule none or norm-bound; or choose fedprox.",
         )
 

@@ -65,7 +65,7 @@ def require_few(count: int) -> None:
         raise FabricFLError(
             f"{count} updates make {2**count:,} combinations, and exact Shapley values need a model of each",
             code="FL-SHAPLEY-MANY",
-            remedy=f"Up to {MOST} updates can be looked at like this; marks and grades have no such limit.",
+            remedy=f"Shapley values are limited to {MOST} updates. Scores and contributions have no such limit.",
         )
 
 

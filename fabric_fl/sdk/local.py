@@ -188,7 +188,7 @@ class LocalNetwork(Mapping[str, Participant]):
             data = {name: data.create_tf_dataset_for_client(name) for name in data.client_ids}
         if not isinstance(data, Mapping):
             raise DataError(
-                f"{what} is a {type(data).__name__}, which does not say whose data are whose",
+                f"{what} is a {type(data).__name__}, which does not assign the data to organisations",
                 code="FL-DATA-TYPE",
                 remedy=f"Map the names to the data, such as {{{next(iter(self))!r}: (x, y), …}}.",
             )

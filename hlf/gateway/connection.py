@@ -78,7 +78,7 @@ def connect_from_environment(
 ) -> Iterator[Gateway]:
     """Open a gateway as the `peer` CLI would connect: CORE_PEER_ADDRESS, _LOCALMSPID, _MSPCONFIGPATH and _TLS_*.
 
-    Where CORE_PEER_TLS_CLIENTCERT_FILE and _CLIENTKEY_FILE are set, the peer is shown that certificate, unless
+    If CORE_PEER_TLS_CLIENTCERT_FILE and _CLIENTKEY_FILE are set, the peer is shown that certificate, unless
     CORE_PEER_TLS_CLIENTAUTHREQUIRED says that none is asked for.
 
     Raises:

@@ -84,7 +84,7 @@ class Contract:
         transient: Mapping[str, bytes] | None = None,
         endorsing_organizations: Sequence[str] = (),
     ) -> Proposal:
-        """Return the call with an id of its own, for those who take each step themselves.
+        """Return a proposal with a new transaction ID, for callers that take each step themselves.
 
         Args:
             name: Function of the contract.

@@ -44,8 +44,8 @@ _ABOUT_THE_CALLER = {
 }
 
 _FEW_ENDORSERS = (
-    "It changed nothing. While members of the channel come or go this passes: run it again. If it lasts, an "
-    "organisation that the chaincode's policy needs does not endorse."
+    "It changed nothing. This can happen while members join or leave the channel: run it again. "
+    "If it continues, an organisation that the chaincode's policy needs does not endorse."
 )
 _ANSWER = "chaincode response"  # how the gateway begins what a chaincode said
 _TLS_REMEDY = (
@@ -63,7 +63,7 @@ _MISCONFIGURED = {
     "certificate has expired": (
         "FL-GATEWAY-TLS",
         "Ask the server's operator to renew its certificate.",
-        "the server's TLS certificate has ended",
+        "the server's TLS certificate has expired",
     ),
     "certificate is not yet valid": (*_CLOCK, "the server's TLS certificate is not valid yet: a clock is off"),
     "CERTIFICATE_VERIFY_FAILED": ("FL-GATEWAY-TLS", _TLS_REMEDY, "the server's TLS certificate is not accepted"),

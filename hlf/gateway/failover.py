@@ -90,9 +90,7 @@ class FailoverChannel(grpc.Channel):  # type: ignore[misc]  # grpc is untyped
         with self._lock:
             if self._current == index and len(self._channels) > 1:
                 self._current = (index + 1) % len(self._channels)
-                logger.info(
-                    "gateway peer %d of %d is unavailable, going on to the next", index + 1, len(self._channels)
-                )
+                logger.info("gateway peer %d of %d is unavailable, trying the next", index + 1, len(self._channels))
 
     def __enter__(self) -> Self:
         return self

@@ -24,7 +24,7 @@ from hlf.identity import Identity, SigningIdentity
 class Gateway:
     """Act on the ledger in the name of one identity.
 
-    The connection is lent: whoever made it closes it, and several gateways may share it. Any thread may call.
+    The caller owns the connection and closes it. Several gateways may share it. Any thread may call.
 
     Args:
         channel: A gRPC connection to a gateway peer of the identity's own organisation.

@@ -84,7 +84,7 @@ class Network:
     def new_chaincode_events_request(
         self, chaincode_name: str, *, start_block: int | None = None, checkpoint: Checkpoint | None = None
     ) -> ChaincodeEventsRequest:
-        """Return the question alone, for those who sign it elsewhere."""
+        """Return the request without sending it, for callers that sign it elsewhere."""
         after = None if checkpoint is None else checkpoint.transaction_id
         request = chaincode_events_request(
             self.name, chaincode_name, self._signer.creator, _seek(start_block, checkpoint), after
@@ -94,14 +94,14 @@ class Network:
     def new_block_events_request(
         self, *, start_block: int | None = None, checkpoint: Checkpoint | None = None
     ) -> BlockEventsRequest:
-        """Return the question alone, for those who sign it elsewhere."""
+        """Return the request without sending it, for callers that sign it elsewhere."""
         envelope = block_events_envelope(self.name, self._signer, _seek(start_block, checkpoint))
         return BlockEventsRequest(self._client, self._signer, envelope)
 
     def new_filtered_block_events_request(
         self, *, start_block: int | None = None, checkpoint: Checkpoint | None = None
     ) -> FilteredBlockEventsRequest:
-        """Return the question alone, for those who sign it elsewhere."""
+        """Return the request without sending it, for callers that sign it elsewhere."""
         envelope = block_events_envelope(self.name, self._signer, _seek(start_block, checkpoint))
         return FilteredBlockEventsRequest(self._client, self._signer, envelope)
 

@@ -165,7 +165,7 @@ def test_members_are_listed_with_whom_to_call_and_votes_are_questions(pages, mar
     person = Visitor(pages)
     said = re.sub(r"\s+", " ", person.read("/members").said)
 
-    assert "Shall Org4MSP be suspended, so that nothing of it is written any more? For it: Org1MSP ." in said
+    assert "Shall Org4MSP be suspended, so that it cannot write to the ledger? For it: Org1MSP ." in said
     assert "2 more votes decide." in said
     assert "Ward 3 <b>, ward3@hospital.example" in said
     assert "/participants" in pages.get("/members").text  # each has its page, as ever

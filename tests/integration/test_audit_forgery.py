@@ -263,9 +263,7 @@ def test_a_block_that_was_taken_out_of_a_rehashed_export_is_missed(exported: Exp
 def test_a_last_block_that_is_missing_or_cut_off_is_found(exported: Exported, tmp_path: Path) -> None:
     last = len(exported.blocks) - 1
     verification = verify(exported.resealed(tmp_path / "missing.tar", exported.blocks[:-1], height=last + 1))
-    assert f"there are {last} blocks and {last + 1} belong there" in {
-        finding.message for finding in verification.findings
-    }
+    assert f"there are {last} blocks instead of {last + 1}" in {finding.message for finding in verification.findings}
 
     whole = exported.blocks[-1]
     for kept in (len(whole) - 1, len(whole) // 2, 1, 0):

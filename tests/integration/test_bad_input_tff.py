@@ -57,7 +57,7 @@ def test_tff_refuses_data_that_does_not_fit_and_trains_when_they_do(tmp_path: Pa
             unfit = tasks.participant("Org2MSP", trainer=TFFTrainer((x[:, :3], y)))
             with unfit, pytest.raises(FabricFLError, match="FL-DATA-SHAPE: each example") as failure:
                 unfit.run(task)
-            assert failure.value.remedy.startswith("Prepare the data as the model takes it")
+            assert failure.value.remedy.startswith("Prepare the data in the shape that the model expects")
             assert tasks.ledgers["Org1MSP"].status(task).submitted == ()
 
             trainer = TFFTrainer((x, y))

@@ -155,7 +155,7 @@ def test_a_study_is_repeated_each_quarter_and_never_tells_of_few(hospitals: Hosp
         "FL-TASK-SERIES: task shock-2 starts automatically, once three organisations have new patients"
         in hospitals.command("task", "start", "shock-2").output
     )
-    assert "nothing has been added up yet" in hospitals.command("results", "shock-2").output
+    assert "there are no totals yet" in hospitals.command("results", "shock-2").output
 
     # the third quarter: the third one has some, too
     hospitals.admit(Org3MSP=8)

@@ -178,7 +178,7 @@ def test_who_runs_the_counting_task_by_its_name_is_told_how_it_goes_on(folder, e
     done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stdout) == (
         0,
-        "sugar-data has ended: the data is counted. To train, run this command for sugar.\n",
+        "sugar-data has ended: the initial counts are complete. To train, run this command for sugar.\n",
     ), done.stderr
 
 

@@ -169,7 +169,7 @@ def test_one_organisation_trains_with_the_trainer_that_it_was_given(network, mon
     [
         ({"North": DATA["North"]}, {}, DataError, "needs the data of South and East"),
         (DATA | {"West": DATA["East"]}, {}, KeyError, "no organisation 'West'"),
-        (DATA["North"], {}, DataError, "whose data are whose"),
+        (DATA["North"], {}, DataError, "does not assign the data to organisations"),
         (DATA, {"holdout": 20}, DataError, "share between 0 and 1, not 20"),
         (DATA, {"epochs": 3}, OptionError, "has no option epochs"),
     ],

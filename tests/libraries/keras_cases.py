@@ -160,7 +160,7 @@ def test_a_sponsor_with_keras_3_is_told_what_means_something_else_in_a_task(capl
     network = keras.Sequential([keras.Input((4,)), keras.layers.Dense(3, "hard_sigmoid")])
     network.set_weights([np.eye(4, 3, dtype=np.float32), np.zeros(3, np.float32)])
     described = describe_keras_model(network, "mean_squared_error")
-    assert "`hard_sigmoid` and masks are those of Keras 2.14" in caplog.text
+    assert "`hard_sigmoid` and masks follow Keras 2.14" in caplog.text
     built = build_keras_3_model(described.architecture, described.initial)
     np.testing.assert_allclose(built(np.array([[1, -1, 5, 0]])), [[0.7, 0.3, 1]], atol=1e-6)  # x/5 + 1/2, cut
 

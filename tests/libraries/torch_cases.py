@@ -383,7 +383,7 @@ def test_pixels_are_classes_too():
 
 
 REFUSED = [
-    (lambda: network(activation=nn.GELU), r"answers are .* % off"),
+    (lambda: network(activation=nn.GELU), r"outputs differ by .*%"),
     (lambda: nn.Linear(64, 10), r"it trains weight \[10, 64\], where the task has 0.weight \[8, 1, 3, 3\]"),
     (lambda: "resnet18", "the model is a str, not a torch.nn.Module"),
 ]
@@ -413,7 +413,7 @@ UNFIT = [
     (Files(9, broken=1), "FL-DATA-NOT-FINITE", "example 1 of the data set"),
     (TensorDataset(torch.tensor(X[:9])), "FL-DATA-SHAPE", "not pairs"),
     ([], "FL-DATA-EMPTY", "no examples"),
-    (iter(Files(9)), "FL-DATA-TYPE", "single examples cannot be asked for"),
+    (iter(Files(9)), "FL-DATA-TYPE", "cannot be indexed"),
     ((X[:9] * np.nan, Y[:9]), "FL-DATA-NOT-FINITE", "9 examples"),
 ]
 
@@ -525,7 +525,7 @@ PLACES = ["https://models.example/net.pt", "../net.pt", "/tmp/net", "a b", "x" *
 
 @pytest.mark.parametrize("place", PLACES)
 def test_arguments_that_could_name_a_place_are_refused(task_file, place):
-    with allowing("clinic_models:net"), pytest.raises(ModelError, match="could name a place") as refused:
+    with allowing("clinic_models:net"), pytest.raises(ModelError, match="could be a path or a URL") as refused:
         read_task_file(task_file(args=json.dumps({"classes": 10, "weights": [place]})))
     assert refused.value.code == "FL-MODEL-UNSAFE"
     assert "clinic_models" not in sys.modules

@@ -53,7 +53,7 @@ def test_a_file_that_is_half_written_changes_nothing(file, caplog):
 
     write(file, whole[:40])
     assert list(stores) == ["Org2MSP"]
-    assert "the stores stay as they were" in caplog.text
+    assert "the list of stores is unchanged" in caplog.text
 
     write(file, whole.replace("Org2MSP", "Org4MSP"))
     assert list(stores) == ["Org4MSP"]

@@ -41,7 +41,7 @@ def require_masks() -> None:
     computed = hashlib.sha256(np.concatenate(masks).astype("<u4").tobytes()).hexdigest()
     if computed != MASKS:
         raise MaskingError(
-            "this process does not make the masks that the others make",
+            "this process computes other masks than the other organisations",
             code="FL-MASK-SELFTEST",
             remedy="Install the versions of cryptography and numpy that fabric-fl asks for; nothing was sent.",
         )

@@ -69,11 +69,11 @@ def require_same_answers(architecture: str, model: Any) -> None:
     if distance > APART:
         trainer = "TFFTrainer" if library.startswith("Keras 2") else "KerasTrainer"
         raise ModelError(
-            f"{_library(model)} computes the task's model differently than {library}, with which it was made: "
-            f"the answers are {100 * distance:.2g} % off",
+            f"{_library(model)} computes the task's model differently than {library}, with which it was made: its "
+            f"outputs differ by {100 * distance:.2g}%",
             code="FL-MODEL-SHAPE",
-            remedy=f"Take part with {trainer} and {library}, or ask the creator for a model that both compute alike: "
-            "without masks, for instance.",
+            remedy=f"Take part with {trainer} and {library}, or ask the creator for a model that both compute "
+            "identically, such as one without masks.",
         )
 
 
@@ -91,7 +91,9 @@ def _read(said: Any) -> tuple[str, Probe]:
     try:
         library, answers = str(said["library"]), tuple(map(float, said["answers"]))
     except (TypeError, KeyError, ValueError) as error:
-        raise ModelError(f"the answers of the task's model are not valid: {error}", code="FL-MODEL-SHAPE") from error
+        raise ModelError(
+            f"the reference outputs of the task's model are not valid: {error}", code="FL-MODEL-SHAPE"
+        ) from error
     if re.fullmatch(r"Keras [0-9A-Za-z.+-]{1,30}", library) is None:
         raise ModelError(f"the task's model was made with {library[:40]!r}, not with Keras", code="FL-MODEL-SHAPE")
     return library, Probe((), answers=answers)
@@ -111,7 +113,7 @@ def _said(model: Any, inputs: Array) -> Array | None:
     try:
         outputs = model(inputs, training=False)
     except Exception as error:  # noqa: BLE001  # whatever a layer raises, for instance of an image that is too small
-        logger.debug("the model's answers are not compared: %s", error)
+        logger.debug("the model's outputs are not compared: %s", error)
         return None
     ops = getattr(_package(model), "ops", None)  # which Keras 3 has
     return np.asarray(outputs if ops is None else ops.convert_to_numpy(outputs))

@@ -1,4 +1,4 @@
-"""Training Keras models with Keras 3, on any of its backends: for whoever cannot run TensorFlow Federated.
+"""Training Keras models with Keras 3, on any of its backends: for systems that cannot run TensorFlow Federated.
 
 Batches, order and optimizers are those of `TFFTrainer`, so that both take part in the same task.
 """
@@ -199,7 +199,7 @@ class KerasTrainer(Holding):
         clients = self._held_out().fit(self._interface.input_shape, None)
         parts = [self._interface.prepare(dataset) for dataset in clients.values()]
         if any(len(part) > 2 for part in parts):
-            raise DataError("a holdout has no weights", code="FL-DATA-WEIGHTS")
+            raise DataError("a holdout cannot have weights", code="FL-DATA-WEIGHTS")
         x, y = zip(*parts, strict=True)
         return np.concatenate(x), np.concatenate(y)
 

@@ -109,7 +109,7 @@ class Dataset:
             raise DataError(
                 "the dataset's elements are neither pairs (features, labels) of tensors nor mappings with x and y",
                 code="FL-DATA-TYPE",
-                remedy="Choose features and labels with `dataset.map(lambda one: (one['pixels'], one['label']))`.",
+                remedy="Choose features and labels with `dataset.map(lambda row: (row['pixels'], row['label']))`.",
             )
         axes = spec[keys[0]].shape.rank
         if axes not in (rank, rank + 1):
@@ -132,7 +132,7 @@ def _stored(batches: Iterator[tuple[Array, ...]], folder: TrainingFolder) -> Exa
         raise DataError(
             f"the dataset cannot be written to {folder.path.parent}: {error.strerror}",
             code="FL-DATA-FILE",
-            remedy="Make room there, or give the trainer a packed folder: docs/data.md shows how.",
+            remedy="Free some space there, or give the trainer a packed folder: docs/data.md shows how.",
         ) from error
     except BaseException:
         folder.remove()

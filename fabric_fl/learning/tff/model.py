@@ -94,8 +94,7 @@ def describe_keras_model(model: Any, loss: str) -> ModelDescription:
         apart = distance_between(architecture, model, built)
         if apart > APART:
             logger.warning(
-                "in a task this model says something else: its answers are %.2g %% off. "
-                "There, `hard_sigmoid` and masks are those of Keras 2.14",
+                "in a task, this model's outputs differ by %.2g%%, because `hard_sigmoid` and masks follow Keras 2.14",
                 100 * apart,
             )
         architecture = with_answers(architecture, built)
@@ -270,7 +269,7 @@ def _require_built(model: Any) -> None:
         )
     if len(model.inputs) != 1 or len(model.outputs) != 1:
         raise ModelError(
-            "a model has one input and one output",
+            "a model must have one input and one output",
             code="FL-MODEL-SHAPE",
             remedy="Take all features as one input; the layers Reshape and Cropping1D take it apart inside the model.",
         )

@@ -44,7 +44,7 @@ def unwrapped(model: Any) -> Unwrapped:
             remedy="Pass the Keras model from which it was made, or the function that returns that model.",
         )
     if len(model._loss_fns) != 1:
-        raise ModelError("a model has one loss", code="FL-MODEL-OPTION", remedy="Build it with one output.")
+        raise ModelError("a model must have one loss", code="FL-MODEL-OPTION", remedy="Build it with one output.")
     return Unwrapped(model._keras_model, model._loss_fns[0], tuple(model._metrics))
 
 

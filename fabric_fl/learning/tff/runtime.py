@@ -151,7 +151,7 @@ def require_installed() -> None:
 def _not_installed(why: str) -> LearningUnavailableError:
     return LearningUnavailableError(
         f"TensorFlow Federated is not installed here ({why}).",
-        remedy=f"Install it, in an environment that serves nothing else: {install_command('tff')}",
+        remedy=f"Install it in a separate environment: {install_command('tff')}",
     )
 
 

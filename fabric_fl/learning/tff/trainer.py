@@ -249,7 +249,7 @@ class TFFTrainer(Holding):
             return self._fitted
         clients = held_out.fit(prepared.interface.input_shape, None, self._private).values()
         if any(examples.weights is not None for examples in clients):
-            raise DataError("a holdout has no weights", code="FL-DATA-WEIGHTS")
+            raise DataError("a holdout cannot have weights", code="FL-DATA-WEIGHTS")
         if len(clients) == 1 and _too_many(prepared.interface, clients):
             (examples,) = clients
             kept = Streamed(examples, prepared.interface)

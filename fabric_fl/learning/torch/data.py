@@ -58,7 +58,7 @@ class TorchData:
             self._examples = Examples.of(data)
             return
         if not _is_indexed(data):
-            message = f"the data are a {type(data).__name__}, of which single examples cannot be asked for"
+            message = f"the data are a {type(data).__name__}, which cannot be indexed"
             raise DataError(message, code="FL-DATA-TYPE", remedy=_FORMS)
         self._dataset = data
         if not len(data):
@@ -203,12 +203,12 @@ class TorchData:
         usual = Counter(shapes.values()).most_common(1)[0][0]
         odd = next((number for number, shape in shapes.items() if shape != usual), None)
         if odd is None:
-            said = f"examples {numbers[0]} to {numbers[-1]} make no batch: {type(error).__name__}: {error}"
+            said = f"examples {numbers[0]} to {numbers[-1]} cannot form a batch: {type(error).__name__}: {error}"
             return DataError(said, code="FL-DATA-EXAMPLE", remedy=f"{_MEND} {_PAD}")
         return DataError(
             f"example {odd} of the data set has the shape {shapes[odd]}, and others have {usual}",
             code="FL-DATA-EXAMPLE",
-            remedy="Let the data set make all alike, as `Resize` and `convert('RGB')` do for images, or leave it out. "
+            remedy="Give all examples the same shape, as `Resize` and `convert('RGB')` do for images, or leave it out. "
             + _PAD,
         )
 

@@ -42,7 +42,7 @@ _SMALL = 1e-7  # below which a probability does not count, as in Keras
 def _like(outputs: Any, labels: Any) -> Any:
     """Return labels in the outputs' shape: one answer an example may stand as `[n]` or `[n, 1]`."""
     if outputs.numel() != labels.numel() or len(outputs) != len(labels):
-        message = f"the model answers in the shape {list(outputs.shape)}, and labels have {list(labels.shape)}"
+        message = f"the model's outputs have the shape {list(outputs.shape)}, and labels have {list(labels.shape)}"
         raise DataError(message, code="FL-DATA-SHAPE")
     return labels.reshape(outputs.shape).to(outputs.dtype)
 
@@ -67,7 +67,8 @@ def _classes(outputs: Any, labels: Any) -> Any:
         raise DataError(
             f"the labels run from {low} to {high}, the model has {outputs.shape[1]} classes",
             code="FL-DATA-LABELS",
-            remedy=f"Number the classes from 0. The loss leaves out the label {IGNORED}: give it to what has no class.",
+            remedy=f"Number the classes from 0. The loss ignores the label {IGNORED}: use it for examples without a "
+            "class.",
         )
     return numbers
 

@@ -208,7 +208,7 @@ class TaskModule:
                 raise ModelError(
                     f"the module does not take inputs of the shape {list(probe.shape)}: {error}",
                     code="FL-MODEL-SHAPE",
-                    remedy="`input` is the shape of one example, such as [3, 224, 224]; of whole numbers "
+                    remedy="`input` is the shape of one example, such as [3, 224, 224]; for integer inputs "
                     "{shape: [128], below: 30522}.",
                 ) from error
 
@@ -284,7 +284,7 @@ def outputs_of(answer: Any) -> Any:
         return answer.logits
     inner = next(iter(answer.values() if isinstance(answer, Mapping) else answer), None)
     if not isinstance(inner, pytorch().Tensor):
-        raise TypeError(f"the module answers with {type(answer).__name__}, not with a tensor")
+        raise TypeError(f"the module returns {type(answer).__name__}, not a tensor")
     return inner
 
 
@@ -373,12 +373,12 @@ def describe_torch_model(  # noqa: D417 - the rest stands in Recipe
     """Turn a PyTorch module into data: how everybody comes by the same one, and its trained weights as they are now.
 
     Args:
-        net: The module. Where `lora` is given, adapters are put into it.
+        net: The module. If `lora` is given, adapters are put into it.
         loss: One of `LOSSES`, or `own`.
         shape: Of one input.
         below: Where inputs are whole numbers, what they are below of.
         factory: Who makes the same module; without it, every organisation brings one.
-        classes: Their names, in the order of their numbers: an organisation whose data set has others is told.
+        classes: Their names, in the order of their numbers: a data set with other classes is rejected.
 
     Raises:
         ModelError: It cannot be described.
@@ -396,7 +396,7 @@ def describe_torch_model(  # noqa: D417 - the rest stands in Recipe
     probe = Probe(shape, below)
     answers = module.answers(probe)
     if not np.isfinite(answers).all():
-        raise ModelError("the module answers with NaN or infinity", code="FL-MODEL-SHAPE")
+        raise ModelError("the module returns NaN or infinity", code="FL-MODEL-SHAPE")
     warn_of_logits(loss, answers)
     if loss.endswith("categorical_crossentropy_from_logits") and _are_probabilities(answers):
         logger.warning(

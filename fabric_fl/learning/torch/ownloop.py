@@ -17,7 +17,7 @@ logger = logging.getLogger(__name__)
 
 @dataclass(frozen=True)
 class Job:
-    """What the task fixes for a training loop of one's own.
+    """What the task fixes for a custom training loop.
 
     Attributes:
         learning_rate: This round's, if the task lets it decay.

@@ -126,7 +126,7 @@ class Recipe:
         self.check()
         if not self.factory:
             raise ModelError(
-                "in this task each organisation brings its own module",
+                "in this task, each organisation provides its own module",
                 code="FL-MODEL-OPTION",
                 remedy="Take part from a program: TorchTrainer(…, model=…).",
             )
@@ -135,7 +135,7 @@ class Recipe:
                 f"the task's model is made by {self.factory}, code that is not allowed here, so it was not imported",
                 code="FL-MODEL-UNSAFE",
                 remedy="Ask the task's creator what it is and which package has it. Allow it only if you trust that "
-                "code with your data (docs/models.md says how), or bring a module of your own.",
+                "code with your data (docs/models.md says how), or pass your own module.",
             )
 
     def make(self, allow: Collection[str] = ()) -> Any:
@@ -159,7 +159,7 @@ class Recipe:
             ) from error
         except Exception as error:  # whatever the factory raises
             raise ModelError(
-                f"{self.factory} makes no module: {type(error).__name__}: {error}",
+                f"{self.factory} did not build a module: {type(error).__name__}: {error}",
                 code="FL-MODEL-SHAPE",
                 remedy=f"Check the arguments and the package's version. The creator had {_told(self.versions)}.",
             ) from error
@@ -188,7 +188,7 @@ def require_alike(recipe: Recipe, frozen: str, outputs: Array) -> None:
         raise ModelError("the module's frozen weights are not those of the task", code="FL-MODEL-SHAPE", remedy=remedy)
     distance = recipe.probe.distance(outputs)
     if distance > APART:
-        message = f"the module has the task's weights, but its answers are {100 * distance:.2g} % off"
+        message = f"the module has the task's weights, but its outputs differ by {100 * distance:.2g}%"
         raise ModelError(message, code="FL-MODEL-SHAPE", remedy=remedy)
 
 
@@ -211,10 +211,10 @@ def _require_plain(value: Any) -> None:
             _require_plain(inner)
     elif isinstance(value, str) and _WORD.fullmatch(value) is None:
         raise ModelError(
-            f"an argument of the model's factory could name a place from which it loads: {value[:80]!r}",
+            f"an argument of the model's factory could be a path or a URL: {value[:80]!r}",
             code="FL-MODEL-UNSAFE",
-            remedy="Arguments are numbers, and words of letters, digits, _ and -. What needs more belongs into "
-            "a factory of the consortium's own package.",
+            remedy="Arguments are numbers, and words of letters, digits, _ and -. "
+            "For other arguments, write a factory in a package that all organisations install.",
         )
 
 

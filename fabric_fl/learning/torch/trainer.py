@@ -95,8 +95,8 @@ class TorchTrainer(Holding):
         require_torch()
         if autocast not in (None, "bfloat16") or accumulate < 1:
             raise OptionError(
-                "autocast is bfloat16 or None, and accumulate at least 1",
-                remedy="For float16, which needs a GradScaler, train with a `fit` of your own.",
+                "autocast must be bfloat16 or None, and accumulate at least 1",
+                remedy="For float16, which needs a GradScaler, train with your own `fit`.",
             )
         self._class_weight = class_weight or None
         self._team: Team | None = None
@@ -193,7 +193,7 @@ class TorchTrainer(Holding):
             DataError: There is no holdout, or the loss is the trainer's own (FL-DATA-HOLDOUT).
         """
         if task.loss == OWN:
-            raise DataError("with a loss of one's own nobody knows which answers are right", code="FL-DATA-HOLDOUT")
+            raise DataError("with a custom loss, predictions cannot be compared with labels", code="FL-DATA-HOLDOUT")
         return self._measured(task, model)[1:]
 
     def holdout_gradient(self, task: TrainingTask, model: ModelBlob) -> Tensors:
@@ -230,7 +230,7 @@ class TorchTrainer(Holding):
     def _to_score_on(self, data: Any) -> TorchData:
         held_out = TorchData(data, self._workers)
         if held_out.weights is not None:
-            raise DataError("a holdout has no weights", code="FL-DATA-WEIGHTS")
+            raise DataError("a holdout cannot have weights", code="FL-DATA-WEIGHTS")
         return held_out
 
     def _prepared(self, task: TrainingTask, model: ModelBlob) -> TaskModule:
@@ -328,7 +328,7 @@ class TorchTrainer(Holding):
             raise DataError(
                 "the DataLoader's sampler repeats examples in a way that the built-in loop cannot imitate",
                 code="FL-DATA-TYPE",
-                remedy="Use a WeightedRandomSampler or a Subset, or train with a `fit` of your own.",
+                remedy="Use a WeightedRandomSampler or a Subset, or train with your own `fit`.",
             )
 
     def _warn_of_idle_weights(self, task: TrainingTask, module: TaskModule) -> None:
@@ -523,8 +523,8 @@ def _compare_classes(named: tuple[str, ...], own: tuple[str, ...], outputs: int)
     if not named:
         if len(own) != outputs:
             _log.warning(
-                "the data set has %d classes (%s), and the task's model has %d. See that each has the number that it "
-                "has in the task: a data set's target_transform changes numbers",
+                "the data set has %d classes (%s), and the task's model has %d. Check that each class has the same "
+                "number as in the task; a data set's target_transform can renumber them",
                 *(len(own), ", ".join(own), outputs),
             )
         return
@@ -556,7 +556,7 @@ def require_optimizer(name: str) -> None:
         raise ModelError(
             f"PyTorch has no optimizer {name!r}; known are {', '.join(OPTIMIZERS)}",
             code="FL-MODEL-OPTION",
-            remedy="The creator chooses one of these, or trainers bring their own loops: TorchTrainer(…, fit=…).",
+            remedy="The creator chooses one of these, or trainers use their own loops: TorchTrainer(…, fit=…).",
         )
 
 

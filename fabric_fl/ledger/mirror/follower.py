@@ -102,7 +102,7 @@ class Follower:
             try:
                 self._follow()
             except ForeignBlock as error:
-                _log.warning("%s: the copy begins anew", error)
+                _log.warning("%s: the copy is rebuilt", error)
                 self._mirror.empty()
             except Exception as error:  # noqa: BLE001 -- whatever it is, the page says so and the next try may succeed
                 if not self._closed.is_set():
@@ -135,7 +135,7 @@ class Follower:
             for block in blocks:
                 copied = read_block(block, self._chaincode)
                 if not self._mirror.path.exists():
-                    _log.warning("%s is gone: the copy begins anew", self._mirror.path)
+                    _log.warning("%s is gone: the copy is rebuilt", self._mirror.path)
                     return
                 # another process that writes the same file may have been first
                 if not self._mirror.apply(copied) and self._mirror.height() < copied.number:

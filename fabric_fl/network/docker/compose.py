@@ -147,7 +147,7 @@ class Compose:
 
     def _last_line(self, name: str) -> str:
         said = self._compose("logs", "--no-color", "--no-log-prefix", "--tail", "1", name, seconds=20).strip()
-        return said.splitlines()[-1] if said else "it said nothing"
+        return said.splitlines()[-1] if said else "it printed nothing"
 
 
 def _status(container: dict[str, Any]) -> ProcessStatus:

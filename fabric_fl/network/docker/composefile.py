@@ -47,7 +47,7 @@ def _service(home: Home, program: Program, container: Container) -> dict[str, An
         "image": container.image,
         **({"build": build(container.build)} if container.build else {}),
         **({"command": list(container.command)} if container.command else {}),
-        # the operator's own: what only he may read, his containers can read, and what they write is his
+        # the operator's ID, so that containers can read the keys, and the operator owns what they write
         "user": f"{os.getuid()}:{os.getgid()}",
         "working_dir": str(home.root),
         "network_mode": "host",

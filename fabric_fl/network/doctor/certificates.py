@@ -31,8 +31,8 @@ def ending(root: Path, now: datetime.datetime, renew: str = "`fabric-fl network 
             findings.append(
                 Finding(
                     f"the certificate {name} {tense} on {end:%Y-%m-%d %H:%M} UTC",
-                    f"{renew} renews all that end, and no task stops; a certificate that you enrolled "
-                    "yourself you enrol again.",
+                    f"{renew} renews all that expire, and no task stops. "
+                    "If you enrolled a certificate yourself, enrol it again.",
                 )
             )
     return findings

@@ -33,8 +33,8 @@ def never_cleared(
         if percent >= _FILLING:
             findings.append(
                 Finding(
-                    f"the disk of {shown(store)} is {percent}% full, and blobs are kept there for ever",
-                    f'Write `"keep": "horizon",` into {shown(file)}: then only what each task asks for is kept.',
+                    f"the disk of {shown(store)} is {percent}% full, and its blobs are never deleted",
+                    f'Write `"keep": "horizon",` into {shown(file)}: blobs are then deleted after their horizon.',
                 )
             )
     return findings
@@ -56,7 +56,7 @@ def filling(places: Iterable[Path], usage: Callable[[Path], tuple[int, int, int]
         if percent >= _FULL:
             finding = Finding(
                 f"the disk of {shown(place)} is {percent}% full: {free / 1e6:,.0f} MB are left",
-                "Make room: a full disk stops the ledger, and every participant that writes there.",
+                "Free some space: a full disk stops the ledger, and every job that writes there.",
             )
             findings.setdefault(place.stat().st_dev, finding)
     return list(findings.values())

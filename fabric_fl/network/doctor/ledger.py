@@ -43,7 +43,7 @@ def behind(heights: Mapping[str, int]) -> list[Finding]:
     return [
         Finding(
             f"the peer {name} is at height {height}, others are at {top}",
-            "Give it time; if it stays behind, its log says why it does not get blocks from the orderers.",
+            "Wait a little; if it stays behind, its log says why it does not get blocks from the orderers.",
         )
         for name, height in heights.items()
         if top - height > _BLOCKS
@@ -133,7 +133,8 @@ def skewed(clocks: Mapping[str, datetime.datetime], now: datetime.datetime) -> l
     return [
         Finding(
             f"the clock of {name} is {abs((clock - now).total_seconds()):.0f} s apart from this machine's",
-            "Synchronise both with NTP: Fabric refuses what was signed 15 minutes ago, or too early a certificate.",
+            "Synchronise both with NTP: Fabric rejects requests whose time is off by 15 minutes, and certificates "
+            "that are not yet valid.",
         )
         for name, clock in clocks.items()
         if abs((clock - now).total_seconds()) > _SKEW_SECONDS

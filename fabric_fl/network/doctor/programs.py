@@ -45,13 +45,13 @@ def versions_apart(environ: Mapping[str, str], home: Home | None = None) -> list
     }
     own = {name: said for name, said in versions.items() if said and not name.startswith("fabric-ca-")}
     findings = [
-        Finding(f"{name} is of Fabric {_text(said)}, which is too old", "Fabric 2.5 and newer are supported.")
+        Finding(f"{name} is from Fabric {_text(said)}, which is too old", "Fabric 2.5 or newer is required.")
         for name, said in own.items()
         if said[:2] < (2, 5)
     ]
     peer = own.get("peer")
     findings += [
-        Finding(f"{name} is of Fabric {_text(said)}, and peer of {_text(peer)}", "Use programs of one release.")
+        Finding(f"{name} is from Fabric {_text(said)}, but peer is from {_text(peer)}", "Use programs of one release.")
         for name, said in own.items()
         if peer and said[:2] != peer[:2]
     ]

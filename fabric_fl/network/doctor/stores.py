@@ -27,7 +27,7 @@ def unnamed(participants: Mapping[Path, ParticipantFile], members: Sequence[str]
     """
     return [
         Finding(
-            f"{shown(file)} names no blob store of {member}: nobody here can use what it trains",
+            f"{shown(file)} names no blob store of {member}: your organisation cannot read its updates",
             f"{home.command('network', 'up')} adds it, if network/consortium.yaml says where it is (`blobs`). Or write "
             "it into `stores` of that file.",
         )

@@ -44,7 +44,9 @@ class ChannelChange:
             NetworkError: The organisation is not one of this machine's.
         """
         if organisation not in [organisation.name for organisation in self._plan.organisations]:
-            raise NetworkError(f"{organisation} is not run here", remedy="Its own administrator revokes.")
+            raise NetworkError(
+                f"{organisation} is not run here", remedy="Only its own administrator can revoke its certificates."
+            )
         authority = self._topology.authority(organisation)
         described = authority_of(authority, self._layout)
         assert described.registrar is not None
@@ -63,7 +65,8 @@ class ChannelChange:
         """
         if organisation in exchange.lacking(self._topology, self._layout):
             raise NetworkError(
-                f"what {organisation} shares is not here yet", remedy="`fabric-fl network import FILE` takes it."
+                f"the file that {organisation} shares has not been imported yet",
+                remedy="`fabric-fl network import FILE` takes it.",
             )
         with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
             path = Path(folder) / "described.block"

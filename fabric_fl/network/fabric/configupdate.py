@@ -83,8 +83,9 @@ def admit(msp_id: str, described: configtx_pb2.Config) -> Change:
         members = config.channel_group.groups[_MEMBERS].groups
         if msp_id in described.channel_group.groups[_ORDERING].groups:
             raise NetworkError(
-                f"{msp_id} is to run orderers, which a channel takes in one at a time",
-                remedy="Admit it without; then Fabric's documentation, Reconfiguring a Raft ordering service.",
+                f"{msp_id} has orderers, but a channel can only add one orderer at a time",
+                remedy="Admit it without orderers. Then follow Reconfiguring a Raft ordering service in Fabric's "
+                "documentation.",
             )
         members[msp_id].CopyFrom(described_members[msp_id])
 
@@ -161,7 +162,7 @@ def difference(channel: str, before: configtx_pb2.Config, after: configtx_pb2.Co
     """
     delta = compute_update(channel, before, after)
     if delta is None:
-        raise NetworkError("the channel's configuration says so already", remedy="Nothing is left to do.")
+        raise NetworkError("the channel's configuration already has this change", remedy="Nothing is left to do.")
     return bytes(delta.SerializeToString(deterministic=True))
 
 

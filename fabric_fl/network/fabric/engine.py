@@ -58,13 +58,13 @@ class FabricEngine:
         major, minor, _ = self._tools.version()
         if (major, minor) < (2, 5):
             raise EngineError(
-                f"{self._binaries['peer']} is of Fabric {major}.{minor}",
-                remedy="Fabric 2.5 and newer are supported.",
+                f"{self._binaries['peer']} is from Fabric {major}.{minor}",
+                remedy="Fabric 2.5 or newer is required.",
             )
         asked = plan.consortium.fabric
         if asked is not None and (major, minor) < asked.minor:
             raise EngineError(
-                f"{self._binaries['peer']} is of Fabric {major}.{minor}, consortium.yaml asks for {asked.version}",
+                f"{self._binaries['peer']} is from Fabric {major}.{minor}, consortium.yaml asks for {asked.version}",
                 remedy="Install that release, or name an older one as fabric.version in network/consortium.yaml.",
             )
 
@@ -172,15 +172,15 @@ def _refuse_gaps(plan: Plan, topology: Topology, layout: Layout) -> None:
     here = ", ".join(plan.here)
     if missing := exchange.lacking(topology, layout):
         raise OthersAwaitedError(
-            f"{here} is prepared; what {', '.join(missing)} share is not here yet",
-            remedy="`fabric-fl network share FILE` writes what they need, `fabric-fl network import FILE` takes "
-            "theirs; then run this command again.",
+            f"{here} is prepared; the files of {', '.join(missing)} have not been imported yet",
+            remedy="`fabric-fl network share FILE` writes your file for them, and `fabric-fl network import FILE` "
+            "reads theirs. Then run this command again.",
         )
     if not exchange.founds(plan) and not layout.genesis.exists():
         founder = plan.consortium.organisations[0].name
         raise OthersAwaitedError(
-            f"{here} is prepared; the channel's first block, which {founder} makes, is not here yet",
-            remedy=f"{founder} imports the others' parts and shares again; import that file, then `up` goes on.",
+            f"{here} is prepared; the channel's first block, which {founder} creates, has not been imported yet",
+            remedy=f"{founder} imports the others' parts and shares again; import that file, then run `up` again.",
         )
 
 

@@ -61,7 +61,7 @@ def pack(plan: Plan, topology: Topology, layout: Layout) -> bytes:
     if missing:
         raise ExchangeError(
             f"{', '.join(missing)} has no certificates yet",
-            remedy=f"`fabric-fl network up --org {missing[0]}` has them made.",
+            remedy=f"`fabric-fl network up --org {missing[0]}` creates them.",
         )
     genesis = base64.b64encode(layout.genesis.read_bytes()).decode() if layout.genesis.exists() else None
     document = {
@@ -186,7 +186,8 @@ def keep(part: Mapping[str, Any], topology: Topology, layout: Layout, *, is_curr
         if path.exists() and path.read_text() != text:
             raise ExchangeError(
                 f"another certificate of {owner.organisation} is here already: {path}",
-                remedy="Ask that organisation which is right; once the channel exists, only the channel can change it.",
+                remedy="Ask that organisation which one is correct. "
+                "Once the channel exists, only a change of its configuration can replace it.",
             )
     for path, text in files.items():
         make_private(path.parent)
@@ -204,7 +205,7 @@ def _certificate(text: str, whose: str) -> x509.Certificate:
 
 def _check_current(certificate: x509.Certificate, whose: str) -> None:
     if certificate.not_valid_after_utc < datetime.datetime.now(datetime.UTC):
-        raise ExchangeError(f"{whose} has ended on {certificate.not_valid_after_utc:%Y-%m-%d}")
+        raise ExchangeError(f"{whose} expired on {certificate.not_valid_after_utc:%Y-%m-%d}")
 
 
 def _check_issued(certificate: x509.Certificate, root: x509.Certificate, whose: str) -> None:
@@ -223,12 +224,13 @@ def keep_genesis(block: bytes, plan: Plan, topology: Topology, layout: Layout, t
     if layout.genesis.exists():
         if layout.genesis.read_bytes() != block:
             raise ExchangeError(
-                "another first block is here already", remedy="A channel has one; ask the founder which it is."
+                "a different first block has already been imported",
+                remedy="A channel has only one. Ask the founder which one is correct.",
             )
         return
     if missing := lacking(topology, layout):
         raise ExchangeError(
-            f"the first block cannot be checked before the parts of {', '.join(missing)} are here",
+            f"the first block cannot be checked before the files of {', '.join(missing)} are imported",
             remedy="Import those, then this file again.",
         )
     founded = config_of(block)

@@ -42,7 +42,7 @@ def open_network(home: str | Path, *needed: str) -> ExistingNetwork:
     programs = {name: path for name in FABRIC_PROGRAMS if (path := find_program(name, os.environ, place))}
     if plan.engine != "fabric":
         raise EngineError(
-            f"{place.root} is a network of {plan.engine}, with which this is not possible",
+            f"{place.root} is a network of {plan.engine}, which does not support this",
             remedy="`fabric-fl network up --engine fabric --home DIRECTORY` starts one of Hyperledger Fabric.",
         )
     if missing := [name for name in needed if name not in programs]:

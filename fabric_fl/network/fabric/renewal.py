@@ -71,7 +71,7 @@ def renew(
         EngineError: It is not one of Fabric's, or Fabric's programs are not found.
         NetworkError: It is down.
         CAError: A CA refused.
-        NotReadyError: A node does not serve again; what is left is done when the command is repeated.
+        NotReadyError: A node did not come back; what is left is done when the command is repeated.
     """
     if load(Home.at(home)).engine == "devnet":
         return Renewal((), (), ())  # its certificates last ten years
@@ -199,7 +199,7 @@ class _Renewer:
         while not serves():
             if time.monotonic() > deadline:
                 raise NotReadyError(
-                    f"{program} does not serve again",
+                    f"{program} did not come back",
                     remedy=f"{self._network.home.command('network', 'logs', program)} says why; then repeat.",
                 )
             time.sleep(_PAUSE_SECONDS)

@@ -27,7 +27,10 @@ class ToolError(EngineError):
     """
 
     code = "FL-NETWORK-FABRIC"
-    remedy = "`fabric-fl network logs` shows what the other side said; `fabric-fl network up` continues from here."
+    remedy = (
+        "`fabric-fl network logs` shows the messages of the network's processes; `fabric-fl network up` continues "
+        "from here."
+    )
 
     def __init__(self, message: str, output: str, remedy: str | None = None) -> None:
         super().__init__(message, remedy=remedy)
@@ -114,4 +117,4 @@ def until_it_works(act: Callable[[], str], deadline: float, died: Callable[[], s
 def _last_line(output: str) -> str:
     lines = [line for line in output.splitlines() if line.strip()]
     errors = [line for line in lines if line.startswith(("Error:", "osnadmin: error:"))]
-    return (errors or lines or ["it said nothing"])[-1]
+    return (errors or lines or ["it printed nothing"])[-1]

@@ -313,7 +313,7 @@ def test_a_base_that_changed_on_the_disk_is_noticed(tmp_path):
     data = bytearray(inputs.model.path.read_bytes())
     data[-1] ^= 1
     inputs.model.path.write_bytes(data)
-    with pytest.raises(AggregationError, match=r"FL-AGGREGATE-UNAVAILABLE.*its digest is another"):
+    with pytest.raises(AggregationError, match=r"FL-AGGREGATE-UNAVAILABLE.*it has a different digest"):
         aggregate(inputs, tmp_path)
 
 

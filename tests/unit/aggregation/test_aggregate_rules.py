@@ -178,7 +178,7 @@ def test_a_base_that_is_not_what_the_ledger_names_explains_what_went_wrong(tmp_p
     data = inputs.model.path.read_bytes()
     for spoiled in (data[:-4] + struct.pack("<f", float("nan")), data.replace(b"000:l0", b"000:l9"), data[::-1]):
         inputs.model.path.write_bytes(spoiled)
-        with pytest.raises(AggregationError, match=r"FL-AGGREGATE-UNAVAILABLE.*its digest is another"):
+        with pytest.raises(AggregationError, match=r"FL-AGGREGATE-UNAVAILABLE.*it has a different digest"):
             aggregate(inputs, tmp_path)
     other = write(ModelBlob(Tensors.in_order([("l0", np.zeros((7, 5), np.float32))])), tmp_path / "other")
     # the right bytes of another layout: no update fits

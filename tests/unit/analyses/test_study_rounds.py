@@ -180,7 +180,7 @@ def test_a_copy_with_more_organisations_than_the_study_counts_with_is_refused(st
     draft = read_task_file(study("{kind: logistic, columns: [age]}").task_file)
     model, data = draft.spec["model"], draft.spec["data"]
     task = TrainingTask("logistic", model["architecture"], "none", "sgd", "1", 1, 1, 1, data=data, organisations=4)
-    with pytest.raises(ModelError, match="records of 3 organisations, and 4 take part"):
+    with pytest.raises(ModelError, match="is for 3 organisations, but 4 take part"):
         study_of(task)
 
 
@@ -201,7 +201,7 @@ def test_a_column_that_names_the_organisations_is_found_out(study):
     ledgers["Org1MSP"].init_consortium()
     for msp_id, name in zip(ORGANISATIONS, ("Easton Gaol", "Weston Gaol", "Norton Gaol"), strict=True):
         ledgers[msp_id].register(name)
-    with pytest.raises(NamedError, match="prison tells Easton Gaol, Weston Gaol apart") as refused:
+    with pytest.raises(NamedError, match="prison distinguishes Easton Gaol, Weston Gaol") as refused:
         require_unnamed(ledgers["Org1MSP"], read_task_file(release.task_file).spec)
     assert "--accept" in refused.value.remedy
     release.task_file.write_text(release.task_file.read_text().replace("age, prison", "age"))

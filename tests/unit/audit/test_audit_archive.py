@@ -188,7 +188,7 @@ def test_a_blob_is_unpacked_without_being_held(tmp_path: Path) -> None:
 
 def test_what_no_reader_would_take_is_not_written(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(archive, "_LARGEST_MANIFEST", 100)
-    with pytest.raises(FabricFLError, match="the list of 3 files is longer") as refused:
+    with pytest.raises(FabricFLError, match="the list of 3 files is too long") as refused:
         archive.write(tmp_path / "export.tar", ABOUT, FILES)
     assert refused.value.code == "FL-AUDIT-EXPORT-SIZE"
     assert not (tmp_path / "export.tar").exists()
@@ -210,5 +210,7 @@ def test_what_is_no_part_of_an_export_is_named_and_left_where_it_is(tmp_path: Pa
 def test_an_export_without_blocks_does_not_hold(tmp_path: Path, height: int) -> None:
     archive.write(tmp_path / "export.tar", {**ABOUT, "height": height}, {})
     verification = verify(tmp_path / "export.tar")
-    assert "without a first block nothing can be judged" in {finding.message for finding in verification.findings}
+    assert "the first block is missing, so nothing can be checked" in {
+        finding.message for finding in verification.findings
+    }
     assert not verification.holds

@@ -124,7 +124,7 @@ def test_where_fewer_are_left_than_the_rule_needs_the_model_stays_and_it_says_so
 def test_where_nobody_else_took_part_the_model_stays_and_it_says_so(consortium: Consortium, tmp_path: Path) -> None:
     ledger = finished(consortium, rounds=1, trainers=[GONE], k=1, min_updates=1)
     (only,) = rebuilt(consortium, tmp_path)
-    assert (only.rebuilt, only.kept) == (ledger.model(TASK, 0).digest, "nobody else's update arrived")
+    assert (only.rebuilt, only.kept) == (ledger.model(TASK, 0).digest, "no other update arrived")
 
 
 @pytest.mark.parametrize(

@@ -160,7 +160,7 @@ def test_who_is_outvoted_is_named_as_dissent_and_the_round_holds(tmp_path: Path)
     script.commit(1, true, "Org1MSP", "Org2MSP")
     replay = audit(script, tmp_path)
     assert replay.outcome == "identical"
-    message = "has attested what does not follow from the updates: model, proof"
+    message = "has attested a result that does not follow from the updates: model, proof"
     assert dissent(replay.rounds[0]) == [("Org3MSP", "round 1, attempt 1, version 1", message)]
 
 
@@ -183,7 +183,7 @@ def test_who_left_out_an_update_that_the_others_had_is_named_with_it(tmp_path: P
     script.attest("Org3MSP", 1, two)
     script.commit(1, script.sum(1, (script.initial, None)), "Org1MSP", "Org2MSP")
     (only,) = audit(script, tmp_path).rounds
-    message = "has attested what follows from other updates: without Org2MSP"
+    message = "has attested a result that follows from other updates: without Org2MSP"
     assert dissent(only) == [("Org3MSP", "round 1, attempt 1, version 1", message)]
     # whatever else is attested, the disk holds each round's model once
     assert len(list((tmp_path / "replay" / "00000001").rglob("model.safetensors"))) == 1

@@ -101,7 +101,7 @@ def test_who_was_passed_over_is_told_and_who_stands_in_that_place_is_named(
     ledger = Doctored(consortium.ledgers["Org1MSP"], round=setting(selected=(first, third)))
     (finding,) = replayed(consortium, ledger, tmp_path)[1].findings
     assert (finding.what, finding.organisation) == ("selection", third)
-    assert finding.message.endswith(f"it follows {first}, {second}; passed over: {second}")
+    assert finding.message.endswith(f"the rules give {first}, {second}; passed over: {second}")
 
 
 def test_selection_of_fewer_than_the_task_says_names_who_is_missing(consortium: Consortium, tmp_path: Path) -> None:

@@ -102,7 +102,7 @@ def test_a_store_that_refuses_to_delete_says_so_and_loses_nothing(store, monkeyp
     with monkeypatch.context() as patch:
         patch.setattr(Path, "unlink", refuse)
         patch.setattr(MemoryFileSystem, "rm_file", refuse)
-        with pytest.raises(BlobRefusedError, match="lets nothing be deleted"):
+        with pytest.raises(BlobRefusedError, match="does not allow deletion"):
             store.delete(kept.digest)
     assert store.read(kept.digest, 4) == b"kept"
 

@@ -69,7 +69,7 @@ def url(server, scheme="http", host="127.0.0.1"):
     [
         (404, BlobMissingError, "does not have the blob"),
         (401, BlobRefusedError, "status 401"),
-        (403, BlobRefusedError, "refuses to be read from here"),
+        (403, BlobRefusedError, "denies read access"),
         (500, BlobUnreachableError, "status 500, Internal Server Error"),
         (503, BlobUnreachableError, "status 503, Service Unavailable"),
     ],

@@ -103,7 +103,7 @@ def test_the_documented_policy_is_enough(server, tmp_path, monkeypatch):
     with pytest.raises(StoreWaitError, match="does not let this organisation write") as refused:
         reader.put(BLOB)
     assert "smallest policy" in refused.value.remedy
-    with pytest.raises(BlobRefusedError, match="lets nothing be deleted"):
+    with pytest.raises(BlobRefusedError, match="does not allow deletion"):
         reader.delete(DIGEST)
     owner.delete(DIGEST)
     assert not owner.has(DIGEST)
@@ -125,7 +125,7 @@ def user_with(policy, name, server):
 @pytest.mark.parametrize(
     ("answer", "code", "said"),
     [
-        ((503, "SlowDown"), "FL-STORE-THROTTLED", "asks for fewer requests"),
+        ((503, "SlowDown"), "FL-STORE-THROTTLED", "is throttling requests"),
         ((400, "ExpiredToken"), "FL-STORE-CREDENTIALS", "does not accept the credentials"),
     ],
 )
@@ -190,7 +190,7 @@ def test_each_drivers_errors_mean_the_same(error, expected, tmp_path, monkeypatc
     with pytest.raises(BlobStoreError) as refused:
         bucket.write(DIGEST, BLOB)
     words = {
-        "throttled": "asks for fewer requests",
+        "throttled": "is throttling requests",
         "credentials": "does not accept the credentials",
         "refused": "does not let this organisation write",
         "no bucket": "there is no bucket",
@@ -208,7 +208,7 @@ def test_only_azure_tells_a_missing_blob_from_one_that_may_not_be_read(url, mean
     vars(bucket)["_place"] = (type("FileSystem", (), {"cat_file": refuse, "rm_file": refuse})(), "fl")
     with pytest.raises(meaning):
         bucket.path(DIGEST, len(BLOB))
-    with pytest.raises(BlobRefusedError, match="lets nothing be deleted"):
+    with pytest.raises(BlobRefusedError, match="does not allow deletion"):
         bucket.delete(DIGEST)
 
 

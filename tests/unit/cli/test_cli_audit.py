@@ -51,7 +51,7 @@ def test_a_task_that_everybody_summed_rightly_is_identical(call: Any, consortium
 def test_who_committed_a_wrong_sum_together_is_named(call: Any, consortium: Consortium, tmp_path: Path) -> None:
     finish(consortium, tmp_path, "Org2MSP", "Org3MSP")
     done = call("audit", TASK)
-    sentence = "round 1 is the first that differs; what does not agree is of Org2MSP, Org3MSP"
+    sentence = "round 1 is the first that differs; the difference comes from Org2MSP, Org3MSP"
     assert done.exit_code == 1
     assert done.stderr == f"{sentence}\nVerdict: {TASK} does not hold.\n"
     assert "Org2MSP: has attested a result that does not follow from the updates" in done.stdout
@@ -90,7 +90,7 @@ def test_who_was_outvoted_is_printed_and_the_task_holds(call: Any, consortium: C
     assert (done.exit_code, done.stderr) == (0, HOLDS)
     _, row, dissent = done.stdout.splitlines()
     assert row.endswith("  identical")
-    said = "Org3MSP: has attested what does not follow from the updates: model, proof"
+    said = "Org3MSP: has attested a result that does not follow from the updates: model, proof"
     assert dissent.endswith(f"dissent: round 1, attempt 1, version 1: {said}")
     (only,) = json.loads(call("audit", TASK, "--format", "json").stdout)["rounds"]
     assert [(dissent["what"], dissent["organisation"]) for dissent in only["dissents"]] == [("dissent", "Org3MSP")]
@@ -102,8 +102,8 @@ def test_of_a_task_without_a_model_it_is_said_so(call: Any, consortium: Consorti
     done = call("audit", TASK)
     assert done.exit_code == 3
     assert done.stderr == (
-        f"no round of {TASK} has been committed: there is no model to recompute\n"
-        "Verdict: there is nothing to judge yet.\n"
+        f"no round of {TASK} has been committed: there is no model to recompute\nVerdict: there is nothing to verify "
+        "yet.\n"
     )
     assert [line.split() for line in done.stdout.splitlines()[1:]] == [["1", "1", "-", "-", "open"]]
     answer = json.loads(call("audit", TASK, "--format", "json").stdout)

@@ -119,7 +119,7 @@ def test_what_is_to_be_compared_is_printed_whole_and_what_was_not_recomputed_has
 def test_what_was_said_beside_what_was_committed_has_rows_and_what_is_wrong_with_an_abort_counts() -> None:
     dissent = Finding("dissent", "Org3MSP", "has attested something else", "round 1, attempt 1, version 1")
     undecided = Finding("undecided", "Org2MSP", "it cannot be said whether it follows", "round 2, attempt 1, version 1")
-    missed = Finding("missed", "Org1MSP", "its update did not fail to arrive")
+    missed = Finding("missed", "Org1MSP", "its update is recorded as missed, but arrived")
     committed = RoundReplay(1, 1, "1" * 64, "1" * 64, (), (dissent,), (undecided,))
     unchecked = UncheckedRound(2, 2, "2" * 64, "why", (dissent,))
     aborted = UncommittedRound(3, 3, "aborted", (), (dissent,), (undecided,))

@@ -33,7 +33,7 @@ def test_check_says_whether_a_file_fits(call):
     result = call("check", "age,sick\n64,yes\n")
     assert (result.exit_code, result.stdout) == (
         1,
-        "complete records: 1; an organisation takes part with 10 or more\n",
+        "complete records: 1; an organisation needs at least 10 to take part\n",
     )
 
 

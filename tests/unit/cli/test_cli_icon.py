@@ -10,7 +10,7 @@ from fabric_fl.errors import FabricFLError
 
 def test_the_page_that_was_started_last_is_found_by_a_name(tmp_path):
     (tmp_path / "coordinator").mkdir()
-    with pytest.raises(FabricFLError, match="no page was started"):
+    with pytest.raises(FabricFLError, match="no web interface was started"):
         started(tmp_path)
 
     remember_address(tmp_path, "", "http://127.0.0.1:8686/")

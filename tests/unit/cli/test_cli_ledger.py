@@ -219,7 +219,7 @@ def test_a_task_is_shown_in_sentences(call, created):
         "can commit a wrong model.",
         "",
         "All 3 trainers take part in each round.",
-        "A model counts when 2 of 3 validators have computed the same bytes.",
+        "A model is accepted when 2 of 3 validators have computed the same bytes.",
         "Each trains 1 epoch with sgd, learning rate 0.05, in batches of 16.",
         "The updates are combined by fedavg, after the rule norm-bound.",
         "Each update is weighted by its number of records, up to 3 times the median number.",

@@ -228,7 +228,9 @@ def test_a_table_is_declared_by_its_records_and_budgets_are_set_and_shown(call, 
     shown = call("participant", "privacy", "--of", "Org1MSP", organisation=2).stdout.splitlines()[1]
     assert shown.split() == ["credit", "0.00", "of", "3", "spent", "0.000001"]
     assert call("participant", "privacy", "credit", "--epsilon", "much").stderr.startswith("error FL-ARGUMENT-INVALID")
-    assert "sets its own budget" in call("participant", "privacy", "--epsilon", "3").stderr
+    assert (
+        "can only set your own organisation's privacy budget" in call("participant", "privacy", "--epsilon", "3").stderr
+    )
 
 
 def test_a_ledger_that_has_forgotten_what_is_spent_is_told_when_budgets_are_shown(call, clients, tmp_path):
@@ -238,7 +240,7 @@ def test_a_ledger_that_has_forgotten_what_is_spent_is_told_when_budgets_are_show
     kept.write_text(json.dumps({**before, "spent": {"credit": list(cost("8.198", 1, 5))}}))  # of a round since
     shown = call("participant", "privacy")
     assert shown.stderr.startswith(
-        "The ledger had forgotten what Org1MSP has spent for credit, as after a restore: 0.00 "
+        "The ledger had too low an amount for what Org1MSP has spent for credit, as happens after a restore: 0.00 "
     )
     assert shown.stdout.splitlines()[1].split() == ["credit", "1.12", "of", "3", "spent", "0.00001"]
     kept.unlink()
@@ -287,7 +289,7 @@ def test_an_organisation_reads_what_has_left_its_house(call, clients, data):
         "for all tasks",
         "  1970-01-01 00:00 UTC  your organisation's name and contact",  # where the clock of a ledger in memory stands
         "  1970-01-01 00:00 UTC  1 declaration of data: for what, how many records, and a keyed digest",
-        "  - all members reads it",
+        "  - all members read it",
     ]
 
 

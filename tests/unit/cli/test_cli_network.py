@@ -57,7 +57,7 @@ def test_a_number_of_organisations_and_a_file_exclude_each_other(call):
     result = call("up", "--orgs", "2", "--consortium", "mine.yaml")
 
     assert result.exit_code == 2
-    assert "--orgs and --consortium exclude each other" in result.stderr
+    assert "Use either --orgs or --consortium" in result.stderr
 
 
 def test_down_without_a_network_says_so_and_creates_nothing(call, tmp_path):

@@ -16,7 +16,7 @@ def refusal(path, content=b"new"):
         file.write_bytes(content)
     assert refused.value.code == "FL-OUTPUT-FILE"
     assert str(path) in refused.value.message
-    assert refused.value.remedy.startswith("Name a file in a folder that exists")
+    assert refused.value.remedy.startswith("Choose a folder that exists")
     return refused.value.message
 
 
@@ -95,4 +95,4 @@ def test_a_model_goes_nowhere_where_there_is_no_folder_for_it(call, clients, tmp
         assert result.exit_code == 1
         sentence, remedy = result.stderr.splitlines()
         assert sentence == f"error FL-OUTPUT-FILE: cannot write {command[3]}: No such file or directory"
-        assert remedy.startswith("Name a file in a folder")
+        assert remedy.startswith("Choose a folder")

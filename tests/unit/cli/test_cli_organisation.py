@@ -7,7 +7,7 @@ from fabric_fl.cli import organisation
 
 
 def test_a_task_is_created_once_its_data_is_counted_although_the_store_was_away(monkeypatch):
-    answers = iter([None, StoreWaitError("s3://fl asks for fewer requests"), "ready"])
+    answers = iter([None, StoreWaitError("s3://fl is throttling requests"), "ready"])
     created = []
 
     def count_data(*_):

@@ -40,11 +40,10 @@ def test_a_task_whose_name_is_misspelt_is_told_by_its_name(call, clients, tmp_pa
 
     assert call(*command, "diabets").stderr.splitlines() == [
         "error FL-TASK-UNKNOWN: there is no task diabets",
-        "Did you mean diabetes? Check its id; `fabric-fl task list` shows what there is. "
-        "With --wait you begin as soon as "
-        "it is created.",
+        "Did you mean diabetes? Check its ID; `fabric-fl task list` shows the tasks. "
+        "With --wait, this command waits until it is created.",
     ]
-    assert call(*command, "lungs").stderr.splitlines()[1].startswith("Check its id; ")
+    assert call(*command, "lungs").stderr.splitlines()[1].startswith("Check its ID; ")
 
 
 @pytest.mark.parametrize(
@@ -65,9 +64,7 @@ def test_who_brings_the_cases_only_is_asked_before_joining(clients, tmp_path, mo
     said = CliRunner().invoke(click.command()(lambda: participant._ask_about_answers(me, "ill")), input=answer)
 
     assert said.exit_code == (0 if joins else 1)
-    question = (
-        "sick: all 54 records say yes. Did somebody export the cases only? Take part with them all the same? [y/N]: "
-    )
+    question = "sick: all 54 records say yes. Were only the cases exported? Take part with them anyway? [y/N]: "
     assert said.stderr.startswith(question if answer else "")
     assert bool(said.stderr) == bool(answer)
 
@@ -80,4 +77,4 @@ def test_everybody_reads_in_the_terms_whose_records_belong_together(call, client
     shown = call("data", "show", "ill").stdout.splitlines()
 
     assert shown[-1].split()[:2] == ["patient", "group"]
-    assert "whose records belong together; sent to nobody" in shown[-1]
+    assert "keeps each person's records together; never sent" in shown[-1]

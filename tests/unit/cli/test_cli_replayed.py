@@ -21,7 +21,7 @@ ABORTED = UncommittedRound(2, 2, "aborted", (Finding("selection", "Org3MSP", "st
 NOTHING = "no round of t has been committed: there is no model to recompute"
 NOT_RECOMPUTED = "not recomputed, because blobs have expired or cannot be read: round"
 NOT_KEPT = "past the task's horizon: the updates of"
-FIRST = "is the first that differs; what does not agree is of"
+FIRST = "is the first that differs; the difference comes from"
 
 
 @pytest.mark.parametrize(

@@ -234,7 +234,7 @@ def test_nobody_is_explained_who_has_no_part(call, paid):
     result = call("scores", "task-1", "--explain", "Org9MSP")
 
     assert result.exit_code == 2
-    assert "Org9MSP has no part in task-1; there are Org1MSP, Org2MSP, Org3MSP." in result.stderr
+    assert "Org9MSP does not take part in task-1. Its organisations are Org1MSP, Org2MSP, Org3MSP." in result.stderr
 
 
 @pytest.mark.parametrize("rule", ["leave-one-out"])

@@ -76,5 +76,5 @@ def test_waiting_for_the_counts_can_be_interrupted(capsys):
 
     assert ended.value.code == 130
     assert capsys.readouterr().err.endswith(
-        "create the task when it is done:\n  fabric-fl task create trial.yaml --wait\n"
+        "create the task when they are complete:\n  fabric-fl task create trial.yaml --wait\n"
     )

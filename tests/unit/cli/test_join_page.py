@@ -76,13 +76,13 @@ def ask(tmp_path, monkeypatch):
 def test_a_newcomer_tries_asks_and_becomes_a_member(ask, invitation: Invitation, tmp_path: Path) -> None:
     assert "Open your invitation" in ask("GET")[1]
     status, said = ask("POST", "/invitation", urllib.parse.urlencode({"content": "holiday photo"}))
-    assert (status, "not whole, or was changed" in said) == (422, True)
+    assert (status, "incomplete, or has been changed" in said) == (422, True)
     assert ask("POST", "/invitation", urllib.parse.urlencode({"content": invitation.to_bytes().decode()}))[0] == 303
     assert "St Mary invites St. Lukas" in ask("GET")[1]
 
     said = ask("PUT", "/try?name=ours.csv", patients(9).to_csv(index=False).encode())[1]
     assert said.startswith("Of 100 pairs of your patients the model ranks ")
-    assert said.endswith("Nothing has left this computer.")
+    assert said.endswith("Nothing has been sent.")
 
     assert ask("POST", "/ask", urllib.parse.urlencode({"name": "St. Lukas", "contact": "Eva"}))[0] == 303
     wait_for(lambda: "Send one file back" in ask("GET")[1])

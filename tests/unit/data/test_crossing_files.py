@@ -66,11 +66,11 @@ def test_parts_become_one_schema_that_says_whose_each_column_is(tmp_path):
         ({"insurer": INSURER.replace("claims", "income")}, "Bank has a column 'income', too"),
         ({"insurer": INSURER.replace("from: Insurer", "from: Bank")}, "there are two parts from Bank"),
         ({"insurer": INSURER.replace("insured: Nr", "family: Nr")}, "no word 'family'"),
-        ({"insurer": INSURER.replace("insured: Nr", "born: Nr")}, "nobody is known by this.*insured"),
+        ({"insurer": INSURER.replace("insured: Nr", "born: Nr")}, "this does not identify a person.*insured"),
         ({"insurer": INSURER.replace("from: Insurer\n", "")}, "from"),
         ({"insurer": INSURER.replace("from: Insurer", "from: ???")}, "still to be answered"),
         ({"task": TASK.replace("by: [[insured]]", "by: [[number]]")}, "number is not among the words"),
-        ({"task": TASK.replace("bank.yaml, insurer.yaml", "bank.yaml")}, "1 organisations? bring"),
+        ({"task": TASK.replace("bank.yaml, insurer.yaml", "bank.yaml")}, "1 organisations? provide"),
     ],
 )
 def test_what_does_not_fit_is_told_with_its_line(tmp_path, changes, said):
@@ -119,7 +119,7 @@ def test_the_command_writes_one_file_and_overwrites_none(tmp_path):
     first, second = (CliRunner().invoke(main, words) for _ in range(2))
 
     assert first.exit_code == 0, first.output
-    assert "who brings it" in first.output
+    assert "the organisation that holds it" in first.output
     assert "from: ???" in (tmp_path / "customers.part.yaml").read_text()
     assert second.exit_code != 0
     assert "exist" in second.output

@@ -123,12 +123,12 @@ def test_a_mark_that_may_group_digits_is_asked_for(tmp_path):
     path = tmp_path / "doses.csv"
     path.write_text("dose;sick\n" + "".join(f"{1 + n % 7},{250 + n};{'yn'[n % 2]}\n" for n in range(60)))
     draft = draft_schema(path, "sick")  # spreadsheets that write semicolons have commas before decimals
-    assert "The draft takes it for a comma." in draft.notes[0]
+    assert "The draft assumes a comma." in draft.notes[0]
     assert draft.columns[0]["decimals"] == 3
     path.write_text("dose\tsick\n" + "".join(f"{1 + n % 7}.{250 + n}\t{'yn'[n % 2]}\n" for n in range(60)))
     draft = draft_schema(path, "sick")
     (note,) = draft.notes
-    assert note.startswith("dose: is the decimal mark a point or a comma? The draft takes it for a point.")
+    assert note.startswith("dose: is the decimal mark a point or a comma? The draft assumes a point.")
     assert draft.columns[0]["decimals"] == 3
     told = draft_schema(path, "sick", ReadingOptions(decimal=","))
     assert (told.columns[0]["decimals"], told.notes) == (0, [])

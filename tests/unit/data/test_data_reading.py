@@ -511,7 +511,7 @@ def test_formulas_without_a_result_are_named(tmp_path, schema):
         write_xlsx(path, f'<row r="1">{header}</row><row r="2">{row}</row>', workbook)
         return [problem.text for problem in examine(path, schema).problems]
 
-    told = "glucose: has formulas that nobody has calculated yet; open the file in a spreadsheet and save it"
+    told = "glucose: has formulas that have not been calculated yet; open the file in a spreadsheet and save it"
     assert saved("<v/>") == saved("<v></v>") == saved("") == [told]
     assert saved("<v>128</v>") == []
     assert told in saved("<v>0</v>", '<calcPr fullCalcOnLoad="1"/>')  # as XlsxWriter writes them
@@ -559,7 +559,7 @@ def test_a_file_of_another_program_is_named_with_the_way_to_a_csv(tmp_path, sche
 
 def test_a_limit_of_detection_is_told_apart_from_a_number(problems):
     assert problems(PLAIN.replace("95.5", "<5")) == [
-        "row 3, glucose: is a limit, not a number: write a number there, or say --missing with it"
+        "row 3, glucose: is a limit, not a number: replace it with a number, or pass it to --missing"
     ]
 
 

@@ -140,7 +140,7 @@ def test_a_trainer_takes_a_file_and_the_task_brings_the_schema(schema, table_fil
     result = trainer.train(task, model, 7)
     assert 130 <= result.num_examples <= 170  # the one without an age is left out
     assert trainer.evaluate(task, model)["loss"] > 0
-    with pytest.raises(DataError, match="does not say what the columns"):
+    with pytest.raises(DataError, match="has no schema"):
         NumpyTrainer(table_file(200)).check(training_task(schema, None)[0], model)
     with pytest.raises(DataError, match="FL-DATA-TOO-FEW"):
         NumpyTrainer(table_file(5)).check(task, model)

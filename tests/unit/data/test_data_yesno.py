@@ -102,7 +102,7 @@ def test_a_word_of_the_schema_wins_over_the_common_meaning_of_this_word_alone(as
 
 def test_an_answer_is_given_to_a_column_of_yes_and_no(asked):
     for said, message in (
-        ({"yes": {"age": "2"}}, "age is not a column of yes and no"),
+        ({"yes": {"age": "2"}}, "age is not a yes-no column"),
         ({"yes": {"state": "2"}}, "the schema has no column 'state'"),
         ({"yes": {"status": "2"}, "no": {"status": "2.0"}}, "status: 2 cannot mean yes and no"),
     ):
@@ -154,17 +154,17 @@ def test_one_typo_among_new_records_is_no_question(tmp_path):
 @pytest.mark.parametrize(
     ("column", "word", "question"),
     [
-        ("kind: yes-no", "yes", "ill: all 1,200 records say yes. Did somebody export the cases only?"),
-        ("kind: yes-no", "0", "ill: all 1,200 records say no. Did somebody leave out the cases?"),
+        ("kind: yes-no", "yes", "ill: all 1,200 records say yes. Were only the cases exported?"),
+        ("kind: yes-no", "0", "ill: all 1,200 records say no. Were the cases left out?"),
         (
             "kind: category, levels: [mild, bad]",
             "bad",
-            "ill: all 1,200 records say bad. Did somebody export these only?",
+            "ill: all 1,200 records say bad. Were only these exported?",
         ),
         (
             "kind: number, low: 0, high: 9",
             "5",
-            "ill: all 1,200 records have the same value. Did somebody export these only?",
+            "ill: all 1,200 records have the same value. Were only these exported?",
         ),
     ],
 )

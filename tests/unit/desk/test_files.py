@@ -35,7 +35,7 @@ def test_a_deleted_table_is_gone(tmp_path):
     files.delete(brought.id)
 
     assert not brought.path.exists()
-    with pytest.raises(FileRefused, match="not here any more"):
+    with pytest.raises(FileRefused, match="no longer stored"):
         files.find(brought.id)
 
 
@@ -95,7 +95,7 @@ def test_all_tables_together_have_a_quota(tmp_path):
     files = Files(Desk(tmp_path), quota=1000)
     first = bring(files, bytes(600))
 
-    with pytest.raises(FileRefused, match="take all of the 1000 bytes") as refused:
+    with pytest.raises(FileRefused, match="reached their limit of 1000 bytes") as refused:
         bring(files, bytes(600))
     assert refused.value.code == "FL-FILE-FULL"
     files.delete(first.id)
@@ -107,7 +107,7 @@ def test_one_person_brings_one_table_at_a_time(tmp_path):
 
     with files.arriving("t", "ann") as coming:
         coming.write(b"a")
-        with pytest.raises(FileRefused, match="still on its way"):
+        with pytest.raises(FileRefused, match="still being transferred"):
             bring(others)
         bring(others, person="bob")
 

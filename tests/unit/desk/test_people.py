@@ -75,7 +75,7 @@ def test_a_colleague_has_a_name(house, name):
 
 def test_two_colleagues_have_two_names(house):
     house.invite("Anna", [], "Eve")
-    with pytest.raises(PeopleError, match="let in already"):
+    with pytest.raises(PeopleError, match="already been invited"):
         house.invite("ANNA", [], "Eve")
 
 

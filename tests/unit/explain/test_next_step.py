@@ -100,7 +100,7 @@ def test_nobody_waits_for_who_has_withdrawn_and_its_sponsor_learns_how_the_task_
     assert all("Org3MSP" not in step.who for step in steps)
     assert {step.what: step.command for step in steps if "has left" in step.why} == {
         "start heart without Org3MSP": "fabric-fl task start heart",
-        "go on with lungs without Org3MSP": "fabric-fl task next lungs lungs-2 --without Org3MSP --plain",
+        "continue lungs without Org3MSP": "fabric-fl task next lungs lungs-2 --without Org3MSP --plain",
     }
     assert not [step for step in steps if "wait for" in step.what]
 

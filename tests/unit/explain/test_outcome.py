@@ -74,7 +74,7 @@ def test_what_nobody_counted_is_told_without_a_guess():
 
 
 def test_a_model_that_went_wrong_is_told_so():
-    assert "gone wrong" in told({1: {"loss": CAP}}, None)
+    assert "diverged" in told({1: {"loss": CAP}}, None)
 
 
 def test_more_records_carry_more_decimals():

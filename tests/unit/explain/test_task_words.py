@@ -19,7 +19,7 @@ def test_a_study_says_in_plain_words_when_its_answer_counts_and_when_it_ends() -
     said = told("cox", rounds=11, stop=stop)
 
     assert said[0] == "All 3 organisations take part in each round."
-    assert said[1] == "The answer counts when 2 of 3 organisations have each computed the same one."
+    assert said[1] == "The result is accepted when 2 of 3 organisations have each computed the same one."
     assert "It ends when the numbers no longer change, after 11 rounds at most." in said
 
 

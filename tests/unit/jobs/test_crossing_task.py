@@ -163,7 +163,7 @@ def test_whoever_is_away_is_waited_for_and_named(worker: AggregationWorker, tmp_
     others = four.start("Org1MSP", "Org2MSP", "Org3MSP")
     (first,) = four.start("Org4MSP", on_step=leaving)
     first.join(timeout=100)
-    wait_for(lambda: any("waits for University (Org4MSP) to go on" in text for text in four.told["Org1MSP"]), 60)
+    wait_for(lambda: any("waits for University (Org4MSP) to continue" in text for text in four.told["Org1MSP"]), 60)
     assert [round_.status for round_ in four.ledgers["Org1MSP"].rounds(TASK)] == ["open"]  # patience was over long ago
     (back,) = four.start("Org4MSP")
     four.finish([*others, back])
@@ -231,7 +231,7 @@ def test_a_column_that_singles_people_out_among_those_in_common_ends_the_task(
 
     assert {getattr(ended, "code", None) for ended in four.ended.values()} == {"FL-CROSS-GROUPS"}
     assert "Org2MSP" in str(four.ended["Org1MSP"])
-    assert "this organisation's columns" in str(four.ended["Org2MSP"])
+    assert "your organisation's yes-no columns" in str(four.ended["Org2MSP"])
 
 
 def have_looked(four: Four, members: Iterable[str]) -> bool:

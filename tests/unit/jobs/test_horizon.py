@@ -119,7 +119,7 @@ def test_an_ended_task_is_cleared_when_somebody_asks_later_also_by_a_process_tha
 
 def test_a_store_that_refuses_is_named_once_and_cleared_when_it_lets_go(consortium, monkeypatch, caplog):
     def refuse(_store, _digest):
-        raise BlobRefusedError("this store lets nothing be deleted")
+        raise BlobRefusedError("this store does not allow deletion")
 
     consortium.create_task(**PLAIN, rounds=6)
     with monkeypatch.context() as patch:

@@ -58,7 +58,7 @@ def test_a_task_that_would_lower_a_weight_is_refused(members: Consortium) -> Non
     join(members, "before", dict(zip(ORGANISATIONS, (3, 4, 5), strict=True)))
     spec = {**create(members, "after"), "id": "lower", "max_examples": 4}
     ledger = members.ledgers["Org1MSP"]
-    with pytest.raises(ShownError, match="where Org3MSP with 5 examples counted") as refused:
+    with pytest.raises(ShownError, match="which counted Org3MSP with 5 examples") as refused:
         require_hidden(ledger, spec)
     assert "Write `max_examples: 5` or more" in refused.value.remedy
     assert require_hidden(ledger, {**spec, "max_examples": 5}) == ()
@@ -88,7 +88,7 @@ def test_sums_from_other_models_are_warned_of_and_those_of_the_next_model_are_no
     larger |= {"id": "larger", "trainers": [*ORGANISATIONS, "Org4MSP"], "k": 4, "min_updates": 4}
     elsewhere = {**larger, "model": {**larger["model"], "initial": "12" * 32}}
     assert [note.partition(" from ")[0] for note in require_hidden(ledger, elsewhere)] == [
-        "everybody could work out something like the update of Org4MSP"
+        "everybody could work out an approximation of the update of Org4MSP"
     ]
     newest = {**larger, "model": {**larger["model"], "initial": ledger.latest_model(TASK).digest}}
     with pytest.raises(ShownError, match="everybody could work out the update of Org4MSP"):

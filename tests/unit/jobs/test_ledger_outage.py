@@ -59,7 +59,7 @@ def test_a_job_that_is_interrupted_in_every_function_reaches_the_same_model(tmp_
     assert {"updates:Submit", "updates:Reveal", "attestations:Submit", "models:Latest"} <= {*contract.called}
     assert told[:2] == [
         "waits for the ledger, and continues automatically: connection refused",
-        "the ledger answers again",
+        "the ledger is available again",
     ]
 
 

@@ -90,7 +90,7 @@ def test_a_file_that_cannot_be_read_stops_and_says_what_to_do(tmp_path: Path) ->
         file.path.write_text(text)
         with pytest.raises(SpentError, match="cannot be read") as refused:
             file.read()
-        assert "Put a copy of it back" in str(refused.value.remedy)
+        assert "Restore a copy of it" in str(refused.value.remedy)
 
 
 def test_no_number_in_the_file_ever_falls(tmp_path: Path) -> None:

@@ -94,8 +94,8 @@ def test_three_of_five_read_that_their_task_has_ended_and_why_nobody_adds_up_wha
     assert hospitals.train("some", FIVE[:3], hidden=2) == ["", "", ""]
 
     told = (
-        "The comparison for all together is left out: its sums, less those of all-worth, would show what "
-        "Hospital 4 (Org4MSP) and Hospital 5 (Org5MSP) have added."
+        "The combined benefit is not computed: its totals, minus those of all-worth, would reveal what Hospital 4 "
+        "(Org4MSP) and Hospital 5 (Org5MSP) have added."
     )
     assert left_out(ledger, ledger.task("some")) == told
     assert all(hospitals.heard[msp_id][-1] == f"some has ended. {told}" for msp_id in FIVE[:3])
@@ -113,7 +113,7 @@ def test_three_of_five_read_that_their_task_has_ended_and_why_nobody_adds_up_wha
     with ServedPages(hospitals.chain, hospitals.folder, organisation) as pages:
         for path in ("/tasks/some", "/tasks/some/report"):
             assert told in unescape(pages.get(path).text)
-        assert "is left out" not in pages.get("/tasks/all").text
+        assert "is not computed" not in pages.get("/tasks/all").text
 
 
 def test_a_task_with_the_longest_id_runs_and_says_why_its_benefit_is_not_computed(hospitals):
@@ -121,7 +121,7 @@ def test_a_task_with_the_longest_id_runs_and_says_why_its_benefit_is_not_compute
 
     assert hospitals.train(name, FIVE[:3]) == ["", "", ""]
 
-    assert hospitals.heard["Org1MSP"][-1].endswith("is left out: its ID would exceed 63 characters.")
+    assert hospitals.heard["Org1MSP"][-1].endswith("is not computed: its ID would exceed 63 characters.")
     organisation = Organization.create("org1", "Org1MSP", client_attributes=ATTRIBUTES)
     with ServedPages(hospitals.chain, hospitals.folder, organisation) as pages:
         for path in ("/", "/todo", *(f"/tasks/{name}{end}" for end in ("", "/report", "/rounds/1", "/pay"))):

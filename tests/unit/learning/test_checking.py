@@ -27,7 +27,7 @@ def test_a_table_with_answers_is_compared_with_what_the_model_says(tmp_path):
     assert (made.records, made.cases) == (298, int(patients(9).diabetes[2:].sum()))
     assert made.pairs > 85  # 1/(1 + exp(-x/10)) of ages from 20 to 90
     assert made.said == pytest.approx(made.seen, abs=8)
-    assert notes[-1] == "2 of 300 records lack a value, or have one that does not fit: left out."
+    assert notes[-1] == "2 of 300 records are excluded, because they lack a value or have one that does not fit."
 
 
 def test_a_cox_model_is_checked_by_who_had_the_answer_first():

@@ -136,6 +136,6 @@ def test_a_trainer_that_cannot_be_compared_is_told_what_it_lacks():
     class Own:
         pass
 
-    with pytest.raises(DataError, match="Own does not tell what a model says of its holdout") as refused:
+    with pytest.raises(DataError, match="Own does not return predictions for its holdout") as refused:
         compare(Own(), task(), "heart", 9, line(1), line(-1))
     assert "holdout_answers(task, model)" in refused.value.remedy

@@ -72,6 +72,6 @@ def test_who_brings_columns_needs_a_table_and_others_need_none(task, tmp_path):
     trainer = CrossingTrainer(NoData(), tmp_path / "private")
 
     assert trainer.brought(task, "University") is None
-    with pytest.raises(DataError, match="Telecom brings home to joint, and no table was given"):
+    with pytest.raises(DataError, match="Telecom provides home for joint, but no table was given"):
         trainer.brought(task, "Telecom")
     assert set(PARTS) == {"Bank", "Insurer", "Telecom"}

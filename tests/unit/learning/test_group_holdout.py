@@ -78,7 +78,7 @@ def test_who_is_in_a_holdout_of_its_own_is_not_trained_on(schema, visits, caplog
 def test_a_holdout_of_cases_alone_is_doubted(tmp_path, schema, visits, caplog):
     (tmp_path / "cases.csv").write_text("patient,age,pressure,sick\n" + "A,1,2,yes\n" * 12)
     OwnTable(visits(range(30)), tmp_path / "cases.csv").records(schema)
-    assert caplog.messages == ["the holdout: sick: all 12 records say yes. Did somebody export the cases only?"]
+    assert caplog.messages == ["the holdout: sick: all 12 records say yes. Were only the cases exported?"]
 
 
 def test_records_that_name_nobody_are_held_out_one_by_one(tmp_path, schema):

@@ -92,7 +92,7 @@ def test_weights_are_one_an_example_and_for_training_alone():
     assert refusal_of((x, y, [1, 2]))[0] == "FL-DATA-SHAPE"
     assert refusal_of((x, y, [1, 2, -1]))[0] == "FL-DATA-WEIGHTS"
     assert refusal_of((x, y, [1, 2, np.nan]))[0] == "FL-DATA-NOT-FINITE"
-    with pytest.raises(DataError, match="a holdout has no weights"):
+    with pytest.raises(DataError, match="a holdout cannot have weights"):
         NumpyTrainer((x, y), holdout=(x, y, [1, 1, 1]))
 
 

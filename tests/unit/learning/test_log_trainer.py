@@ -141,7 +141,7 @@ def test_an_action_that_a_log_lacks_is_named_once(caplog):
         trainer.check(*rule())
         trainer.check(*rule())
     assert [record.getMessage() for record in caplog.records] == [
-        "the log never took go: what that is worth is a guess here"
+        "the log never took go, so the value of that action is a guess here"
     ]
 
 

@@ -124,7 +124,7 @@ def test_no_folder_appears_where_packing_fails(tmp_path, schema, patients):
 def test_a_table_that_was_packed_in_other_terms_is_refused(tmp_path, schema, patients):
     pack_table(patients, schema, tmp_path / "packed")
     (tmp_path / "other.yaml").write_text(SCHEMA.replace("high: 220", "high: 250"), encoding="utf-8")
-    with pytest.raises(DataError, match="packed for a task with other columns") as refusal:
+    with pytest.raises(DataError, match="packed for a task with another schema") as refusal:
         OwnTable(tmp_path / "packed").examples(Terms(read_schema(tmp_path / "other.yaml")).to_text())
     assert refusal.value.code == "FL-DATA-TYPE"
     assert refusal.value.remedy.startswith("Pack it again")

@@ -65,13 +65,13 @@ def test_what_only_looks_like_a_result_is_taken_as_before():
 @pytest.mark.parametrize(
     ("answer", "said"),
     [
-        (None, "Own.train returned None; it returns TrainResult("),
-        (([COEF, INTERCEPT], 7), "Own.train returned a tuple; it returns TrainResult("),
+        (None, "Own.train returned None; it must return TrainResult("),
+        (([COEF, INTERCEPT], 7), "Own.train returned a tuple; it must return TrainResult("),
         (TrainResult([COEF[0], INTERCEPT], 7), "Own.train returned (3,) for coef, whose shape is (1, 3)"),
         (TrainResult([COEF], 7), "Own.train returned 1 array, and the model has coef (1, 3), intercept (1,)"),
         (TrainResult({"w": COEF, "b": INTERCEPT}, 7), "returned w, b, and the model has coef (1, 3), intercept (1,)"),
-        (TrainResult([COEF, INTERCEPT], 0), "num_examples 0; it is how many examples there are"),
-        (TrainResult([COEF, INTERCEPT], None), "num_examples None; it is how many examples there are"),
+        (TrainResult([COEF, INTERCEPT], 0), "num_examples 0; expected the number of examples"),
+        (TrainResult([COEF, INTERCEPT], None), "num_examples None; expected the number of examples"),
         (lambda: TrainResult([COEF, None], 7), "consists of arrays of numbers, not NoneType"),
         (lambda: TrainResult([[[1], [2, 3]], INTERCEPT], 7), "consists of arrays of numbers"),
         (lambda: TrainResult([], 7), "TrainResult was given no arrays"),
@@ -91,8 +91,8 @@ def test_more_examples_than_the_task_allows_are_told_before_anything_is_sent():
 @pytest.mark.parametrize(
     ("answer", "said"),
     [
-        (None, "Own.evaluate returned None; it returns numbers by name"),
-        (0.5, "Own.evaluate returned 0.5; it returns numbers by name"),
+        (None, "Own.evaluate returned None; it must return numbers by name"),
+        (0.5, "Own.evaluate returned 0.5; it must return numbers by name"),
         ({"loss": "0.5"}, "Own.evaluate returned '0.5' for loss"),
         ({"loss": None}, "Own.evaluate returned None for loss"),
     ],
@@ -121,7 +121,7 @@ def test_before_the_first_round_metrics_are_looked_at_and_what_went_well_before_
         for answer in ({"accuracy": 97.4}, {"loss": 3.5, "recall.2": 0.4}, without, unfit):
             rehearse(Own(answer), TASK, MODEL, compares=False)
     assert [record.getMessage() for record in caplog.records] == [
-        "Own.evaluate returns no loss: nobody will see how good the models are",
+        "Own.evaluate returns no loss, so the quality of the models cannot be shown",
         "Own.evaluate returns accuracy 97.4, which others read as a share: return it between 0 and 1",
         "Own.evaluate fails before the first round, and is called again after it: AttributeError('not trained yet')",
     ]

@@ -58,9 +58,9 @@ def test_programs_of_two_releases_and_too_old_ones_are_found(tmp_path):
     lay(tmp_path, "fabric-ca-server", "1.5.21")
 
     assert problems(programs.versions_apart({"PATH": f"{tmp_path}:/bin"})) == [
-        "configtxgen is of Fabric 2.2.0, which is too old",
-        "orderer is of Fabric 2.5.12, and peer of 3.1.5",
-        "configtxgen is of Fabric 2.2.0, and peer of 3.1.5",
+        "configtxgen is from Fabric 2.2.0, which is too old",
+        "orderer is from Fabric 2.5.12, but peer is from 3.1.5",
+        "configtxgen is from Fabric 2.2.0, but peer is from 3.1.5",
     ]
 
 
@@ -238,7 +238,7 @@ def test_a_store_that_keeps_everything_is_found_from_four_fifths_on_with_the_lin
 
     assert disk.never_cleared(stores, lambda _: (1000, 700, 201)) == []
     (finding,) = disk.never_cleared(stores, lambda _: (1000, 700, 200))
-    assert finding.problem == f"the disk of {tmp_path} is 80% full, and blobs are kept there for ever"
+    assert finding.problem == f"the disk of {tmp_path} is 80% full, and its blobs are never deleted"
     assert f'`"keep": "horizon",` into {tmp_path / "participant.json"}' in finding.remedy
 
 
@@ -254,7 +254,7 @@ def test_stores_that_nobody_named_and_those_that_do_not_answer_are_found(tmp_pat
     members = [f"Org{number}MSP" for number in range(1, 6)]  # org6 has left
 
     assert problems(stores.unnamed(participants, members, home)) == [
-        f"{folder / 'participant.json'} names no blob store of Org4MSP: nobody here can use what it trains"
+        f"{folder / 'participant.json'} names no blob store of Org4MSP: your organisation cannot read its updates"
     ]
     share, server = problems(stores.silent(participants, members, home))
     assert share == f"{folder / 'participant.json'}, the blob store of Org3MSP: there is no directory {tmp_path}/share"

@@ -79,7 +79,7 @@ def test_an_answer_to_a_changed_or_an_old_invitation_is_refused(
 
     late = invitation.ends + datetime.timedelta(days=1)
     monkeypatch.setattr(Invitation, "check_good", lambda self, _, check=Invitation.check_good: check(self, late))
-    with pytest.raises(InvitationError, match="this invitation ended on"):
+    with pytest.raises(InvitationError, match="this invitation expired on"):
         members[0].asked(answer(invitation).text)
 
 
@@ -91,7 +91,7 @@ def test_who_refuses_is_named_to_the_others(members: list[Members]) -> None:
 
 
 def test_names_of_members_are_taken(members: list[Members]) -> None:
-    with pytest.raises(ConsortiumError, match="another organisation has it already"):
+    with pytest.raises(ConsortiumError, match="another organisation already uses it"):
         members[0].asked(answer(members[0].invite("x"), "org2").text)
     with pytest.raises(InvitationError, match="nobody has proposed to admit or to dismiss"):
         members[0].question("St. Lukas")

@@ -39,7 +39,7 @@ def without_versions(group):
 def test_an_update_turns_any_configuration_into_any_other(before, after):
     old, new = configtx_pb2.Config(channel_group=before), configtx_pb2.Config(channel_group=after)
     if without_versions(before) == without_versions(after):
-        with pytest.raises(NetworkError, match="says so already"):
+        with pytest.raises(NetworkError, match="already has this change"):
             update("fl", old, new)
         return
 
@@ -97,7 +97,7 @@ def test_a_member_comes_and_goes(config):
 def test_who_orders_neither_comes_nor_goes_in_one_step(config):
     with pytest.raises(NetworkError, match="Org1MSP runs orderers"):
         configupdate.changed(config, configupdate.dismiss("Org1MSP"))
-    with pytest.raises(NetworkError, match="Org1MSP is to run orderers"):
+    with pytest.raises(NetworkError, match="Org1MSP has orderers"):
         configupdate.changed(configtx_pb2.Config(), configupdate.admit("Org1MSP", config))
 
 

@@ -103,7 +103,7 @@ def test_what_is_left_out_has_a_default(load):
         (("channel: fl", "channel: fl\nfabric: {version: 3.1.5}"), 3, "fabric: ca missing"),
         (("channel: fl", "channel: fl\nfabric: {version: 3.1, ca: 1.5.21}"), 3, "fabric.version: expected a"),
         (("channel: fl", "channel: fl\nfabric: {version: latest, ca: 1.5.21}"), 3, "fabric.version: expected a"),
-        (("channel: fl", "channel: fl\nfabric: {version: 2.2.15, ca: 1.5.21}"), 3, "fabric.version: Fabric 2.5 and"),
+        (("channel: fl", "channel: fl\nfabric: {version: 2.2.15, ca: 1.5.21}"), 3, "fabric.version: Fabric 2.5 or"),
         (("channel: fl", "channel: fl\nfabric: {version: 3.1.5, ca: v1}"), 3, "fabric.ca: expected a release"),
         (("channel: fl", "channel: fl\nchaincode: f l"), 3, "chaincode: expected a chaincode name"),
         (("channel: fl", "channel: fl\nchaincode: ca"), 3, "chaincode: ca-org1 is also the name of another program"),
@@ -192,9 +192,13 @@ def test_organisations_may_run_the_orderers_and_say_where_their_blobs_are_read(l
 def test_two_organisations_cannot_share_a_name_or_an_msp_id(load):
     second = GOOD[GOOD.index("  - name") :].replace("70", "80")
 
-    with pytest.raises(ConsortiumError, match=r"line 11: organisations\[1\].name: another organisation has it already"):
+    with pytest.raises(
+        ConsortiumError, match=r"line 11: organisations\[1\].name: another organisation already uses it"
+    ):
         load(GOOD + second)
-    with pytest.raises(ConsortiumError, match=r"line 12: organisations\[1\].msp_id: another organisation has it"):
+    with pytest.raises(
+        ConsortiumError, match=r"line 12: organisations\[1\].msp_id: another organisation already uses it"
+    ):
         load(GOOD + second.replace("org1", "org2"))
 
 

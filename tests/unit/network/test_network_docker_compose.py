@@ -264,7 +264,7 @@ def test_docker_is_taken_where_it_is_asked_for_and_answers(docker, tmp_path):
     engine, notice = choose_engine(None, clients(tmp_path / "fabric"))
 
     assert (engine.name, engine.runtime) == ("fabric", "docker")
-    assert notice.startswith("Hyperledger Fabric in Docker's containers, ")
+    assert notice.startswith("Hyperledger Fabric in Docker containers, with ")
 
 
 def test_a_docker_that_does_not_answer_is_an_error_and_never_devnet(docker, tmp_path):

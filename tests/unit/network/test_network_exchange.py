@@ -160,7 +160,7 @@ def test_a_first_block_that_leaves_a_third_party_out_is_refused(founded):
 def test_a_first_block_cannot_be_checked_before_all_parts_are_there(machines, founded, tmp_path):
     late = Machine(tmp_path / "late", "org2")
 
-    with pytest.raises(ExchangeError, match="before the parts of org3 are here"):
+    with pytest.raises(ExchangeError, match="before the files of org3 are imported"):
         late.unpack(founded[0].pack())
 
 
@@ -169,7 +169,7 @@ def test_a_second_first_block_is_refused(founded):
     other.unpack(founder.pack())
     founder.layout.genesis.write_bytes(genesis((founder.layout.configtx / "configtx.yaml").read_text(), nonce="again"))
 
-    with pytest.raises(ExchangeError, match="another first block is here already"):
+    with pytest.raises(ExchangeError, match="a different first block has already been imported"):
         other.unpack(founder.pack())
 
 
@@ -216,7 +216,7 @@ def test_a_newcomer_takes_the_members_copy_of_an_expired_orderer_certificate(mac
     (part,) = json.loads(machines[1].pack())["parts"]
     monkeypatch.setattr(exchange, "datetime", SimpleNamespace(datetime=Later, UTC=datetime.UTC))
 
-    with pytest.raises(ExchangeError, match="orderer0-org2 has ended"):
+    with pytest.raises(ExchangeError, match="orderer0-org2 expired"):
         exchange.keep(part, TOPOLOGY, machines[0].layout)
     exchange.keep(part, TOPOLOGY, machines[0].layout, is_current=False)
     assert machines[0].lacking() == ["org3"]
@@ -257,7 +257,7 @@ def test_what_is_no_such_file_is_refused(machines, content):
         (lambda d: d["parts"][0].update(msp_id="Org9MSP"), "another MSP id or other orderers"),
         (lambda d: d["parts"][0].update(orderers={}), "another MSP id or other orderers"),
         (lambda d: d["parts"][0].update(root="x"), "org2's root is not a certificate"),
-        (lambda d: d.update(genesis=base64.b64encode(b"x").decode()), "before the parts of org3 are here"),
+        (lambda d: d.update(genesis=base64.b64encode(b"x").decode()), "before the files of org3 are imported"),
         (another_root, "orderer0-org2 is not issued by its organisation"),
         (a_leaf_as_root, "not the certificate of an authority"),
     ],

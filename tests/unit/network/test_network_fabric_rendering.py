@@ -253,7 +253,7 @@ def test_programs_of_the_consortiums_minor_version_are_taken(of_fabric_2_5_9, ve
 
 
 def test_programs_older_than_the_consortiums_version_are_refused(of_fabric_2_5_9):
-    with pytest.raises(EngineError, match=r"peer is of Fabric 2\.5, consortium\.yaml asks for 3\.1\.5") as refused:
+    with pytest.raises(EngineError, match=r"peer is from Fabric 2\.5, consortium\.yaml asks for 3\.1\.5") as refused:
         of_fabric_2_5_9.check(Plan("fabric", replace(Consortium.default(1), fabric=Versions("3.1.5", "1.5.21"))))
     assert "fabric.version" in refused.value.remedy
 

@@ -68,13 +68,13 @@ def test_an_invitation_is_read_as_it_was_made_also_when_mail_has_broken_its_line
 def test_a_changed_invitation_is_refused(invitation: Invitation, change: tuple[str, str]) -> None:
     forged = invitation.to_bytes().decode().replace(*change, 1).encode()
 
-    with pytest.raises(InvitationError, match="not whole, or was changed"):
+    with pytest.raises(InvitationError, match="incomplete, or has been changed"):
         Invitation.from_bytes(forged)
 
 
 def test_an_invitation_is_good_until_its_last_day(invitation: Invitation) -> None:
     invitation.check_good(TODAY)
-    with pytest.raises(InvitationError, match="ended on Tuesday, 22 December 2026") as refused:
+    with pytest.raises(InvitationError, match="expired on Tuesday, 22 December 2026") as refused:
         invitation.check_good(TODAY + datetime.timedelta(days=1))
     assert refused.value.remedy == "Ask St Mary for a new one."
 
@@ -172,7 +172,7 @@ def test_a_file_in_another_style_is_written_anew() -> None:
 
 
 def test_a_name_that_is_taken_is_refused() -> None:
-    with pytest.raises(ConsortiumError, match="another organisation has it already"):
+    with pytest.raises(ConsortiumError, match="another organisation already uses it"):
         with_member(PEOPLES_FILE, replace(ENTRY, name="org1"))
 
 

@@ -92,7 +92,7 @@ def test_the_task_says_what_it_waits_for_and_how_it_goes(pages):
     assert "1 of 2 models" in text
     assert re.search(rf"Waiting for an update from .*{ORG2}", text)
     assert "The common model's loss is 0.250." in text  # the lower median of what two have opened
-    assert "A model counts when 2 of 3 validators have computed the same bytes: any two of these three" in text
+    assert "A model is accepted when 2 of 3 validators have computed the same bytes: any two of these three" in text
 
 
 def test_the_round_says_who_dissented_and_who_signed(pages):

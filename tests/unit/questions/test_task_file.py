@@ -325,7 +325,7 @@ def test_a_name_that_nobody_has_registered_is_told_with_those_that_are(hospitals
         resolve(hospitals[0], read_task_file(tmp_path / "heart.yaml"))
     assert "City Hospital (Org1MSP), Clinic 2 (Org2MSP)" in error.value.remedy
     (tmp_path / "heart.yaml").write_text(FEW_LINES.replace("[City Hospital, clinic 2, Org3MSP]", "???"))
-    with pytest.raises(TaskFileError, match="line 3: trainers: still to be answered: who trains"):
+    with pytest.raises(TaskFileError, match="line 3: trainers: still to be answered: list the trainers"):
         read_task_file(tmp_path / "heart.yaml")
 
 
@@ -381,7 +381,7 @@ def test_other_columns_are_not_read_from_what_was_counted_before(hospitals, tmp_
     assert count() is None
     assert count() is None
     (tmp_path / "schema.yaml").write_text(PATIENTS.replace("high: 120", "high: 120, decimals: 1"))
-    with pytest.raises(FabricFLError, match="heart-data has counted other columns"):
+    with pytest.raises(FabricFLError, match="the initial counts of heart-data are for other columns"):
         count()
 
 

@@ -61,7 +61,7 @@ def test_a_sentence_says_how_many_could_commit_a_wrong_model(task):
     assert told(7, 4) == " it: any four of these seven together can commit a wrong model"
     assert told(64, 33) == " it: any 33 of these 64 together can commit a wrong model"
     assert told(2, 2) == " it: both together can commit a wrong model"
-    assert told(1, 1) == "s it: this one alone can commit a wrong model"
+    assert told(1, 1) == "s it: this single validator can commit a wrong model"
 
 
 def test_many_validators_are_warned_of_with_what_a_round_moves(task):

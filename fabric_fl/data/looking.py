@@ -24,8 +24,8 @@ from fabric_fl.data.look import ASKED, CHECK, LACKS, Line, Look, Need, Option, a
 from fabric_fl.data.matching import Match, Own, matches, own_columns
 from fabric_fl.data.options import ReadingOptions, and_also, column_of, meanings
 from fabric_fl.data.plausible import same_measure
-from fabric_fl.data.question import without_options
-from fabric_fl.data.reading import examine
+from fabric_fl.data.question import UNIT, without_options
+from fabric_fl.data.reading import Examination, examine
 from fabric_fl.data.replies import in_sentences
 from fabric_fl.data.schema import Category, Column, Level, Number, Schema, YesNo
 from fabric_fl.data.spoken import spoken
@@ -109,7 +109,9 @@ class _Looking:
         reading = replace(self._reading, absent=tuple({*self._reading.absent, *(column.name for column in lacking)}))
         table, notes = None, list[str]()
         try:
-            examined = examine(self._data, self._schema, reading, folder)
+            # Until a column is matched, the reader cannot find the row with the headers.
+            is_unmatched = len(lacking) == len(self._schema.of_files)
+            examined = Examination(None, ()) if is_unmatched else examine(self._data, self._schema, reading, folder)
         except OpenQuestionError as error:
             needs = [self._about_file(error)]
         else:
@@ -277,8 +279,10 @@ class _Looking:
         reading = replace(self._reading.without(others), yes={}, no={}, levels={})
         coded = Category(name, levels=tuple(map(Level, words)))
         with suppress(TableError):
-            table = examine(self._data, Schema((coded, times[0]), name), reading).table
-            return counted if table is None else codes_of(table, name, times[0].name)
+            examined = examine(self._data, Schema((coded, times[0]), name), reading)
+            codes = counted if examined.table is None else codes_of(examined.table, name, times[0].name)
+            is_unit_open = any(question.key == f"{times[0].name}:{UNIT}" for question in examined.questions)
+            return [replace(code, unit="") for code in codes] if is_unit_open else codes
         return counted
 
     def _too_few(self, complete: int) -> Need:

@@ -71,8 +71,8 @@ _CODE = re.compile(r"-?[0-9]{1,15}(\.[0-9]{1,9})?")
 
 
 def without_options(text: str) -> str:
-    """Return a message for a web page, which has fields instead: without the clauses that name a command's options."""
-    option = re.search(r"(?<![\w-])--[a-z]", text)
+    """Return a message for a web page: without the clauses that name a command's options or a schema's fields."""
+    option = re.search(r"(?<![\w-])--[a-z]|`\w+: \w+` in the schema", text)
     if option is None:
         return text
     ends = [end.start() for end in re.finditer(r"[:;.] |(?<=\?) ", text[: option.start()])]

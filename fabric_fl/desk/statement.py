@@ -330,7 +330,7 @@ def _learn(task: Task, learnt: Sequence[tuple[str, str]], leaving: Leaving | Non
     yield TOGETHER, " ".join((*two, *[small] * bool(small))) or "No more than each of them separately."
     among = "With expert knowledge, whether this person is in the data."
     if _is_study(task) and task.crossing is None:
-        among += " If nobody else has this person's combination of properties, perhaps also other values, such as age."
+        among += " If nobody else has this person's combination of properties, perhaps also their other values."
     yield KNOWING, among
     if task.masking is None:
         yield OUTSIDE, "Each update, if they can read your blob store or that of a validator."

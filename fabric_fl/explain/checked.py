@@ -15,7 +15,7 @@ SIGNED = (
     "cannot be removed, even if the result is bad."
 )
 """What whoever signs is told before."""
-UNCHECKED = "No other organisation has checked this model yet."
+UNCHECKED = "No other organisation has tested this model on its own patients yet."
 
 
 def checked_by_others(task: Task, model: str, validations: Iterable[Validation]) -> str:

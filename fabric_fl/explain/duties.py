@@ -158,7 +158,7 @@ def vote(kind: str, subject: str, request: str) -> tuple[str, tuple[Button, ...]
     refuse = Button("Refuse", "vote", {**motion, "against": "yes"})
     if kind in ON_THE_CHANNEL:
         if kind == ADMIT:
-            asks = Button("See who asks", "admit", {}, f"/members/asks/{request}")
+            asks = Button("Review the request", "admit", {}, f"/members/asks/{request}")
             return command_line("consortium", "agree", subject), (asks, refuse)
         return command_line("consortium", "dismiss", subject), (Button("Agree", "dismiss", {"who": subject}), refuse)
     buttons = Button("Agree", "vote", motion), refuse

@@ -10,7 +10,7 @@ import base64
 import dataclasses
 import datetime
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cached_property
@@ -219,9 +219,13 @@ class Members:
         """Return the motions that cannot be read, each with the reason."""
         return [(motion, reason) for motion in self._motions() if isinstance(reason := _read(motion, 0), str)]
 
-    def unanswered(self) -> list[Question]:
-        """Return who has answered an invitation of this member's, on which nobody has voted yet."""
-        known = {motion.request_id for motion in self._ledger.motions()}
+    def unanswered(self, motions: Iterable[Motion] | None = None) -> list[Question]:
+        """Return the requests that answer this member's invitations, and on which no member has voted yet.
+
+        Args:
+            motions: All motions, if the caller has a copy of the ledger.
+        """
+        known = {motion.request_id for motion in (self._ledger.motions() if motions is None else motions)}
         files = sorted(self._profile.folder.glob(f"{_INVITATIONS}/*.request"))
         requests = [Request.from_text(file.read_bytes()) for file in files]
         return [self._unasked(request) for request in requests if request.motion not in known]

@@ -81,14 +81,15 @@ def create_app(
             return JSONResponse({"code": told.code, "message": told.message, "remedy": told.remedy}, error.status_code)
         return pages.failure(request, told, error.status_code)
 
+    parts = None if taking is None else taking.parts
     routes = [
-        home_route(service, pages, organisation, desk),
+        home_route(service, pages, organisation, desk, parts),
         *([] if desk is None or profile is None else start_routes(service, pages, rules, desk)),
         *login_routes(people, pages, rules),
         *people_routes(people, pages, rules, profile),
         *creation_routes(service, pages, organisation),
         *buttons.routes(),
-        *data_routes(service, pages, organisation, buttons, desk, None if taking is None else taking.parts),
+        *data_routes(service, pages, organisation, buttons, desk, parts),
         *member_routes(service, pages, organisation),
         *join_routes(service, pages, organisation, rules),
         *proof_routes(service, pages, organisation),
@@ -99,7 +100,7 @@ def create_app(
         *([] if desk is None else approval_routes(service, people, pages, rules, organisation, desk, taking)),
         *([] if taking is None else part_routes(service, pages, organisation, taking)),
         *network_routes(service, pages),
-        *task_routes(service, pages, rules, desk, None if taking is None else taking.parts),
+        *task_routes(service, pages, rules, desk, parts),
         *detail_routes(service, pages),
         device_route(pages, organisation),
         changes(service),

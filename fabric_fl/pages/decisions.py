@@ -149,14 +149,14 @@ def _admit(members: Members, who: str, words: str, *, inside: bool) -> Done[Moti
             remedy=f"Do not agree. Call {question.name}, and have the files sent again.",
         )
     motion = members.agree(question, inside=inside)
-    return Done(f"We have agreed that {question.name} joins. {_rest(motion, question.needed)}", motion)
+    return Done(f"Your organisation has agreed that {question.name} joins. {_rest(motion, question.needed)}", motion)
 
 
 def _dismiss(members: Members, who: str) -> Done[Motion]:
     """Agree that somebody is no longer a member."""
     motion = members.dismiss(who)
     rest = _rest(motion, members.question(who).needed)
-    return Done("We have agreed that " + called(who) + f" leaves the network. {rest}", motion)
+    return Done("Your organisation has agreed that " + called(who) + f" leaves the network. {rest}", motion)
 
 
 def _rest(motion: Motion, needed: int) -> str:

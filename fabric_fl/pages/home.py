@@ -13,12 +13,15 @@ from fabric_fl.desk import approvals
 from fabric_fl.desk.approvals import Approvals, Decision
 from fabric_fl.desk.drafts import Draft, Drafts
 from fabric_fl.desk.folder import Desk
+from fabric_fl.desk.parts import Parts
 from fabric_fl.desk.people import ADMINISTRATOR, APPROVER, ASKER, Actor, House
 from fabric_fl.explain.headline import Headline
 from fabric_fl.explain.nextstep import Step
 from fabric_fl.explain.outcome import terms_of
 from fabric_fl.ledger.mirror import Reading, mirrored_ledger
 from fabric_fl.pages import reports
+from fabric_fl.pages.decisions import may_decide
+from fabric_fl.pages.members import Newcomers, newcomers
 from fabric_fl.pages.organisation import Organisation
 from fabric_fl.pages.rendering import Page
 from fabric_fl.pages.reports.overview import RunningTask
@@ -26,6 +29,7 @@ from fabric_fl.pages.reports.records import find_record, needed_record
 from fabric_fl.pages.roles import held
 from fabric_fl.pages.service import Service
 from fabric_fl.pages.site import Pages, person
+from fabric_fl.pages.view import OwnWork, own_work
 from fabric_fl.question import Question, follows_result
 from fl_chaincode.records import RUNNING, Head, Participant, Task
 
@@ -67,6 +71,8 @@ class HomePage(Page):
     """The organisation's next steps, the required ones first."""
     questions: Mapping[str, str]
     """By task, the question that these steps are about."""
+    newcomers: Newcomers
+    """For administrators, who asks to join."""
     to_approve: Sequence[approvals.Asked]
     """The requests that the reader can decide."""
     refusals: Sequence[Decision]
@@ -81,9 +87,20 @@ class HomePage(Page):
     """For approvers, who proposes to make approvals optional."""
 
 
-def home_route(service: Service, pages: Pages, organisation: Organisation, desk: Desk | None) -> Route:
+def home_route(
+    service: Service, pages: Pages, organisation: Organisation, desk: Desk | None, parts: Parts | None
+) -> Route:
     """Return the address of the first page. It leads the administrator of a new organisation to the first start."""
     me = service.caller.msp_id
+
+    def is_for_reader(request: Request, step: Step, own: OwnWork) -> bool:
+        """Return whether a step waits for this person, and not for a colleague or for a job that they have started."""
+        if not step.buttons:
+            return bool(step.must or step.task)  # The page already offers to ask a first question.
+        decision = step.buttons[0].decision
+        if decision == "part" and step.task in own.begun - own.stuck:
+            return False
+        return person(request) is None or not organisation.signs or may_decide(request, organisation, decision)
 
     def show(request: Request) -> Response:
         who, roles = person(request), held(request)
@@ -94,8 +111,8 @@ def home_route(service: Service, pages: Pages, organisation: Organisation, desk:
             if is_administered and organisation.signs and _is_beginning(reading, me, has_people=not can_start):
                 return RedirectResponse("/start", 303)
             it = reports.overview(reading, service.caller, service.following, service.findings)
-            mine = [step for step in reports.steps(reading, service.caller) if me in step.who]
-            mine = [step for step in mine if step.must or step.task or step.buttons]  # a first task is drafted above
+            steps, own = reports.steps(reading, service.caller), own_work(desk, parts)
+            mine = [step for step in steps if me in step.who and is_for_reader(request, step, own)]
             questions = {step.task: _question(reading, step.task) for step in mine if step.task}
             page = HomePage(
                 troubles=[f"{finding.what}: {finding.problem}" for finding in it.findings if finding.problem][:2],
@@ -105,6 +122,7 @@ def home_route(service: Service, pages: Pages, organisation: Organisation, desk:
                 can_start=can_start,
                 mine=sorted(mine, key=lambda step: not step.must),
                 questions={task: question for task, question in questions.items() if question != task},
+                newcomers=newcomers(reading, organisation) if ADMINISTRATOR in roles else Newcomers((), {}),
                 to_approve=_waiting(approver, reading) if approver else [],
                 refusals=[] if desk is None or who is None else _refusals(desk, reading, it, who.actor),
                 running=[(task, _question(reading, task.id)) for task in it.tasks if _asks(reading, task.id)][:3],

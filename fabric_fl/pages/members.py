@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -10,17 +11,20 @@ from starlette.requests import Request
 from starlette.routing import Route
 
 from fabric_fl.commandline import command_line
+from fabric_fl.errors import FabricFLError
 from fabric_fl.explain.duties import Button, vote
 from fabric_fl.explain.leaving import after_withdrawal
 from fabric_fl.explain.motions import orderers_first, question, standing
 from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.names import distinct
 from fabric_fl.pages import reports
 from fabric_fl.pages.decisions import OWN_STORE
 from fabric_fl.pages.organisation import MemberQuestion, Organisation
 from fabric_fl.pages.rendering import Page
+from fabric_fl.pages.reports.records import records_under
 from fabric_fl.pages.service import Service
 from fabric_fl.pages.site import Pages
-from fl_chaincode.records import ACTIVE, ADD, REINSTATE, REMOVE, SUSPEND, WITHDRAWN, Declaration
+from fl_chaincode.records import ACTIVE, ADD, ADMIT, REINSTATE, REMOVE, SUSPEND, WITHDRAWN, Declaration, Motion
 
 
 @dataclass(frozen=True)
@@ -44,6 +48,19 @@ class OpenVote:
     command: str
 
 
+@dataclass(frozen=True)
+class Newcomers:
+    """The organisations that ask to join.
+
+    Attributes:
+        requests: Those on which no member has voted yet.
+        names: The names for votes on the others, by MSP ID: a newcomer cannot register before it is admitted.
+    """
+
+    requests: Sequence[MemberQuestion]
+    names: Mapping[str, str]
+
+
 @dataclass(frozen=True, kw_only=True)
 class MembersPage(Page):
     """All organisations, and the open votes."""
@@ -54,15 +71,15 @@ class MembersPage(Page):
     """The organisations."""
     own: reports.Member | None
     """This one; None until it has registered."""
-    asks: Sequence[MemberQuestion]
-    """Requests to join on which no member has voted yet."""
+    newcomers: Newcomers
+    """Who asks to join."""
     votes: Sequence[OpenVote]
     """The open motions."""
     may_vote: bool
     """Whether this organisation has a vote."""
-    pause: tuple[Button, ...] = (Button("Stop for a while", "suspend", {}),)
+    pause: tuple[Button, ...] = (Button("Pause", "suspend", {}),)
     """Suspends this organisation."""
-    resume: tuple[Button, ...] = (Button("Go on", "reinstate", {}),)
+    resume: tuple[Button, ...] = (Button("Resume", "reinstate", {}),)
     """Ends its suspension."""
 
 
@@ -96,6 +113,17 @@ class LeavePage(Page):
     """The command that does the same."""
 
 
+def newcomers(reading: Reading, organisation: Organisation) -> Newcomers:
+    """Return who asks to join. If the ledger cannot be reached, open votes name them by their MSP IDs only."""
+    motions, members = [*records_under(reading, Motion)], organisation.members
+    voted = [each.request_id for each in motions if each.kind == ADMIT and each.votes and not each.carried]
+    with suppress(FabricFLError):
+        if members is not None and organisation.signs:
+            names = {each.subject: each.name for each in map(members.question, voted)}
+            return Newcomers(members.unanswered(motions), distinct(names | reports.names(reading)) if names else {})
+    return Newcomers((), {})
+
+
 def member_routes(service: Service, pages: Pages, organisation: Organisation) -> list[Route]:
     """Return the page of all members, also under its earlier address, and the one on which an organisation leaves."""
     me = service.caller.msp_id
@@ -106,7 +134,7 @@ def member_routes(service: Service, pages: Pages, organisation: Organisation) ->
         return MembersPage(
             it=it,
             own=own,
-            asks=organisation.members.unanswered() if organisation.members and organisation.signs else (),
+            newcomers=newcomers(reading, organisation),
             votes=[_vote(motion, me, it.majority) for motion in it.motions],
             may_vote=own is not None and own.member and own.status == ACTIVE,
         )
@@ -143,7 +171,7 @@ def _vote(motion: dict[str, Any], me: str, majority: int) -> OpenVote:
     command, buttons = vote(kind, subject, request)
     if me in (*motion["votes"], *against):
         command = command_line("consortium", "retract", request)
-        buttons = (Button("Take our vote back", "retract", {"request_id": request}),)
+        buttons = (Button("Withdraw your vote", "retract", {"request_id": request}),)
     return OpenVote(
         asked=question(kind, subject),
         votes=motion["votes"],

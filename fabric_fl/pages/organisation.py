@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import datetime
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Protocol
@@ -107,8 +107,8 @@ class Members(Protocol):
         """Return what a newcomer's file asks."""
         ...
 
-    def unanswered(self) -> Sequence[MemberQuestion]:
-        """Return who has answered an invitation, on which nobody has voted yet."""
+    def unanswered(self, motions: Iterable[Motion]) -> Sequence[MemberQuestion]:
+        """Return the requests to join that none of these motions is about."""
         ...
 
     def question(self, who: str) -> MemberQuestion:

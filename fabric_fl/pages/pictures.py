@@ -319,11 +319,11 @@ def _marked(times: Sequence[Time], horizon: Time | None) -> list[int]:
 
 
 def _tick(time: Time, last: Time) -> str:
-    """Return a label of the time axis. All are in the unit of the last, and only that one names it."""
-    if time == last:
-        return f"{last.count:,g} {last.unit.removesuffix('s') if last.count == 1 else last.unit}".rstrip()
-    count = time.count if time.unit == last.unit else round(time.value * last.count / last.value, 1)
-    return f"{count:,g}"
+    """Return a label of the time axis. Only the last names its unit, and any that is no round number in that unit."""
+    count = round(time.value * last.count / (last.value or 1), 2)
+    if time != last and (time.unit == last.unit or count % 0.5 == 0):
+        return f"{count:,g}"
+    return f"{time.count:,g} {time.unit.removesuffix('s') if time.count == 1 else time.unit}".rstrip()
 
 
 def _interval(scale: Scale, risk: Estimate) -> str:

@@ -61,7 +61,9 @@ def sent_page(view: View, question: Question) -> SentPage:
     """Return the page of a question that has no result."""
     line, me, task = view.line(question), view.caller.msp_id, question.current
     progress = line.progress
-    steps = (step for step in reports.steps(view.reading, view.caller) if step.task == line.name and me in step.who)
+    steps = [step for step in reports.steps(view.reading, view.caller) if step.task == line.name and me in step.who]
+    if me in progress.declined:  # The creator cannot continue without itself.
+        steps = []
     return SentPage(
         question=line,
         agreed=agreed(task),

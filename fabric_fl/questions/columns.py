@@ -96,7 +96,7 @@ class Columns:
             name
             for name, column in self.fields.items()
             if column["kind"] == NUMBER and column.get("unit", "days") in SPANS and float(column["low"]) >= 0
-            if name != self.said.target and not _is_age(name)
+            if name != self.said.target and not _is_age(name) and "%" not in name
         ]
 
     def has_two_values(self, name: str) -> bool:

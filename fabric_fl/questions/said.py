@@ -140,7 +140,8 @@ class Said:
         )
         chosen: dict[str, Any] = {name: form[name].strip() for name in texts if name in form}
         changed = {name for name, value in chosen.items() if value != getattr(shown, name)}
-        used = (*given.get("use", {}), *kinds) if "columns" in form else self.used
+        # A browser does not send the disabled tick of the column in question.
+        used = (*given.get("use", {}), *kinds, *filter(None, [shown.about])) if "columns" in form else self.used
         if shown.about and changed & {"about"}:  # the answer was about another column
             chosen["trial"] = ""
         return replace(

@@ -69,6 +69,7 @@ def test_a_member_invites_compares_the_words_and_agrees(pages, scenario):
     assert agreed.status == 303, agreed.text
     assert "1 of 2 have agreed" in pages.get(agreed.headers["Location"], **cookie).text
     assert scenario.read("consortium:Motion", request.motion)["votes"] == [ORG1]
+    assert "Shall St. Lukas &lt;b&gt; join" in pages.get("/members", **cookie).text
 
     scenario.call(ORG2, "consortium:Vote", {"request_id": "out", "kind": "dismiss", "subject": "Org3MSP"})
     pages.follow()

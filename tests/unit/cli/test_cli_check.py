@@ -41,13 +41,13 @@ def test_a_result_is_signed_once_and_read_by_everybody(call, clients, file):
 
 def test_who_has_trained_a_model_is_no_other(call, file):
     signed = call("models", "check", "diabetes", "--data", file, "--sign").stdout
-    assert "No other organisation has checked this model yet." in signed
+    assert "No other organisation has tested this model on its own patients yet." in signed
     assert "You have trained this model, so it does not count among those of others." in signed
 
 
 def test_a_calculator_and_a_report_that_computes_itself_again_are_written_as_files(call, file, tmp_path):
     written = call("models", "calculator", "diabetes", "--out", tmp_path / "ward.html").stdout
-    assert "No other organisation has checked this model yet." in written
+    assert "No other organisation has tested this model on its own patients yet." in written
     assert "How likely is diabetes?" in (tmp_path / "ward.html").read_text()
     call("report", "diabetes", "--out", tmp_path / "report.html")
     digits = call("results", "diabetes", "--format", "csv").stdout

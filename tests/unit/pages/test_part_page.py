@@ -157,7 +157,7 @@ def test_the_next_table_needs_no_answers(pages):
     (pages.taking.desk.parts / "stroke.match").unlink()  # as for a new question
     text = visitor.drop(patients())
 
-    assert "Your table fits. 79 of 80 records are complete." in text
+    assert "Your table fits. 79 of 80 records have all required values." in text
     assert "“entf.” counts as missing. Change" in text
     text = visitor.post(PAGE, **visitor.fields(undo="missing.entf."))
     assert "“entf.” in “Alter” is not a number." in text
@@ -180,7 +180,7 @@ def test_who_corrects_a_cell_and_brings_the_file_again_answers_nothing_twice(tmp
 
         text = visitor.drop(patients().replace(b"entf.", b"61"), name="Liste-neu.csv")
 
-        assert "80 of 80 records are complete." in text
+        assert "80 of 80 records have all required values." in text
 
         text = visitor.drop(patients("Ausgang"), name="andere.csv")  # another table is another matter
 

@@ -85,6 +85,26 @@ def test_each_kind_of_question_passes_its_rehearsal_with_an_equals_sign_in_a_hea
     }  # a rehearsal begins nothing
 
 
+def test_the_home_page_asks_only_a_data_manager_to_take_part_and_only_until_they_have(pages, doctor):
+    officer, task = Visitor(pages).come_in("Ann", "approver"), sent(doctor, kind="along")
+    assert "Take part here" in text(doctor.get("/"))
+    assert "You have nothing to do." in text(officer.get("/"))
+
+    take_part(doctor, task)
+    assert "Take part here" not in text(doctor.get("/"))
+
+
+def test_a_table_without_any_known_header_is_matched_by_hand(doctor):
+    part = f"/tasks/{sent(doctor, kind='along')}/part"
+    doctor.send(f"{part}/file", file=doctor.add("Kor,Génhiba,Dohányzik,Kiújulás\n" + table().partition("\n")[2]))
+    assert "Which of your columns is “Relapse”?" in text(doctor.get(part))
+
+    columns = {"Age": "Kor", "Mutation": "Génhiba", "Smoker": "Dohányzik", "Relapse": "Kiújulás"}
+    doctor.send(part, **{f"column.{name}": header for name, header in columns.items()})
+    assert "Which of your columns" not in text(doctor.get(part))
+    assert "120 records, 4 columns" in text(doctor.get(part))
+
+
 def test_a_question_that_the_own_table_cannot_join_is_not_sent(pages, doctor):
     pages.taking.settings = replace(pages.taking.settings, alone=0)
     plan = drafted(doctor, kind="along")

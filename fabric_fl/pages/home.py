@@ -18,6 +18,7 @@ from fabric_fl.desk.people import ADMINISTRATOR, APPROVER, ASKER, Actor, House
 from fabric_fl.explain.headline import Headline
 from fabric_fl.explain.nextstep import Step
 from fabric_fl.explain.outcome import terms_of
+from fabric_fl.explain.validity import Validities
 from fabric_fl.ledger.mirror import Reading, mirrored_ledger
 from fabric_fl.pages import reports
 from fabric_fl.pages.decisions import may_decide
@@ -174,10 +175,12 @@ def _question(reading: Reading, task: str) -> str:
 
 
 def _newest(reading: Reading, pages: Pages) -> Asked | None:
-    """Return the newest question that has an answer."""
+    """Return the newest question that has a valid result."""
+    ledger = mirrored_ledger(reading)
+    validities = Validities(ledger)
     for line in reports.as_people_see(reading, reports.task_list(reading, limit=_LOOKED_AT).tasks):
         head = find_record(reading, Head, line.id) if line.state != RUNNING else None
-        if head is not None and head.j:
+        if head is not None and head.j and validities.of(Question.of(ledger, line.id)).is_valid:
             answer = pages.answer(reading, line.id)
             if answer is not None:
                 return Asked(line.id, _question(reading, line.id), answer)

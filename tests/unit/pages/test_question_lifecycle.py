@@ -87,11 +87,11 @@ def test_each_kind_of_question_passes_its_rehearsal_with_an_equals_sign_in_a_hea
 
 def test_the_home_page_asks_only_a_data_manager_to_take_part_and_only_until_they_have(pages, doctor):
     officer, task = Visitor(pages).come_in("Ann", "approver"), sent(doctor, kind="along")
-    assert "Take part here" in text(doctor.get("/"))
+    assert "This question waits for Riverside Hospital to join." in text(doctor.get("/"))
     assert "You have nothing to do." in text(officer.get("/"))
 
     take_part(doctor, task)
-    assert "Take part here" not in text(doctor.get("/"))
+    assert "This question waits" not in text(doctor.get("/"))
 
 
 def test_a_table_without_any_known_header_is_matched_by_hand(doctor):

@@ -7,6 +7,8 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+import numpy as np
+
 from fabric_fl.analyses.findings import Comparison, Findings
 from fabric_fl.analyses.report import Report
 from fabric_fl.pages.paper import Paper
@@ -28,19 +30,11 @@ def of_regression(paper: Paper, report: Report) -> Numbers:
     for name, column in (("p", "p"), ("unadjusted_p", "crude_p"), ("organisations_p", "organisations_p")):
         yield name, [row[column] for row in rows]
     yield "intercept", next((row["coefficient"] for row in report.records if row["term"] == "intercept"), None)
-    per = [row["per"] for row in rows]
-    yield (
-        "covariance",
-        [[value / per[i] / per[j] for j, value in enumerate(row)] for i, row in enumerate(paper.covariance)],
-    )
-    yield (
-        "flow",
-        [findings.people and report.flow and report.flow.excluded, int(tables["flow"].rows[-1][1].replace(",", ""))],
-    )
-    yield (
-        "people",
-        [number.replace(",", "") for row in tables["people"].rows for number in re.findall(r"-?\d[\d,.]*", row[1])],
-    )
+    per = np.array([row["per"] for row in rows])
+    yield "covariance", np.array(paper.covariance) / np.outer(per, per) if paper.covariance else None
+    available, *_, analysed = (int(_printed(number)[0]) for _, number in tables["flow"].rows)
+    yield "flow", [available - analysed, analysed]
+    yield "people", [number for _, text in tables["people"].rows for number in _printed(text)]
     yield from (fact for fact in report.facts.items() if not fact[0].startswith((*_COMPARED_ELSEWHERE, *_NO_RESULTS)))
     yield "time_p", [p for name, p in report.facts.items() if name.startswith("time_p")]
     yield from ((name, [getattr(each, name) for each in findings.columns]) for name in ("holm_p", "vif", "changes_p"))
@@ -78,8 +72,7 @@ def of_curves(report: Report) -> Numbers:
 def of_table_1(paper: Paper, columns: Sequence[str]) -> Numbers:
     """Yield the numbers of a paper's Table 1."""
     (table,) = (table for table in paper.tables if table.name.startswith("summary-"))
-    sizes = re.findall(r"about ([\d,]+)", " ".join(table.header))
-    yield "group_sizes", [int(size.replace(",", "")) for size in sizes]
+    yield "group_sizes", [int(_printed(heading)[-1]) for heading in table.header[1:3]]
     note = next((note for note in table.notes if "missing" in note), "")
     for name in columns:
         rows = [row for row in table.records if row["term"].partition(":")[0] == name]
@@ -103,6 +96,11 @@ def times_of(report: Report) -> dict[str, Any] | None:
 def _findings(report: Report) -> Findings:
     assert report.findings is not None, report.title
     return report.findings
+
+
+def _printed(text: str) -> list[str]:
+    """Return the numbers in a cell, with their decimals."""
+    return re.findall(r"-?\d[\d.]*", text.replace(",", ""))
 
 
 def _range(text: str) -> slice:

@@ -142,7 +142,8 @@ class Said:
         changed = {name for name, value in chosen.items() if value != getattr(shown, name)}
         # A browser does not send the disabled tick of the column in question.
         used = (*given.get("use", {}), *kinds, *filter(None, [shown.about])) if "columns" in form else self.used
-        if shown.about and changed & {"about"}:  # the answer was about another column
+        is_taken = shown.about in (chosen.get("target"), chosen.get("time"))  # so another column is guessed
+        if shown.about and (is_taken or "about" in changed):  # the answer was about another column
             chosen["trial"] = ""
         return replace(
             self,

@@ -353,3 +353,9 @@ def test_two_columns_that_sound_the_same_keep_their_names(table):
     called = understand(table(records(relapsed=lambda number: number % 5)), Said(trial="no")).called
 
     assert (called["Relapse"], called["relapsed"], called["Therapy"]) == ("Relapse", "relapsed", "therapy")
+
+
+def test_that_a_column_was_randomised_does_not_pass_to_the_one_that_replaces_it():
+    said, form = Said(OFTEN, "relapse", "therapy", trial="yes"), {"about": "therapy", "trial": "yes"}
+    assert said.with_form(form | {"target": "death"}, said).trial == "yes"
+    assert said.with_form(form | {"target": "therapy"}, said).trial == ""

@@ -171,7 +171,6 @@ def cancel(ledger: FLLedger, task: str) -> Done[Cancellation]:
 
     It comes with the end of the round that runs. A task that still waits for its trainers ends at once.
     """
-    from fabric_fl.question import Question
     from fabric_fl.questions.ending import end_task
 
     task = Question(ledger, task).current.id  # its initial counts, if the task has not been created yet

@@ -22,7 +22,8 @@ from fabric_fl.cli.session import open_session, with_profile
 def calculator(task: str, target: Path, number: int | None, profile: Path, out: Output) -> None:
     """Write a page that computes the prediction of TASK's model for one person.
 
-    It opens in any browser, needs no network and sends nothing. Regressions and trees have one.
+    It opens in any browser, needs no network and sends nothing. It is available for trees and for regressions other
+    than Cox.
     """
     from fabric_fl.models import CommittedModels
     from fabric_fl.pages.calculator import ward
@@ -36,4 +37,4 @@ def calculator(task: str, target: Path, number: int | None, profile: Path, out: 
             warn_revoked(session.ledger, task, wanted)
         file.write_text(made.to_html(), encoding="utf-8")
     value = {"task": task, "model": wanted, "digest": made.digest, "file": str(target)}
-    out.text(f"{target} tells what model {wanted} of {task} says of one person. {made.checked}", value)
+    out.text(f"{target} computes the prediction of model {wanted} of {task} for one person. {made.checked}", value)

@@ -57,9 +57,9 @@ def check(
         others = checked_by_others(record, committed.digest, session.ledger.validations(task))
     lines = [made.sentence, *notes, others]
     if signed is None:
-        lines.append(f"Nothing has left this computer. --sign puts the result on the ledger. {SIGNED}")
+        lines.append(f"Nothing has been sent. --sign publishes the result on the ledger. {SIGNED}")
     elif session.msp_id in record.trainers:
-        lines.append("It is signed. You have trained this model, so it does not count among those of others.")
+        lines.append("It is signed. You have trained this model, so this does not count as an independent check.")
     else:
         lines.append("It is signed.")
     value = {"task": task, "model": wanted, "digest": committed.digest, **asdict(made), "seen": made.seen}

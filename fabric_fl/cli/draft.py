@@ -32,21 +32,22 @@ _MASKED = 3  # trainers, or each would know the other's part of a sum
 @click.option(
     "--ask",
     type=click.Choice(["soon", "often", "along", "next", "who"]),
-    help="Draft a question as the web interface does: does --about affect the time to the target; what is associated "
-    "with it; how likely is it for a new case; who are these people.",
+    help="Draft a question as the web interface does. soon: does --about affect the time to the target? often: does "
+    "it affect how often the target occurs? along: what is associated with the target? next: how likely is it "
+    "for a new case? who: what are the characteristics of these people?",
 )
 @click.option("--about", default="", metavar="COLUMN", help="With --ask soon or often: the column that is asked about.")
 @click.option("--trial", is_flag=True, help="With --ask soon or often: that column was assigned at random.")
 @click.option(
     "--population",
     metavar="NAME",
-    help="Who the patients are, such as 'Heart failure'. If they are also in an earlier question, use its name.",
+    help="A name for the patients, such as 'Heart failure'. If they are also in an earlier question, use its name.",
 )
 @click.option(
     "--trainer", "trainers", multiple=True, metavar="NAME", help="A trainer's registered name; repeat it for each."
 )
 @with_yes_and_no
-@click.option("--missing", multiple=True, help="A word that means in this file that a value is missing.")
+@click.option("--missing", multiple=True, help="A word that stands for a missing value in this file.")
 @with_answers
 @click.option("--encoding", help="Encoding of a text file, such as cp1250; default: detected.")
 @click.option(
@@ -157,10 +158,10 @@ def _draft_question(
     unused = [f"Not used: {each.label}." for each in asked.columns if not each.is_used]
     lines = [asked.question, *unused, *(f"{note}." for note in asked.look.notes)]
     if asked.detectable:
-        lines.append(f"What it can detect, with 80% power: {asked.detectable}")
+        lines.append(f"Smallest difference that it would detect, with 80% power: {asked.detectable}")
     folder = () if "FABRIC_FL_PROFILE" in os.environ else ("--profile", str(profile or "FOLDER"))
     create = shlex.join(("fabric-fl", "task", "create", str(file.with_name("task.yaml")), *folder))
-    lines.append(f"Read both files with the others, then: {create}")
+    lines.append(f"Review both files with the other organisations, then run: {create}")
     out.text("\n".join(lines), {"written": [str(file.with_name(name)) for name in written], "question": asked.question})
 
 
@@ -210,7 +211,7 @@ def _asked_target(file: Path, options: ReadingOptions) -> str:
     if not sys.stdin.isatty():
         raise click.UsageError(f"Choose the column to predict with --target. The file has: {', '.join(headers[:40])}.")
     click.echo(f"Columns of {file.name}: {', '.join(headers)}", err=True)
-    return str(click.prompt("What is to be predicted", err=True))
+    return str(click.prompt("Column to predict", err=True))
 
 
 def _asked_trainers(profile: Path | None) -> tuple[str, ...]:
@@ -224,7 +225,7 @@ def _asked_trainers(profile: Path | None) -> tuple[str, ...]:
             registered = tuple(who.name for who in session.ledger.participants() if who.status == ACTIVE)
     if not sys.stdin.isatty():
         return registered
-    names = click.prompt("Who trains, separated by commas", default=", ".join(registered) or None, err=True)
+    names = click.prompt("Trainers, separated by commas", default=", ".join(registered) or None, err=True)
     return tuple(name.strip() for name in names.split(",") if name.strip())
 
 
@@ -243,7 +244,7 @@ def _task(target: str, trainers: tuple[str, ...], population: Population | None)
         lines.append("# two cannot hide their updates: of a sum, each knows the other's part; nobody reads data")
         lines.append("sending: sealed  # an update takes one transaction, as a masked one does")
     else:
-        lines.append("masking: {groups: 1}  # nobody reads one organisation's update, only the sum of all")
+        lines.append("masking: {groups: 1}  # no single organisation can read another's update")
     lines.append("scoring: {rule: merit}  # contribution scores need three or more trainers, and no masking")
     if population is not None:
         lines.append(f"plan: {flow({'question': f'What predicts {target}?', 'population': population.to_json()})}")
@@ -254,7 +255,7 @@ def _told(schema: SchemaDraft, written: dict[str, Path], task: str, folder: tupl
     from fabric_fl.data.schemafile import UNANSWERED
 
     columns = ", ".join(column["name"] for column in schema.columns if column["name"] != schema.target)
-    lines = [f"{schema.target} is to be predicted from {columns}."]
+    lines = [f"{schema.target} will be predicted from {columns}."]
     lines += [f"Left out: {header}: {why}." for header, why in schema.left_out.items()]
     lines += [f"{note}." for note in schema.notes]
     asks = f"Replace each {UNANSWERED} with an answer in"
@@ -263,5 +264,5 @@ def _told(schema: SchemaDraft, written: dict[str, Path], task: str, folder: tupl
     if UNANSWERED in task:
         lines.append(f"{asks} {written['task.yaml']}: who trains?")
     command = shlex.join(("fabric-fl", "task", "create", str(written["task.yaml"]), *folder))
-    lines.append(f"Read both files with the others, then: {command}")
+    lines.append(f"Review both files with the other organisations, then run: {command}")
     return "\n".join(lines)

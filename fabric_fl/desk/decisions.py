@@ -41,8 +41,8 @@ if TYPE_CHECKING:
 
 R_co = TypeVar("R_co", bound=Record | None, covariant=True)
 _KEYED = (
-    "Everybody on the channel reads this. It tells how many examples there are, and whether you declare the same file "
-    "again, also for another purpose; not what is in it."
+    "All members can read this. It reveals the number of examples, and whether you declare the same file again, also "
+    "for another purpose. It does not reveal the file's content."
 )
 _OLD = (
     "An earlier version has declared this file, and the declaration stays valid. Its digest is the file's SHA-256: "
@@ -181,7 +181,7 @@ def cancel(ledger: FLLedger, task: str) -> Done[Cancellation]:
     elif status.cancelled:
         effect = f"ends with round {status.round.number}"
     else:
-        effect = "goes on until more of them want it"
+        effect = "continues until more of them vote to end it"
     return Done(f"{task} is to end for " + organisations(status.cancel_wanted_by) + f": it {effect}.", record)
 
 
@@ -256,9 +256,9 @@ def go_on(
     follows = [(note, "") for note in (*notes, difference(status.task, created))]
     if not status.finished:
         follows.append(
-            (f"{task} still runs. To end it, which returns its budget:", command_line("task", "cancel", task))
+            (f"{task} still runs. To end it, which returns its reward budget:", command_line("task", "cancel", task))
         )
-    told = f"goes on from model {status.head.j} of {task}" if created.series is None else f"is {task} again"
+    told = f"continues from model {status.head.j} of {task}" if created.series is None else f"is {task} again"
     return Done(f"Task {name} {told}.", created, tuple(follows))
 
 
@@ -375,7 +375,7 @@ def declare_approved(own: Connected, asked: Asked, private: Path | None, *, on_p
     if wanted is None:
         return
     cannot = f"nothing is approved, because the table cannot be declared for {wanted.purpose}"
-    again = "Bring the table again, and ask for an approval of it."
+    again = "Add the table again, and request an approval for it."
     data = Path(wanted.data)
     if not data.exists():
         raise ApprovalError(f"{cannot}: it is not on this computer any more", remedy=again)
@@ -419,15 +419,15 @@ def set_budget(own: Connected, purpose: str, epsilon: str, delta: str | None = N
 
 
 def forget_patient(ledger: FLLedger, private: Path, name: str) -> Done[None]:
-    """Delete a patient who asks for it from what is kept here of earlier studies; his name is not said again.
+    """Erase a patient from what is kept of earlier analyses. The answer does not repeat the name.
 
     Args:
         ledger: Says which tasks run.
         private: The organisation's private folder.
-        name: His name or number in the tables' column `group`.
+        name: The patient's name or number in the tables' column `group`.
     """
     from fabric_fl.jobs.copies import forget_patient as forget
 
     tasks = forget(ledger, private, name)
     kept = f"The patient is deleted from what is kept of {listed(tasks)}."
-    return Done(kept if tasks else "No study that is kept here has read this patient.", None)
+    return Done(kept if tasks else "No stored analysis includes this patient.", None)

@@ -84,7 +84,7 @@ class Statement:
         about: Who asks, who takes part, which records.
         plan: What is to be computed.
         match: How own columns are read.
-        stays: What does not leave the house.
+        stays: What stays in the organisation.
         leaves: What does.
         known: What the group will know.
         learn: Who could learn more than that, and what.

@@ -38,10 +38,10 @@ def _balance(task: Task, budget: Budget, running: Sequence[tuple[Task, Mapping[s
             others += [other.id] if other.id != task.id else []
     if after.spent == budget.spent:
         return f"{begins}."
-    together = f", together with {' and '.join(others)}, which takes of the same budget" if others else ""
+    together = f", together with {' and '.join(others)}, which uses the same privacy budget" if others else ""
     if len(others) > 1:
         together = together.replace("which takes", "which take")
-    lacks = "" if after.fits else ": more than there is, so that tasks end before their last round"
+    lacks = "" if after.fits else ": more than the budget, so tasks end before their last round"
     return f"{begins}. After all rounds of {task.id} it will be {spent_of(after)}{together}{lacks}."
 
 
@@ -112,8 +112,8 @@ def meaning(budget: Budget) -> str:
     spent = Decimal(budget.used) / 10**6
     lowered = spent > Decimal(budget.epsilon)
     shown = likelier(str(spent) if lowered else budget.epsilon)
-    about = f"Whatever anybody concludes from all models for {budget.purpose} that were trained with noise"
-    chance = f"but for a chance of {budget.delta}"
+    about = f"Any conclusion from all models for {budget.purpose} that were trained with noise"
+    chance = f"except with a probability of {budget.delta}"
     promise = f"{about} is at most {shown} times as likely with a person's record as without it, {chance}"
     if lowered:
         return f"{promise}. That much was spent before the budget was lowered to {budget.epsilon}; nothing more will be"

@@ -16,8 +16,9 @@ def before_joining(task: Task) -> str:
     schema, crossing = _of(task)
     holders = listed([part.name or part.owner for part in crossing.parts])
     return (
-        f"{holders} bring {len(schema.columns)} columns. All four will know the results, and how many people the "
-        f"tables have in common, but not whom. {_together(schema, crossing)}. Trust each of them, or do not join"
+        f"{holders} provide {len(schema.columns)} columns. All four will know the results, and how many people the "
+        f"tables have in common, but not who they are. {_together(schema, crossing)}. "
+        "Trust each of them, or do not join"
     )
 
 
@@ -43,4 +44,4 @@ def _together(schema: Schema, crossing: Crossing) -> str:
     if not numbers:
         return told
     which = f"its column {numbers[0]}" if len(numbers) == 1 else f"a column such as {numbers[0]}"
-    return f"{told}. One who invents numbers for {which} can read single people's outcomes"
+    return f"{told}. An organisation that invents numbers for {which} can read single people's outcomes"

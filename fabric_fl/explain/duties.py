@@ -25,9 +25,9 @@ _PROCESS = {
     "attestations:Submit": "recompute the round, and attest the result",
     "scores:Open": "open the scores",
     "rounds:Seal": "close the round for updates",
-    "rounds:Commit": "have the results counted",
+    "rounds:Commit": "commit the round",
     "rounds:Abort": "end the round without a model",
-    "rounds:Settle": "pay the round",
+    "rounds:Settle": "settle the round",
     "rounds:Vote": "vote to continue without waiting longer",
 }
 """What the organisation's participant does by itself, as long as it runs."""

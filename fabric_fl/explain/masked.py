@@ -22,7 +22,7 @@ def privacy(task: Task) -> str:
     pairs = "; in a group of three, any two together can read what the third one sends" if _of_three(task) else ""
     groups = joined(" and over ", map(organisations, task.groups))
     return (
-        "updates are masked: nobody reads one, only sums over "
+        "updates are masked: members read only sums over "
         + groups
         + "; so each member knows the sum of the others in its group, and single updates are not scored"
         + pairs
@@ -48,7 +48,7 @@ def readers_apart(task: Task, member: str) -> tuple[str, str]:
     if group is None:
         alone = "the validators " + organisations(task.validators) + " read each of your updates; your data stays here"
         return alone, ""
-    told = "nobody reads your updates, only the sum of those of " + organisations(group)
+    told = "your updates are masked: members read only the sum of those of " + organisations(group)
     return told, "any two of these together can read what the third one sends" if len(group) == LEAST else ""
 
 
@@ -94,7 +94,7 @@ def difference(before: Task, after: Task) -> str:
     if after.series is not None:
         return (
             f"{after.id} begins once three organisations that took part before have enough new patients; others may "
-            "join, stay away, or bring the same ones"
+            "join, stay away, or use the same patients"
         )
     apart = sorted(set(before.trainers) ^ set(after.trainers))
     if before.masking is None or not apart:

@@ -23,8 +23,8 @@ def methods(task: Task, head: Head, report: Report) -> str:
         return ""
     source = "masked totals; no records were exchanged" if task.crossing is None else "encrypted columns"
     return (
-        f"{' '.join(sentences)} The results of {in_words(len(task.trainers))} organisations were computed by fabric-fl "
-        f"{__version__} from {source}. At least {in_words(task.q)} of {in_words(len(task.validators))} organisations "
-        f"recomputed each round (model SHA-256 {head.model}). Nothing proves that each organisation sent what its "
-        "records give."
+        f"{' '.join(sentences)} The results of {in_words(len(task.trainers))} organisations were computed by "
+        f"fabric-fl {__version__} from {source}. At least {in_words(task.q)} of {in_words(len(task.validators))} "
+        f"organisations recomputed each round (model SHA-256 {head.model}). "
+        "This does not prove that each organisation's totals match its records."
     )

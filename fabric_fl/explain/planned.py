@@ -26,9 +26,11 @@ def _sentences(task: Task, terms: Terms, plan: Plan) -> Iterator[str]:
     schema = terms.schema
     if plan.question:
         yield called(task.sponsor) + f" asks: {plan.question}"
-    begins = f"It begins when all {in_words(len(task.trainers))} have joined" if task.joined else "It begins at once"
-    lapses = f", and lapses if that is not by {date_in_words(plan.until)}" if plan.until and task.joined else ""
-    yield all_of(task.trainers) + f" are asked. {begins}{lapses}"
+    begins = f"It starts when all {in_words(len(task.trainers))} have joined" if task.joined else "It starts at once"
+    lapses = (
+        f". It expires if they have not joined by {date_in_words(plan.until)}" if plan.until and task.joined else ""
+    )
+    yield all_of(task.trainers) + f" are invited. {begins}{lapses}"
     yield f"Each prepares a table with one row per record: {listed([_told(column) for column in schema.columns])}"
     analysis, kind = analysis_in(task), plan.model.get("kind", task.model.kind)
     yield f"a model of the kind {kind} learns from these columns" if analysis is None else analysis.planned()

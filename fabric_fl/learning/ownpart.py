@@ -48,7 +48,7 @@ class OwnPart:
         records: Those that take part.
         kept: Those that are held out; None where nothing is.
         read: What the study reads of `records`.
-        alone: How many patients are alone in their combination of properties.
+        alone: How many patients are unique in their combination of properties.
         corrected: How many corrected values cost others their part.
         told: What the organisation reads before it joins, a sentence or two each.
         has_begun: Whether its sums have left the house in an earlier version, which kept no hashes.
@@ -127,8 +127,8 @@ def own_part(task: TrainingTask, table: OwnTable, private: Path, studies: Studie
         told.append(_told_alone(alone, marks, study))
     if isinstance(study, Trees) and not study.strict:
         told.append(
-            "The difference of two sums of these trees can reveal something about single patients. `strict: true` in "
-            "the task's file ends that, and the trees are worse."
+            "The difference of two sums of these trees can reveal something about single patients. "
+            "`strict: true` in the task file prevents that, but makes the trees less accurate."
         )
     if begun is None:
         told += _newcomers(task, records, read, marks, studies)
@@ -144,8 +144,8 @@ def changed_since() -> DataError:
     return DataError(
         "these are not the records with which this organisation began the task",
         code="FL-DATA-CHANGED",
-        remedy="Give the first file again: the difference of two rounds would reveal what has changed. For new "
-        "records the sponsor creates a new task.",
+        remedy="Use the original file, because the difference of two rounds would reveal what has changed. "
+        "For new records, ask the creator for a new task.",
     )
 
 
@@ -188,8 +188,9 @@ def _begun_with(
     if copy is None:
         raise changed_since()
     return copy, (
-        "Your table has changed since this study began. It goes on with the records of then: the private folder keeps "
-        "a copy until it ends. If somebody has to be taken out at once, ask the sponsor to cancel the task."
+        "Your table has changed since this analysis began. The analysis continues with the original records, of "
+        "which the private folder keeps a copy until it ends. "
+        "To remove a person at once, ask the creator to cancel the task."
     )
 
 
@@ -226,7 +227,7 @@ def _as_before(whole: Table, studies: Studies) -> tuple[Table, str]:
 def _why(study: Study, choice: Choice | None, count: int) -> str:
     """Return the end of the sentence that says how many records take part."""
     if choice is None:
-        return ": those with which the study began."
+        return ": those with which the analysis began."
     if not choice.why:
         return f": {study.left_out}."
     others = study.left_out
@@ -256,13 +257,9 @@ def _told_alone(alone: int, marks: Sequence[str], study: Study) -> str:
     numbers = [name for name in study.columns_read if isinstance(study.terms.schema.column(name), Number)]
     more = numbers[0] if numbers else f"answer to {study.target.name}"
     if len(marks) == 1:
-        which = (
-            f"the only one with what {marks[0]} says of them"
-            if alone == 1
-            else f"alone in what {marks[0]} says of them"
-        )
+        which = f"the only one with their value of {marks[0]}" if alone == 1 else f"unique in their value of {marks[0]}"
     else:
-        which = f"alone in their combination of {_listed(marks)}"
+        which = f"unique in their combination of {_listed(marks)}"
     are = "1 of your patients is" if alone == 1 else f"{alone:,} of your patients are"
     return f"{are} {which}. A reader of the ledger can find that out, and perhaps their {more}."
 

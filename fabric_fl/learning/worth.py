@@ -118,12 +118,14 @@ def prepare(private: Path, joint: Task, judged: Judged | None, held: Table | Non
                 choice = studies.choose(name, read, least)
                 told, taken = choice.why, judged.take(choice.taken)
                 if len(np.unique(taken.people)) < least:
-                    told = f"Fewer than {least} people are held out here: nothing of them is added."
+                    told = (
+                        f"Your organisation has fewer than {least} held-out people, so it adds nothing to the benefit."
+                    )
                 else:
                     studies.begin(name, joint.id, read.take(choice.taken), least, compare=False)
                     brought = taken.differences()
         except DataError as error:
-            told = f"Nothing of this organisation's held-out records is added: {error.message}."
+            told = f"Your organisation's held-out records add nothing to the benefit: {error.message}."
     file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     write_whole(file, json.dumps(astuple(brought)), mode=PRIVATE, durable=True)
     return told
@@ -190,9 +192,7 @@ def worth_results(task: TrainingTask, model: ModelBlob) -> Report:
     added = differences_of(task, model)
     organisations = int(json.loads(task.architecture)["organisations"])
     if not added.records:
-        return Report(
-            "Nobody can tell whether it was worth it: no organisation has held out enough records.", (), (), ()
-        )
+        return Report("The benefit is not known, because no organisation has held out enough records.", (), (), ())
     records = list(_rows(added))
     return Report(
         title=sentence(added, organisations),
@@ -203,7 +203,7 @@ def worth_results(task: TrainingTask, model: ModelBlob) -> Report:
         ],
         records=records,
         facts={field.name: getattr(added, field.name) for field in fields(added)},
-        notes=("All three were asked about the same records, of which none of them has learnt.",),
+        notes=("All three were tested on the same held-out records.",),
     )
 
 

@@ -174,7 +174,7 @@ class Members:
                 return question
         if not kept.exists():
             raise InvitationError(
-                "it answers another invitation than those made here, or that one was changed on its way",
+                "it answers an invitation that was not created here, or that was changed in transit",
                 remedy="Give this file to the member who made the invitation, or make a new one: `fabric-fl invite "
                 "NAME`.",
             )
@@ -199,7 +199,7 @@ class Members:
         strangers.called(request.entry)
         if any(each.msp_id == request.entry.msp_id for each in self._ledger.participants()):
             raise InvitationError(
-                f"{request.entry.msp_id} has been a member already, and its records stay its own",
+                f"{request.entry.msp_id} was a member before, and its name cannot be used again",
                 remedy="The newcomer joins again under another name: `fabric-fl join invitation.fl --name NAME`.",
             )
 
@@ -303,7 +303,7 @@ class Members:
         """
         known = {participant.msp_id for participant in self._ledger.participants()}
         if msp_id not in {*known, *self._ledger.consortium().organisations}:
-            raise InvitationError(f"{msp_id} is no member", remedy="`fabric-fl consortium show` lists the members.")
+            raise InvitationError(f"{msp_id} is not a member", remedy="`fabric-fl consortium show` lists the members.")
         signature = None
         if self._on_fabric:
             now = self._channel.now()
@@ -413,11 +413,11 @@ class Members:
             change = self._channel.dismissal(now, motion.subject)
         signatures = motion.signatures or {}
         if self._channel.send(now, change, signatures):
-            return "The channel's orderers have the change."
+            return "The change was submitted to the channel's orderers."
         late = [who for who, text in signatures.items() if not is_signed(text, change)]
         if late:
-            return f"The channel has changed since {', '.join(late)} agreed, who must agree again."
-        return "The channel's members ask for more signatures than there are votes: one more must agree."
+            return f"The channel has changed since {', '.join(late)} agreed, so they must agree again."
+        return "The channel's policy needs more signatures than there are votes: one more member must agree."
 
     def _take_in(self, motion: Motion) -> str:
         """Make the own network know a newcomer."""
@@ -431,9 +431,9 @@ class Members:
                     strangers.refuse_inside(newcomer)
                 except InvitationError as error:
                     command = f"fabric-fl consortium agree {newcomer.msp_id} --inside"
-                    return f"{error.message}. Your programs call them only after you confirm this: `{command}`."
+                    return f"{error.message}. Your programs connect to them only after you confirm this: `{command}`."
             if all(each.msp_id != newcomer.msp_id for each in self._ledger.participants()):
-                there = "`fabric-fl join invitation.fl` there does that"
+                there = "run `fabric-fl join invitation.fl` there"
                 return f"{request.name} is a member. Its own machine must get ready: {there}."
             network = open_network(self._home.root)
             grown = dataclasses.replace(
@@ -502,7 +502,7 @@ def _read(motion: Motion, needed: int) -> Question | str:
 
 def _answered(name: str) -> InvitationError:
     return InvitationError(
-        f"{name} has answered this invitation already, which is good for one",
+        f"{name} has already answered this invitation, which is valid for one newcomer",
         remedy="Make another invitation: `fabric-fl invite NAME`.",
     )
 
@@ -510,5 +510,5 @@ def _answered(name: str) -> InvitationError:
 def done(motion: Motion, name: str) -> str:
     """Return in a sentence what a motion has brought about."""
     if motion.kind == ADMIT:
-        return f"{name} is a member, and your part of the network knows it."
+        return f"{name} is a member, and your part of the network is up to date."
     return f"{name} is no longer a member. What it has done stays, and can be verified as before."

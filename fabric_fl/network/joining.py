@@ -93,7 +93,7 @@ class Newcomer:
         """
         short = short_name(name)
         if not short:
-            raise InvitationError(f"{name!r} has no letter of a to z", remedy="Add --name with such a name.")
+            raise InvitationError(f"{name!r} has no letter from a to z", remedy="Add --name with such a name.")
         if self._on_fabric and not blobs:
             raise InvitationError(
                 "the others must be able to read your blobs, which are your updates",
@@ -142,7 +142,9 @@ class Newcomer:
             with outside.open_url(asked, _SEND_S):
                 return True
         except OSError as error:
-            self._tell(f"{self._invitation.host}'s page has not taken the request: {outside.reason(error) or error}")
+            self._tell(
+                f"{self._invitation.host}'s web interface did not accept the request: {outside.reason(error) or error}"
+            )
             return False
 
     def is_admitted(self, request: Request) -> bool:
@@ -172,8 +174,8 @@ class Newcomer:
         listed = ", ".join(str(orderer.address) for orderer in network.topology.orderers)
         raise NotReadyError(
             f"none of the members' orderers can be reached: {listed}",
-            remedy=f"Ask your IT department to let this machine call these addresses. {self._invitation.host} can say "
-            "whether they run.",
+            remedy="Ask your IT department to allow connections from this machine to these addresses. "
+            f"{self._invitation.host} can say whether they run.",
         ) from problem
 
     def _is_on_devnet(self, request: Request) -> bool:

@@ -225,7 +225,7 @@ def test_a_tasks_page_ends_it_elects_who_checks_it_and_goes_on_with_others(tmp_p
         )
         made = pages.post("/decide/go_on", body, **person.cookie)
         assert made.headers["Location"].startswith(f"/tasks/{TASK}-2?done=")
-        assert "goes on from model 0 of t1" in person.read(made.headers["Location"]).said
+        assert "continues from model 0 of t1" in person.read(made.headers["Location"]).said
         assert scenario.read("tasks:Read", f"{TASK}-2")["trainers"] == [ORG1, ORG3, ORG4]
 
         elected = urllib.parse.urlencode([*forms["/decide/elect"].items(), ("validators", ORG1), ("validators", ORG2)])

@@ -100,9 +100,9 @@ def test_a_newcomers_program_answers_the_page_and_each_invitation_is_good_once(p
     told = []
     other = dataclasses.replace(request, name="Somebody else")
     assert not Newcomer(invitation, tell=told.append).send(other)
-    assert "Org1MSP's page has not taken the request" in told[0]
+    assert "Org1MSP's web interface did not accept the request" in told[0]
     refused = pages.post("/join/answers", other.text)
-    assert (refused.status, "St. Lukas has answered this invitation already" in refused.text) == (422, True)
+    assert (refused.status, "St. Lukas has already answered this invitation" in refused.text) == (422, True)
     assert pages.post("/join/answers", dataclasses.replace(request, invitation="0" * 64).text).status == 422
     assert pages.post("/join/answers", "x" * 70_000).status == 413
 

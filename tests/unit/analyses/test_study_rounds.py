@@ -77,7 +77,10 @@ def test_a_study_goes_on_with_the_records_it_began_with(study, caplog):
     (release.folder / "kept").rename(kept)
     release.consortium.failures.clear()
     release.run()
-    assert "Your table has changed since this study began. It goes on with the records of then" in caplog.text
+    assert (
+        "Your table has changed since this analysis began. The analysis continues with the original records"
+        in caplog.text
+    )
     assert release.consortium.models["Org1MSP"].number in (8, 9)  # the stop rule ends a task one model later
     people = release.people
     fitted = statsmodels.Logit(

@@ -27,7 +27,7 @@ def file(chain, clients, organisations, tmp_path, logistic):
 def test_a_result_is_signed_once_and_read_by_everybody(call, clients, file):
     first = call("models", "check", "diabetes", "--data", file, organisation=4).stdout
     assert "Of 100 pairs of your patients the model ranks" in first
-    assert "Nothing has left this computer." in first
+    assert "Nothing has been sent." in first
     assert clients["Org1MSP"].validations("diabetes") == ()
     for _ in range(2):
         signed = call("models", "check", "diabetes", "--data", file, "--sign", organisation=4).stdout
@@ -42,7 +42,7 @@ def test_a_result_is_signed_once_and_read_by_everybody(call, clients, file):
 def test_who_has_trained_a_model_is_no_other(call, file):
     signed = call("models", "check", "diabetes", "--data", file, "--sign").stdout
     assert "No other organisation has tested this model on its own patients yet." in signed
-    assert "You have trained this model, so it does not count among those of others." in signed
+    assert "You have trained this model, so this does not count as an independent check." in signed
 
 
 def test_a_calculator_and_a_report_that_computes_itself_again_are_written_as_files(call, file, tmp_path):

@@ -381,7 +381,7 @@ def test_a_masked_file_makes_a_plain_task_when_one_word_says_so(call, clients, t
     task_file.write_text(f"{text}masking: {{groups: 1}}\n")
 
     masked = call("task", "create", task_file).stdout
-    assert "nobody reads one, only sums over Org1MSP, Org2MSP, Org3MSP" in masked
+    assert "members read only sums over Org1MSP, Org2MSP, Org3MSP" in masked
     task_file.write_text(task_file.read_text().replace("id: task-1", "id: task-2"))
     assert "Org1MSP, Org2MSP, Org3MSP can read each of them" in call("task", "create", "--plain", task_file).stdout
     assert clients["Org1MSP"].task("task-2").masking is None

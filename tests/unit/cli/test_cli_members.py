@@ -166,7 +166,7 @@ def test_a_participant_is_told_what_it_may_vote_on(call, clients):
 def test_validators_cancel_a_task_by_their_quorum(call, clients):
     clients["Org1MSP"].create_task(SPEC)
     result = call("task", "cancel", "task-1", organisation=2)
-    assert result.stdout == "task-1 is to end for Org2MSP: it goes on until more of them want it.\n"
+    assert result.stdout == "task-1 is to end for Org2MSP: it continues until more of them vote to end it.\n"
     both = call("task", "cancel", "task-1", organisation=3)
     assert both.stdout == "task-1 is to end for Org2MSP, Org3MSP: it ends with round 1.\n"
     clients["Org1MSP"].abort("task-1", 1)
@@ -222,7 +222,7 @@ def test_a_table_is_declared_by_its_records_and_budgets_are_set_and_shown(call, 
     assert call("participant", "declare", "credit", "--data", table).stdout.startswith("Declaration 1 for credit: 3 ex")
     assert call("participant", "privacy").stdout.split() == ["PURPOSE", "BUDGET", "DELTA"]
     told = call("participant", "privacy", "credit", "--epsilon", "1").stdout
-    assert told.startswith("credit: 0.00 of 1 spent. Whatever anybody concludes from all models for credit that were")
+    assert told.startswith("credit: 0.00 of 1 spent. Any conclusion from all models for credit that were")
     raised = call("participant", "privacy", "credit", "--epsilon", "3", "--delta", "0.000001")
     assert raised.stdout.startswith("credit: 0.00 of 3 spent.")
     shown = call("participant", "privacy", "--of", "Org1MSP", organisation=2).stdout.splitlines()[1]

@@ -34,7 +34,7 @@ THREE = "Org1MSP, Org2MSP, Org3MSP"
     ("asked", "expected"),
     [
         (task(masked=False), (f"the validators {THREE} read each of your updates; your data stays here",)),
-        (task(), (f"nobody reads your updates, only the sum of those of {THREE}", TWO)),
+        (task(), (f"your updates are masked: members read only the sum of those of {THREE}", TWO)),
         (
             task("logistic"),
             (f"members read only the combined totals of {THREE}", TWO),

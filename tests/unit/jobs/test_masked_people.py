@@ -103,7 +103,7 @@ def test_a_rehearsal_names_who_masks_with_another_key(joined: Consortium) -> Non
 def test_people_are_told_who_reads_what_and_for_whom_a_round_waits(joined: Consortium) -> None:
     ledger = joined.ledgers["Org1MSP"]
     status = ledger.status(TASK)
-    assert "nobody reads one, only sums over Org1MSP, Org2MSP, Org3MSP" in privacy(status.task)
+    assert "members read only sums over Org1MSP, Org2MSP, Org3MSP" in privacy(status.task)
     assert "can read each of them" in privacy(dataclasses.replace(status.task, masking=None))
     assert awaited(status.round, ()) is None
     told = "waits for Org3MSP, without whom Org1MSP, Org2MSP cannot be summed"
@@ -196,7 +196,7 @@ def test_who_takes_part_in_masked_tasks_only_refuses_a_plain_one(consortium: Con
 def test_a_member_is_told_who_reads_its_updates(joined: Consortium) -> None:
     task = joined.ledgers["Org1MSP"].task(TASK)
     told = readers(task, "Org1MSP")
-    assert told.startswith("nobody reads your updates, only the sum of those of Org1MSP, Org2MSP, Org3MSP")
+    assert told.startswith("your updates are masked: members read only the sum of those of Org1MSP, Org2MSP, Org3MSP")
     assert told.endswith("any two of these together can read what the third one sends")
     plain = readers(dataclasses.replace(task, masking=None), "Org1MSP")
     assert plain.startswith("the validators Org1MSP, Org2MSP, Org3MSP read each of your updates")

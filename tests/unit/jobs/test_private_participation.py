@@ -108,7 +108,7 @@ def test_the_promise_follows_from_the_budget_or_from_more_that_was_spent(declare
     declared.run()
     ledger = declared.ledgers["Org1MSP"]
     budget = ledger.budget("Org1MSP", "credit")
-    assert " at most 20.1 times as likely with a person's record as without it, but for" in meaning(budget)
+    assert " at most 20.1 times as likely with a person's record as without it, except" in meaning(budget)
     lowered = ledger.declare_budget("credit", "1", "0.00001")
     assert spent_of(lowered) == spent_of(budget)
     assert " at most 3.0 times as likely" in meaning(lowered)  # e^1.11
@@ -122,7 +122,7 @@ def test_who_creates_a_task_is_told_what_running_ones_take_of_the_same_budget(de
     second = ledger.create_task({name: value for name, value in spec.items() if name != "sponsor"})
     told = noise_told(ledger, second)
     ledger.declare_budget("credit", "6", "0.00001")
-    assert "will be 3.55, together with task-1, which takes of the same budget: more than there is" in told
+    assert "will be 3.55, together with task-1, which uses the same privacy budget: more than the budget" in told
     enough = "Org1MSP has spent 0.00 of 6 for credit. After all rounds of second it will be 3.55, together with task-1"
     assert enough in noise_told(ledger, second)
 

@@ -141,7 +141,7 @@ def test_a_killed_program_goes_on_with_the_same_people(hospital, caplog):
     caplog.clear()
     table.loc[3, "age"] += 1  # the table of then serves
     assert len(hospital.send(table, hospital.task("second"))) == 150
-    assert "Your table has changed since this study began." in caplog.text
+    assert "Your table has changed since this analysis began." in caplog.text
 
 
 def test_without_copies_a_changed_table_is_refused_while_a_study_runs(tmp_path):

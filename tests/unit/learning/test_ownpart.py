@@ -37,8 +37,8 @@ def test_who_is_alone_is_told_before_joining(tmp_path, caplog):
     study = hospital.task("risk", "logistic", columns=["age", *MARKS])
     hospital.trainer(people())._records(study)
     assert caplog.messages == [
-        "2 of your patients are alone in their combination of smoker, diabetes and dialysis. A reader of the ledger "
-        "can find that out, and perhaps their age."
+        "2 of your patients are unique in their combination of smoker, diabetes and dialysis. "
+        "A reader of the ledger can find that out, and perhaps their age."
     ]
 
 
@@ -46,12 +46,12 @@ def test_two_records_of_one_patient_leave_him_alone(tmp_path, caplog):
     hospital, table = Organisation(tmp_path, SCHEMA), people()
     table = pd.concat([table, table[7:8]])
     hospital.trainer(table)._records(hospital.task("risk", "logistic", columns=["age", *MARKS]))
-    assert "2 of your patients are alone" in caplog.text
+    assert "2 of your patients are unique" in caplog.text
 
 
 def test_an_organisation_that_allows_nobody_to_be_alone_joins_no_such_study(tmp_path):
     hospital = Organisation(tmp_path, SCHEMA, OwnRules(alone=0))
-    with pytest.raises(DataError, match="2 of your patients are alone in their combination") as refused:
+    with pytest.raises(DataError, match="2 of your patients are unique in their combination") as refused:
         hospital.send(people(), hospital.task("risk", "logistic", columns=["age", *MARKS]))
     assert refused.value.code == "FL-DATA-ALONE"
     assert len(hospital.send(people(), hospital.task("age", "logistic", columns=["age"]))) == 60

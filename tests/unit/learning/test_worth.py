@@ -149,5 +149,5 @@ def test_a_few_held_out_records_are_not_added(tmp_path, worker, caplog):
     few.create()
     few.run()
 
-    assert set(learnt(few)) <= {"Nobody can tell whether it was worth it: no organisation has held out enough records."}
-    assert "Fewer than 10 people are held out here: nothing of them is added." in caplog.text
+    assert set(learnt(few)) <= {"The benefit is not known, because no organisation has held out enough records."}
+    assert "fewer than 10 held-out people, so it adds nothing to the benefit." in caplog.text

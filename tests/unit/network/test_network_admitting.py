@@ -65,7 +65,7 @@ def test_an_invitation_is_good_for_one(members: list[Members]) -> None:
     invitation = members[0].invite("St. Lukas")
     members[0].agree(members[0].asked(answer(invitation).text))
 
-    with pytest.raises(InvitationError, match="has answered this invitation already") as refused:
+    with pytest.raises(InvitationError, match="has already answered this invitation") as refused:
         members[0].asked(answer(invitation, "other", "OtherMSP").text)
     assert "Make another invitation" in refused.value.remedy
 
@@ -74,7 +74,7 @@ def test_an_answer_to_a_changed_or_an_old_invitation_is_refused(
     members: list[Members], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     invitation = members[0].invite("St. Lukas", days=1)
-    with pytest.raises(InvitationError, match="that one was changed on its way"):
+    with pytest.raises(InvitationError, match="that was changed in transit"):
         members[0].asked(answer(replace(invitation, contact="Eve")).text)
 
     late = invitation.ends + datetime.timedelta(days=1)

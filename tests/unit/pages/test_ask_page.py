@@ -121,7 +121,7 @@ def test_the_plan_has_no_record_and_nothing_is_on_the_ledger_before_it_is_sent(p
     leaves = read_task_file(file).spec["data"]
 
     assert "Riverside Hospital asks: Does therapy affect the time to relapse?" in shown
-    assert "It begins when all three have joined" in shown
+    assert "It starts when all three have joined" in shown
     assert "days, from Enrolled to Last seen)" in shown
     assert "Send the question" in shown
     cells = {str(cell) for row in rows() for cell in row if any(sign.isdigit() for sign in str(cell))}

@@ -53,7 +53,7 @@ def test_a_reader_of_the_ledger_writes_all_that_a_journal_asks_for(release, tmp_
     assert re.search(r">analysed</th>\s*<td[^>]*>432</td>", page)
     assert "Logistic regression with a separate intercept for each organisation related arrest to fin, age" in page
     assert "organisations recomputed each round (model SHA-256 " in page
-    assert "Nothing proves that each organisation sent what its records give." in page
+    assert "This does not prove that each organisation's totals match its records." in page
     assert "No earlier study has read these organisations' tables." in page  # counting is none
     assert "Org1MSP, Org2MSP and Org3MSP analysed their records together" in page
     rows = list(csv.DictReader(io.StringIO(files["ratios.csv"].removeprefix("\ufeff"))))

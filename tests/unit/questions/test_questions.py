@@ -336,7 +336,7 @@ def test_the_command_line_drafts_the_same_question(table):
     ended = CliRunner().invoke(main, ["task", "draft", str(path), *options])
     seen = understand(path, Said(kind=SOON, about="Therapy", trial="yes"), keeps_reading=False)
 
-    assert ended.output.startswith("Does therapy affect the time to relapse?\nWhat it can detect")
+    assert ended.output.startswith("Does therapy affect the time to relapse?\nSmallest difference that it would detect")
     assert path.with_name("schema.yaml").read_text() == seen.schema
     assert path.with_name("task.yaml").read_text() == task_file(seen, ["A", "B", "C"], lambda _: False)
 

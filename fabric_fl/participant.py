@@ -51,6 +51,7 @@ from fabric_fl.sdk.errors import UnknownNameError
 from fabric_fl.sdk.modules import module_builder
 from fabric_fl.sdk.result import Result
 from fl_chaincode.records import Offer, Order, Task, Transfer
+from hlf.gateway import GatewayError
 from hlf.profile import ConnectionProfile, ProfileError
 
 if TYPE_CHECKING:
@@ -282,10 +283,7 @@ class Participant:
             record = self.ledger.task(task)
         if not has_trainer:
             self._use_new(record, data, holdout, options, table)
-        model = sequence.run(member, task, choices)
-        if not (self.has_left or choices.is_stopped or rank()):
-            sequence.report_benefit(member, task, stop)
-        return self._result(model)
+        return self._result(sequence.run(member, task, choices, with_benefit=True))
 
     def result(self, task: str) -> Result:
         """Return a task's last committed model, scores and history, without taking part.
@@ -543,7 +541,11 @@ class Participant:
 
     def _result(self, model: CommittedModel) -> Result:
         build = partial(self._builder(model.task), self._member.with_own_layers(model))
-        return self._member.outage.outlast(partial(Result.read, self.ledger, model, build))
+        if not self.has_left:
+            return self._member.outage.outlast(partial(Result.read, self.ledger, model, build))
+        with contextlib.suppress(GatewayError):  # Peers may refuse an organisation that was dismissed.
+            return Result.read(self.ledger, model, build)
+        return Result.of_model_only(model, build)
 
     def _msp_id_of(self, name: str) -> str:
         try:

@@ -32,13 +32,16 @@ from fl_chaincode.records import Task
 from hlf.gateway import GatewayError
 
 
-def run(member: Member, task: str, choices: Choices) -> CommittedModel:
-    """Take part in a task, after its initial counts and before its curves. Return its newest model."""
+def run(member: Member, task: str, choices: Choices, *, with_benefit: bool = False) -> CommittedModel:
+    """Take part in a task, after its initial counts and before its curves and benefit. Return its newest model."""
     member.has_left = False
     together = offered(member.trainer, "together")  # several processes that train as one
     with contextlib.nullcontext(True) if together is None else together(f"{member.msp_id}/{task}") as sends:
         if sends:
-            return _run_as_only_job(member, task, choices)
+            model = _run_as_only_job(member, task, choices)
+            if with_benefit and not (member.has_left or choices.is_stopped):
+                report_benefit(member, task, choices.stop)
+            return model
     return member.model(task)
 
 

@@ -114,6 +114,12 @@ class Result:
         rows = [row for row in history_rows(ledger, model.task.id) if row["model"] <= model.number]
         return cls(model, _scores(ledger, model.task.id), History(rows), build)
 
+    @classmethod
+    def of_model_only(cls, model: CommittedModel, build: Callable[[], Any]) -> Result:
+        """Return the result for an organisation that has left, and can no longer read scores and history."""
+        unread = Contributions({}, {}, "The scores cannot be read, because this organisation is no longer a member.")
+        return cls(model, Scores([], unread, model.task.id), History(), build)
+
     @cached_property
     def model(self) -> Any:
         """The last committed model in its own library: a Keras model, a `torch.nn.Module`, or a `SavedModel`.

@@ -72,6 +72,16 @@ def test_who_was_dismissed_leaves_when_peers_say_so(consortium, newest):
     assert consortium.models[LEAVER].digest == newest().digest
 
 
+def test_train_returns_the_model_when_the_scores_can_no_longer_be_read(consortium, newest):
+    ledger = Denied(consortium.ledgers[LEAVER]._contract, consortium.chain.events)
+    ledger.scores = ledger.status
+    with consortium.participant(LEAVER, ledger=ledger, is_dismissed=lambda: True) as leaver:
+        result = leaver.train(TASK)
+
+    assert result.digest == newest().digest
+    assert "no longer a member" in str(result.scores)
+
+
 def test_whom_only_some_refuse_is_told_so(consortium, newest):
     """A certificate that is wrong in some way is no dismissal."""
     ledger = Denied(consortium.ledgers[LEAVER]._contract, consortium.chain.events)

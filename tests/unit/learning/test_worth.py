@@ -2,6 +2,7 @@
 
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 
 import numpy as np
 import pandas as pd
@@ -129,6 +130,24 @@ def test_stop_ends_the_wait_of_train_for_the_benefit(release):
     assert me.train("release", stop=stop).number == 2
     assert stop.is_set()
     me.close()
+
+
+def test_processes_that_train_as_one_stay_together_for_the_benefit(release):
+    """Otherwise the first of them would wait a minute for the others."""
+    release.create()
+    release.run()
+    me, steps = release.participant(0), []
+
+    @contextmanager
+    def together(name):
+        yield True
+        steps.append(name)
+
+    me._member.trainer.together = together
+    me.train("release")
+    me.close()
+
+    assert steps == ["Org1MSP/release-worth", "Org1MSP/release"]
 
 
 def test_the_wait_for_a_task_ends_when_its_question_is_withdrawn_after_the_counts(release, monkeypatch):

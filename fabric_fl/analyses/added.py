@@ -21,7 +21,7 @@ class AddedKindError(FabricFLError):
     """Another package adds this kind of model, and it is not installed here or cannot be used."""
 
     code = "FL-KIND-PACKAGE"
-    remedy = "Install the package that adds this kind, where this command runs; the task's creator knows it."
+    remedy = "Install the package that adds this kind, where this command runs; the task's creator can name it."
 
 
 class AddedKind(NamedTuple):
@@ -57,7 +57,7 @@ def added_kind(kind: str) -> AddedKind | None:
         except Exception as error:
             raise AddedKindError(
                 f"the package {package} adds the kind {kind}, and {entry.value} cannot be imported: {error!r}",
-                remedy=f"Install it again, with all that it needs: pip install --force-reinstall {package}",
+                remedy=f"Reinstall it with its dependencies: pip install --force-reinstall {package}",
             ) from error
     return None
 
@@ -83,6 +83,6 @@ def require_package(kind: str, architecture: str) -> AddedKind | None:
         return None
     raise AddedKindError(
         f"the kind {kind} comes from the package {package!r}, which is not installed here",
-        remedy="Install this package where the command runs, if you trust it, and give the command again. The task's "
-        "creator knows where it is to be had.",
+        remedy="Install this package where the command runs, if you trust it, and run the command again. "
+        "Ask the task's creator where to get it.",
     )

@@ -105,7 +105,7 @@ def calculator_of(study: Study, model: Model) -> Calculator:
         terms = zip(study.predictors.terms, fit.beta.tolist(), strict=True)
         weighed = [(weight, term.factors) for term, weight in terms]
         return _of_regression(study, study.predictors, weighed, 0.0, {}, study.time)
-    raise _none(f"a {study.kind} study has no calculator: it says nothing of single people")
+    raise _none(f"a {study.kind} analysis has no calculator: it makes no prediction for a person")
 
 
 def _none(message: str) -> StudyError:

@@ -210,7 +210,7 @@ def predictors(
         parts = (name,) if name in known else _parts(name, known)
         for part in parts:
             if part in without:
-                raise StudyError(f"{part} cannot be a predictor: it is what the study is about")
+                raise StudyError(f"{part} cannot be a predictor: it is the outcome")
         if len(parts) == 2:
             products.append((parts[0], parts[1]))
         elif name in chosen:
@@ -234,7 +234,7 @@ def predictors(
     if not any(term.factors for term in predictors):
         raise StudyError("there is no column to learn from")
     if len(predictors) > MOST:
-        raise StudyError(f"the columns make {len(predictors)} columns of numbers, and a regression has {MOST} at most")
+        raise StudyError(f"the columns expand to {len(predictors)} terms, and a regression has {MOST} at most")
     return Predictors(tuple(predictors))
 
 

@@ -30,7 +30,7 @@ from fabric_fl.data.table import Table
 class Description(Repeating):
     """A description of the data; `columns` says of which, all of the schema's otherwise."""
 
-    options = COLUMNS | {"by": "a column whose groups are described beside each other, as in a journal's Table 1"}
+    options = COLUMNS | {"by": "a column whose groups are described side by side, as in a journal's Table 1"}
     rounds = 2
 
     def _read(self, options: Options) -> None:

@@ -87,7 +87,7 @@ class Design:
                 made.setdefault(Term(factors).key, Term(factors))
         self.terms = Predictors(tuple(made.values()))
         if len(self.terms) > _MOST:
-            raise StudyError(f"the columns make {len(self.terms)} columns of numbers, and a study has {_MOST} at most")
+            raise StudyError(f"the columns expand to {len(self.terms)} terms, and an analysis has {_MOST} at most")
 
     def __len__(self) -> int:
         return len(self.terms)

@@ -136,7 +136,7 @@ def read_study(kind: str, architecture: str, terms: Terms) -> Study:
         require_package(kind, architecture)
         return _added(kind, {name: value for name, value in fields.items() if name != PACKAGE}, terms)
     except (AttributeError, KeyError, TypeError, ValueError, RecursionError) as error:
-        raise StudyError(f"the task's model describes no study: {error}") from error
+        raise StudyError(f"the task's model does not describe an analysis: {error}") from error
 
 
 def _added(kind: str, fields: Mapping[str, Any], terms: Terms) -> Study:
@@ -144,7 +144,7 @@ def _added(kind: str, fields: Mapping[str, Any], terms: Terms) -> Study:
     added = added_kind(kind)
     made = None if added is None else as_study(added.made)
     if added is None or made is None:
-        raise StudyError(f"there is no study of the kind {kind}")
+        raise StudyError(f"there is no analysis of the kind {kind}")
     study = made(kind, fields, terms)
     study.fields[PACKAGE] = added.package
     return study

@@ -232,7 +232,7 @@ class Study(ABC):
         for word, number in zip(("no", "yes"), self.terms.counts[self.target.name][1:], strict=True):
             if number < self.terms.schema.least:
                 raise too_few(
-                    f"{self.target.name}: {number} {word} were counted, and a study needs {self.terms.schema.least}"
+                    f"{self.target.name}: {number} {word} were counted, and an analysis needs {self.terms.schema.least}"
                 )
 
     def evaluate(self, model: Model) -> dict[str, float]:
@@ -252,10 +252,10 @@ class Study(ABC):
         """Return what a model says of each record, by name.
 
         Raises:
-            StudyError: The study says nothing of single records.
+            StudyError: The analysis makes no prediction for single records.
         """
         remedy = "`fabric-fl results TASK` shows what it has found."
-        raise StudyError(f"a {self.kind} study says nothing of single records", remedy=remedy)
+        raise StudyError(f"a {self.kind} analysis makes no prediction for single records", remedy=remedy)
 
     @abstractmethod
     def report(self, model: Model) -> Report:

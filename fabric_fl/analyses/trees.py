@@ -113,7 +113,7 @@ class Trees(Study):
         known = {column.name: column for column in self.terms.schema.features}
         names = self._names or list(known)
         if isinstance(self.target, Category):
-            raise StudyError(f"the target {self.target.name} has levels; trees tell yes from no, or predict a number")
+            raise StudyError(f"the target {self.target.name} has levels; trees predict yes or no, or a number")
         if unknown := [name for name in names if name not in known]:
             raise StudyError(f"trees cannot learn from {', '.join(unknown)}; they can from {', '.join(known)}")
         self.rounds = self.trees * self.depth  # one for each level

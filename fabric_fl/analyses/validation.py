@@ -92,7 +92,7 @@ def checked(scores: Float64, yes: Mask, time: Float64 | None = None) -> Checked:
             raise StudyError(
                 f"{count} of {records:,} records with all values say {word}, and a check takes {FEWEST} of each answer",
                 code="FL-CHECK-FEW",
-                remedy="Take a longer time or more patients. Did somebody export those with the answer only?",
+                remedy="Take a longer time or more patients. Were only the cases exported?",
             )
     if time is None:
         return Checked(records, cases, 100 * ranked(scores, yes), 100 * float(np.mean(scores)))
@@ -133,7 +133,7 @@ def ranked_in_time(scores: Float64, yes: Mask, time: Float64) -> float:
                 tree.add(place)
             waiting.clear()
     if not pairs:
-        raise StudyError("nobody was watched for longer than those who had the answer", code="FL-CHECK-FEW")
+        raise StudyError("nobody was observed for longer than the people who had the outcome", code="FL-CHECK-FEW")
     return right / pairs
 
 

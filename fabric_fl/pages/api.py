@@ -24,7 +24,7 @@ from fabric_fl.pages.view import View
 
 _LARGEST = 99_999_999
 
-Task = Annotated[str, Path(max_length=200, description="The task's id.")]
+Task = Annotated[str, Path(max_length=200, description="The task's ID.")]
 Organisation = Annotated[str, Path(max_length=200, description="An MSP id.")]
 Search = Annotated[str, Query(max_length=300, description="Only questions that contain this text.")]
 Number = Annotated[int, Path(ge=1, le=_LARGEST, description="The round's number.")]
@@ -51,7 +51,7 @@ class Problem:
 
 
 _PROBLEMS: dict[int | str, dict[str, Any]] = {
-    404: {"model": Problem, "description": "Nothing has this id or name."},
+    404: {"model": Problem, "description": "Nothing has this ID or name."},
     422: {"model": Problem, "description": "The request is not as described here, or the contract refuses it."},
     503: {"model": Problem, "description": "The copy of the ledger is being made; ask again in a moment."},
 }
@@ -133,7 +133,7 @@ def create_api(service: Service, results: Results) -> FastAPI:
         request: Request,
         task: Annotated[str | None, Query(max_length=200, description="Only calls about this task.")] = None,
         after: Annotated[
-            str | None, Query(pattern=r"^[0-9]{1,15}-[0-9]{1,9}$", description="The id of the last event seen.")
+            str | None, Query(pattern=r"^[0-9]{1,15}-[0-9]{1,9}$", description="The ID of the last event seen.")
         ] = None,
     ) -> StreamingResponse:
         """Stream every call of the contract as a server-sent event, from now on or after an earlier one.

@@ -76,7 +76,7 @@ def create_app(
     async def unknown(request: Request, error: Exception) -> Response:
         assert isinstance(error, HTTPException)
         message = "there is no such page" if error.status_code == 404 else error.detail
-        told = FabricFLError(message, code="FL-PAGE", remedy="The links above lead to all that there is.")
+        told = FabricFLError(message, code="FL-PAGE", remedy="Use the links above.")
         if request.url.path.startswith("/api/"):  # An address with a line break does not reach the API's own handler.
             return JSONResponse({"code": told.code, "message": told.message, "remedy": told.remedy}, error.status_code)
         return pages.failure(request, told, error.status_code)

@@ -45,7 +45,7 @@ class Ward:
         warnings: That the result was withdrawn or replaced, or has learnt from data that were revoked.
     """
 
-    CAUTION: ClassVar = "It is no medical device: use it to talk, not to decide."
+    CAUTION: ClassVar = "It is not a medical device. Use it to inform a discussion, not to make a decision."
 
     it: Calculator
     task: str
@@ -82,7 +82,9 @@ def ward(ledger: FLLedger, task: Task, model: Model, blob: ModelBlob) -> Ward:
         raise StudyError(
             f"a model of the kind {task.model.kind} has no calculator: regressions and trees have one",
             code="FL-CALCULATOR",
-            remedy=f"`fabric-fl models predict {task.id} --data FILE --out said.csv` tells what it says of a table.",
+            remedy=(
+                f"`fabric-fl models predict {task.id} --data FILE --out predictions.csv` predicts for a whole table."
+            ),
         )
     study, numbers = study_of(TrainingTask.from_spec(task)), committed_numbers(blob)
     it = analysis.calculator(numbers)

@@ -187,7 +187,9 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, des
         check = checks.of(name)
         if check is None or check.digest != model.digest:
             raise FabricFLError(
-                "nobody has checked this model here", code="FL-CHECK-NONE", remedy="Drop a table on its page first."
+                "your organisation has not checked this model yet",
+                code="FL-CHECK-NONE",
+                remedy="Drop a table on its page first.",
             )
         require_signing(organisation)
         connected = organisation.connected

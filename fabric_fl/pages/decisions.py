@@ -144,7 +144,7 @@ def _admit(members: Members, who: str, words: str, *, inside: bool) -> Done[Moti
     question = members.question(who)
     if words != "same":
         raise FabricFLError(
-            "the six words differ: a file was changed on its way",
+            "the six words differ: a file was changed in transit",
             code="FL-PAGE-WORDS",
             remedy=f"Do not agree. Call {question.name}, and have the files sent again.",
         )

@@ -120,7 +120,7 @@ class Door:
                 receive = _again(body, receive)
                 # a header that another site cannot set, or a token that it cannot know
                 if person is not None and not by_header and not self._is_own_form(headers, body, session):
-                    refusal = _problem(403, "FL-PAGE-FORM", "the form is not of this session")
+                    refusal = _problem(403, "FL-PAGE-FORM", "the form belongs to another session")
         await (refusal or self._app)(scope, receive, self._guarded(send))
 
     def _session(self, headers: Headers) -> tuple[str, bool]:
@@ -171,7 +171,7 @@ class Door:
         if person is None:
             return _problem(401, "FL-PAGE-LOGIN", "nobody is logged in")
         if not by_header and not self._is_own_form(headers, b"", session):
-            return _problem(403, "FL-PAGE-FORM", "the table is not of this session")
+            return _problem(403, "FL-PAGE-FORM", "the table belongs to another session")
         return None
 
     def _is_own_form(self, headers: Headers, body: bytes, session: str) -> bool:
@@ -252,5 +252,9 @@ def _again(body: bytes, receive: Receive) -> Receive:
 
 def _problem(status: int, code: str, message: str, remedy: str = "") -> JSONResponse:
     if not remedy:
-        remedy = "`fabric-fl login URL` opens the page." if status in (401, 403) else "Call the page by its address."
+        remedy = (
+            "`fabric-fl login URL` opens the page."
+            if status in (401, 403)
+            else "Open the web interface at its own address."
+        )
     return JSONResponse({"code": code, "message": message, "remedy": remedy}, status)

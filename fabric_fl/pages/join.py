@@ -106,7 +106,7 @@ def join_routes(service: Service, pages: Pages, organisation: Organisation, rule
             if len(content) > _LARGEST:
                 return PlainTextResponse("this is too long for a request", 413)
         if organisation.members is None:
-            return PlainTextResponse("nobody takes requests here", 404)
+            return PlainTextResponse("this web interface does not accept requests to join", 404)
         try:
             await run_in_threadpool(organisation.members.asked, content, by_stranger=True)
         except FabricFLError as error:

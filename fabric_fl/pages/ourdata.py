@@ -138,7 +138,9 @@ def data_routes(
 
     def forget(own: Organisation, given: Given) -> Done[None]:
         if own.private is None:
-            raise FabricFLError("this page knows no private folder", remedy="`fabric-fl data forget NAME` deletes him.")
+            raise FabricFLError(
+                "this web interface has no private folder", remedy="`fabric-fl data forget NAME` deletes him."
+            )
         return decisions.forget_patient(own.connected.ledger, own.private, given.text("name"))
 
     page = pages.route("/data", answer, beside=lambda _: (tables(), *used().items(), *drafted().items()))

@@ -92,7 +92,8 @@ def paper_of(ledger: FLLedger, name: str, models: Callable[[Task], CommittedMode
         raise FabricFLError(
             f"{name} has no table yet" if report is None else report.title,
             code="FL-STUDY-OPEN",
-            remedy="`fabric-fl task show TASK` says for whom it waits. A paper is written once it has settled.",
+            remedy="`fabric-fl task show TASK` shows what it is waiting for. "
+            "The paper can be written once the fit has converged.",
         )
     studies = _Studies(ledger)
     described = studies.described(task, report)
@@ -229,10 +230,10 @@ def _others(studies: _Studies, task: Task, beside: Sequence[Task], tables: Seque
     for other in beside:
         number = numbers[f"{other.model.kind}-{other.id}"]
         digest = studies.head(other).model
-        yield f"Table {number} is of the study {other.id}, computed in the same way (model SHA-256 {digest})."
+        yield f"Table {number} comes from the analysis {other.id}, computed in the same way (model SHA-256 {digest})."
     earlier = list(studies.earlier(task))
     if not earlier:
-        yield "No earlier study has read these organisations' tables."
+        yield "No earlier analysis has used these organisations' tables."
         return
     target = Terms.from_text(task.data or "").schema.target
     same = [other.id for other in earlier if Terms.from_text(other.data or "").schema.target == target]

@@ -89,7 +89,7 @@ class Participating:
         """End a participation for good, and delete its copy of the table.
 
         Args:
-            task: The task's id.
+            task: The task's ID.
             unapproved: Its approval was taken back, so that a process that was begun elsewhere ends by itself.
 
         Raises:
@@ -414,7 +414,7 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
         require_signing(organisation)
         task = request.path_params["task"]
         organisation.decline(task)
-        House(taking.desk).log(logged_in(request).name, f"said that we do not take part in {task}")
+        House(taking.desk).log(logged_in(request).name, f"declined to take part in {task}")
         return RedirectResponse(request.url.path.removesuffix("/refuse"), 303)
 
     page = "/tasks/{task}/part"

@@ -79,7 +79,7 @@ def challenge_of(answer: str) -> str:
     try:
         return _decoded(json.loads(_bytes(_read(answer), "clientDataJSON"))["challenge"]).decode()
     except (ValueError, KeyError, TypeError, AttributeError) as error:
-        raise PasskeyError("the browser sent no answer of a passkey") from error
+        raise PasskeyError("the browser sent no valid passkey response") from error
 
 
 def signed(answer: str, passkey: Passkey, origin: str, challenge: bytes) -> int:
@@ -100,7 +100,7 @@ def signed(answer: str, passkey: Passkey, origin: str, challenge: bytes) -> int:
         else:
             key.verify(signature, text)
     except InvalidSignature as error:
-        raise PasskeyError("the passkey's signature does not hold") from error
+        raise PasskeyError("the passkey's signature is not valid") from error
     return _count(said)
 
 
@@ -108,9 +108,9 @@ def _read(answer: str) -> dict[str, Any]:
     try:
         said = json.loads(answer[:_MOST])
     except ValueError as error:
-        raise PasskeyError("the browser sent no answer of a passkey") from error
+        raise PasskeyError("the browser sent no valid passkey response") from error
     if not isinstance(said, dict):
-        raise PasskeyError("the browser sent no answer of a passkey")
+        raise PasskeyError("the browser sent no valid passkey response")
     return said
 
 
@@ -120,18 +120,18 @@ def _judge(said: dict[str, Any], origin: str, challenge: bytes, kind: str) -> No
         client = json.loads(_bytes(said, "clientDataJSON"))
         given = client["type"], client["origin"].lower(), _decoded(client["challenge"]), client.get("crossOrigin")
     except (ValueError, KeyError, TypeError, AttributeError) as error:
-        raise PasskeyError("the browser sent no answer of a passkey") from error
+        raise PasskeyError("the browser sent no valid passkey response") from error
     if given[0] != kind or given[1] != origin or given[3]:
         raise PasskeyError(f"the passkey was used at another page than {origin}")
     if not hmac.compare_digest(given[2], challenge):
-        raise PasskeyError("the passkey answers another question: the page has changed")
+        raise PasskeyError("the passkey signed another challenge: the page has changed")
     data = _bytes(said, "authenticatorData")
     host = (urlsplit(origin).hostname or "").encode()
     if len(data) < _HEAD or data[:32] != hashlib.sha256(host).digest():
         raise PasskeyError(f"the passkey was made for another page than {origin}")
     if data[32] & (_PRESENT | _VERIFIED) != _PRESENT | _VERIFIED:
         remedy = "Set up a PIN or a fingerprint on it, and try again."
-        raise PasskeyError("the device did not look who is there", remedy=remedy)
+        raise PasskeyError("the device did not verify the user", remedy=remedy)
 
 
 def _count(said: dict[str, Any]) -> int:
@@ -146,7 +146,7 @@ def _bytes(said: dict[str, Any], name: str) -> bytes:
     try:
         return _decoded(said[name])
     except (KeyError, TypeError, ValueError) as error:
-        raise PasskeyError("the browser sent no answer of a passkey") from error
+        raise PasskeyError("the browser sent no valid passkey response") from error
 
 
 def _decoded(text: str) -> bytes:

@@ -149,7 +149,7 @@ class People:
                     self.house.count(colleague.id, used, count)
                     return self._colleague_session(colleague, used)
         remedy = "Ask your administrator for a link, with which you make a new one."
-        raise LoginError("nobody who is let in here has this passkey", remedy=remedy)
+        raise LoginError("no colleague has this passkey", remedy=remedy)
 
     def number(self) -> str:
         """Return a random number for one approval: another page of the organisation knows it, too."""
@@ -185,7 +185,7 @@ class People:
             LoginError: Nobody is let in at this page but with a certificate.
         """
         if self._house is None:
-            raise LoginError("this page knows no colleagues")
+            raise LoginError("no colleagues have been invited here")
         return self._house
 
     def _is_fresh(self, challenge: str, seconds: int) -> bool:
@@ -369,7 +369,7 @@ class EndedSessions:
             return  # another process has just forgotten an old one
         except OSError as error:
             message = f"the session cannot be ended: {self._folder}: {error.strerror}"
-            remedy = "Make room there, or delete session.key beside it, which ends all sessions."
+            remedy = "Free some space there, or delete session.key beside it, which ends all sessions."
             raise FabricFLError(message, code="FL-PAGE-SESSION", remedy=remedy) from error
 
     def __contains__(self, session: str) -> bool:

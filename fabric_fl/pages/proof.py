@@ -96,7 +96,7 @@ class Recomputations:
                 if (running.task, running.number) == (task, number):
                     return
                 message = f"{running.task} is being recomputed"
-                raise FabricFLError(message, code="FL-PROOF-BUSY", remedy="Begin again when it is done.")
+                raise FabricFLError(message, code="FL-PROOF-BUSY", remedy="Try again when it is done.")
             self._found.pop(task, None)
             while len(self._found) >= _KEPT:
                 del self._found[next(iter(self._found))]

@@ -70,7 +70,7 @@ def require_signing(organisation: Organisation, code: str = "FL-PAGE-SIGN") -> N
     """
     if not organisation.signs:
         raise FabricFLError(
-            "this page does not sign in the organisation's name",
+            "this web interface cannot sign for your organisation",
             code=code,
             remedy="Start it with `fabric-fl coordinator serve --sign`.",
         )

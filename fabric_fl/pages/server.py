@@ -79,7 +79,7 @@ def settle(
         raise ListeningError("a TLS certificate needs its key", remedy="Give --certificate and --key together.")
     local = _is_loopback(host)
     if not local and certificate is None:
-        message = f"{host} can be reached by others, who would read everything and could take sessions over"
+        message = f"{host} can be reached by others, who could read everything and take over sessions"
         raise ListeningError(message, remedy="Give --certificate and --key, or leave --host out.")
     hosts = (LOOPBACK if local else frozenset({_bracketed(host)})) | _names(certificate)
     if public:
@@ -92,7 +92,7 @@ def settle(
         listener.listen()  # whoever is quicker than the server waits
     except OSError as error:
         listener.close()
-        message = f"{host}:{port} cannot be listened on: {error.strerror or error}"
+        message = f"cannot listen on {host}:{port}: {error.strerror or error}"
         raise ListeningError(message, remedy=_PORT_REMEDIES.get(error.errno)) from error
     scheme = "http" if certificate is None else "https"
     url = f"{scheme}://{_bracketed(host)}:{listener.getsockname()[1]}/"

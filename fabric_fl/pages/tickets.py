@@ -94,7 +94,7 @@ def _ask(address: str, context: ssl.SSLContext | None, body: dict[str, str]) -> 
         message = f"{address} cannot be reached: {getattr(error, 'reason', None) or error}"
         raise LoginError(message, code="FL-LOGIN-UNREACHABLE", remedy="Check the address, and --ca.") from error
     except ValueError as error:
-        message = f"{address} does not answer like a coordinator"
+        message = f"{address} is not a web interface of fabric-fl"
         raise LoginError(message, code="FL-LOGIN-UNREACHABLE", remedy="Check the address.") from error
 
 

@@ -31,7 +31,7 @@ _WAITS = {
     "result": "the recomputed result",
 }
 _ROUND = {
-    "waiting": "It begins when all trainers have joined.",
+    "waiting": "It starts when all trainers have joined.",
     "open": "Training: updates come in.",
     "sealed": "Checking: no more updates; the validators recompute the model.",
     "disputed": "The validators got different results, and none has a quorum yet.",

@@ -46,7 +46,7 @@ class Joint:
 
     def __init__(self, kind: str, fields: Mapping[str, Any], terms: Terms) -> None:
         if terms.crossing is None:
-            raise StudyError("the task does not say whose each column is", code="FL-TASK-CROSSING")
+            raise StudyError("the task does not say which organisation holds each column", code="FL-TASK-CROSSING")
         options = Options(kind, fields)
         names, reference = options.names("columns"), options.words("reference")
         options.end()
@@ -150,12 +150,12 @@ class Joint:
         which = (
             f"{', '.join(few)}: fewer than {least} records have it, or lack it"
             if few
-            else "Together they tell groups apart that have too few people"
+            else "Together they form groups with too few people"
         )
         raise CrossingError(
             f"your columns would single people out. {which}",
             code="FL-CROSS-GROUPS",
-            remedy="Have the creator join levels, cut numbers into fewer, or leave such a column or product out.",
+            remedy="Ask the creator to combine levels, to use fewer cuts, or to leave out that column or interaction.",
         )
 
     def _levelled(self, table: Table) -> Table:

@@ -12,7 +12,7 @@ class CrossingError(FabricFLError):
     """
 
     code = "FL-CROSS"
-    remedy = "docs/crossing.md says what a cross-industry task needs."
+    remedy = "docs/crossing.md says what a linked analysis needs."
 
 
 class MessageError(FabricFLError):

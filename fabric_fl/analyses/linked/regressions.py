@@ -26,7 +26,7 @@ FOR_EACH_SUM = 50
 """People in common for each sum over columns of one holder: with as many sums as people it could solve them."""
 STEPS = 30
 _NEAR, _SETTLED = 0.005, 0.05  # standard errors
-_APART = "Leave out the column that tells the answers apart, or has extreme values; or take its logarithm."
+_APART = "Leave out the column that separates the outcomes or has extreme values, or take its logarithm."
 
 
 def sums_of(columns: int) -> int:
@@ -163,7 +163,7 @@ def logistic(products: Products) -> Path:
             if math.sqrt(max(0.0, _dot(g, step))) < _SETTLED:
                 return beta
         beta = good + step
-    raise apart(f"the regression has not come to an end after {STEPS} steps")
+    raise apart(f"the regression did not converge in {STEPS} steps")
 
 
 def slope_at(products: Products, opened: Int64) -> Float64:

@@ -265,7 +265,7 @@ class Seat:
             most = self._plan.records[self._seating.names[seat]]
             if self._records[seat] > most:
                 raise CrossingError(
-                    f"{self._seating.names[seat]} brings {self._records[seat]:,} records; {most:,} are allowed",
+                    f"{self._seating.names[seat]} has {self._records[seat]:,} records; {most:,} are allowed",
                     code="FL-CROSS-MANY",
                     remedy="Nothing was compared. Ask why, or raise `records` in its part of the schema.",
                 )
@@ -311,7 +311,8 @@ class Seat:
                 f"the tables have {people:,} people in common: {passes}, and the {columns} of {names[most]} need "
                 f"{people_for(columns):,}",
                 code="FL-CROSS-FEW",
-                remedy="No column has left any house. Take fewer columns or levels, or ask others with more people.",
+                remedy="No column has been sent. Use fewer columns or levels, or ask organisations that have more "
+                "people in common.",
             )
         if people > _MOST_PEOPLE or people * (len(self._plan.owners) + 1) > _MOST_NUMBERS:
             raise CrossingError(
@@ -373,7 +374,8 @@ class Seat:
                 raise CrossingError(
                     f"a yes-no column or level of {self._seating.names[holder]} singles people out",
                     code="FL-CROSS-GROUPS",
-                    remedy="It joins levels of few people, or leaves such a column out. Then create the task anew.",
+                    remedy="Its holder should combine small levels, or leave that column out. "
+                    "Then create the task again.",
                 )
 
     def _together(self, own: Mapping[int, Parts]) -> Parts:

@@ -84,7 +84,7 @@ def _column(terms: Terms, column: Column) -> CountedColumn:
         about = f"One of {len(column.levels)} kinds" + ("" if counts else f": {', '.join(column.answers)}")
     else:
         about = "Yes or no"
-    names = [*["others, told together"] * column.joins_rare, *column.answers]
+    names = [*["others, counted together"] * column.joins_rare, *column.answers]
     return CountedColumn(column.name, target, about, "", missing, False, _levels(names, counts[1:], fewest(terms)))
 
 
@@ -97,7 +97,7 @@ def _missing(column: Column, count: int, least: int, *, target: bool, threes: bo
     if threes:
         return f"About {count:,} lack a value" if count >= 2 * least else f"Fewer than {2 * least} lack a value"
     if target or column.needs_value:
-        return "Records without it were left out, and not counted."
+        return "Records without it were excluded, and not counted."
     few = f"at most {least - 1} missing in each organisation" if least > 1 else "none missing"
     return f"{count:,} missing" if count else few.capitalize()
 
@@ -108,7 +108,7 @@ def _levels(names: list[str], counts: tuple[int, ...], fewest: int) -> tuple[Bar
     return tuple(
         Bar(name, count, count / total, count / highest)
         for name, count in zip(names, counts, strict=False)
-        if total and (count or name != "others, told together")
+        if total and (count or name != "others, counted together")
     )
 
 

@@ -59,5 +59,5 @@ def test_nothing_is_told_of_fewer_than_ten_of_either_answer(cases, said):
 
 
 def test_nobody_is_ranked_where_nobody_was_watched_for_longer():
-    with pytest.raises(StudyError, match="nobody was watched for longer"):
+    with pytest.raises(StudyError, match="nobody was observed for longer"):
         ranked_in_time(np.zeros(3), np.array([True, True, False]), np.array([2.0, 2.0, 1.0]))

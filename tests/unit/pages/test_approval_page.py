@@ -82,9 +82,9 @@ def test_what_was_signed_is_good_for_one_page_and_once(pages, desk):
     ask(desk)
     anna, berta = Visitor(pages).come_in("Anna", "approver"), Visitor(pages).come_in("Berta", "approver")
     sent, challenge = fields(anna.get(PAGE))
-    assert "another question" in anna.send(PAGE, **sent, passkey=anna.device.sign(b"something else")).text
+    assert "another challenge" in anna.send(PAGE, **sent, passkey=anna.device.sign(b"something else")).text
     assert "not a passkey of Berta" in berta.send(PAGE, **sent, passkey=anna.device.sign(challenge)).text
-    assert "no answer" in anna.send(PAGE, **sent).text
+    assert "no valid passkey response" in anna.send(PAGE, **sent).text
 
     answer = anna.device.sign(challenge)
     assert anna.send(PAGE, **sent, passkey=answer).status == 303
@@ -99,7 +99,7 @@ def test_the_passkey_signs_the_tick_for_newer_exports(pages, desk):
     ask(desk)
     anna = Visitor(pages).come_in("Anna", "approver")
     sent, challenge = fields(anna.get(PAGE))
-    assert "another question" in anna.send(PAGE, **sent, newer="on", passkey=anna.device.sign(challenge)).text
+    assert "another challenge" in anna.send(PAGE, **sent, newer="on", passkey=anna.device.sign(challenge)).text
 
     with_tick = Approvals(desk).asked("heart").challenge(sent["number"], newer=True)
     assert anna.send(PAGE, **sent, newer="on", passkey=anna.device.sign(with_tick)).status == 303

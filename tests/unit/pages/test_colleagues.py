@@ -65,7 +65,7 @@ def test_a_passkey_that_nobody_let_in_is_none(pages):
     stranger = Visitor(pages)
 
     refused = stranger.enter("/login/passkey", stranger.device.sign(stranger.challenge()))
-    assert (refused.status, "nobody who is let in" in refused.text) == (403, True)
+    assert (refused.status, "no colleague has" in refused.text) == (403, True)
     assert stranger.enter("/login/invited", stranger.device.make(stranger.challenge()), word="guessed").status == 403
 
 

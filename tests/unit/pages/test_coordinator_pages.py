@@ -282,7 +282,7 @@ def test_a_task_begins_with_its_result(hospitals):
 def test_the_data_is_told_in_words_and_totals(hospitals):
     text = read(hospitals, "/tasks/heart/data")
 
-    assert "died predicted Yes or no no 355 yes 145 Records without it were left out, and not counted." in text
+    assert "died predicted Yes or no no 355 yes 145 Records without it were excluded, and not counted." in text
     assert "sex One of 2 kinds female 200 male 300 At most 9 missing in each organisation" in text
     assert "systolic_pressure A number from 50 to 260 mmHg" in text
     assert "42 missing" in text

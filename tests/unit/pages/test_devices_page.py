@@ -41,7 +41,7 @@ def test_it_tells_who_is_silent_who_has_a_problem_and_whose_the_last_round_was(t
     assert "1 of 6 devices cannot train" in told
     assert "press-3 - FL-DATA-LABELS: Number the classes from 0." in told
     assert "Silent for a day 2" in told
-    assert "Last round wear, just now Had a part in it 2 of 4, with 120 examples" in told
+    assert "Last round wear, just now Took part 2 of 4, with 120 examples" in told
     rows = [text_of(row) for row in re.findall(r"<tr><th scope.*?</tr>", page, re.DOTALL)]
     assert rows == [
         "press-3 problem just now - -",

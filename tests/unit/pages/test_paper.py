@@ -54,7 +54,7 @@ def test_a_reader_of_the_ledger_writes_all_that_a_journal_asks_for(release, tmp_
     assert "Logistic regression with a separate intercept for each organisation related arrest to fin, age" in page
     assert "organisations recomputed each round (model SHA-256 " in page
     assert "This does not prove that each organisation's totals match its records." in page
-    assert "No earlier study has read these organisations' tables." in page  # counting is none
+    assert "No earlier analysis has used these organisations' tables." in page  # counting is none
     assert "Org1MSP, Org2MSP and Org3MSP analysed their records together" in page
     rows = list(csv.DictReader(io.StringIO(files["ratios.csv"].removeprefix("\ufeff"))))
     assert {"coefficient", "standard_error", "crude", "organisations_p"} <= rows[1].keys()

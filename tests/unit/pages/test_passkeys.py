@@ -26,10 +26,10 @@ def test_a_signature_holds_for_its_question_and_key_alone(key):
 
     assert signed(device.sign(b"may we?"), passkey, HERE, b"may we?") == 1
     assert signed(device.sign(b"may we?"), passkey, HERE, b"may we?") == 2
-    with pytest.raises(PasskeyError, match="another question"):
+    with pytest.raises(PasskeyError, match="another challenge"):
         signed(device.sign(b"may we?"), passkey, HERE, b"may they?")
     other = made(SoftPasskey(HERE).make(b"come in"), HERE, b"come in")
-    with pytest.raises(PasskeyError, match="does not hold"):
+    with pytest.raises(PasskeyError, match="is not valid"):
         signed(device.sign(b"may we?"), other, HERE, b"may we?")
 
 
@@ -53,7 +53,7 @@ def test_the_device_must_have_looked_who_is_there():
     device = SoftPasskey(HERE)
     device.flags = 0x01  # somebody touched it
 
-    with pytest.raises(PasskeyError, match="did not look") as refused:
+    with pytest.raises(PasskeyError, match="did not verify") as refused:
         made(device.make(b"x"), HERE, b"x")
     assert "PIN" in refused.value.remedy
 

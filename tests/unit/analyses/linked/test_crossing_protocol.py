@@ -193,7 +193,7 @@ def test_more_records_than_were_agreed_are_refused_before_anything_is_compared()
     met = meeting(("OrgB", "OrgC", "OrgB"), logistic=False)
     plan = Plan(False, met.plan.owners, met.plan.bits, {"OrgB": PEOPLE, "OrgC": 100}, rules=2, least=5)
     few = Meeting(plan, met.brought)
-    with pytest.raises(CrossingError, match="OrgC brings 240 records") as caught:
+    with pytest.raises(CrossingError, match="OrgC has 240 records") as caught:
         few.run()
     assert caught.value.code == "FL-CROSS-MANY"
     assert max(few.messages) == 2

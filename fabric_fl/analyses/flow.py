@@ -65,8 +65,8 @@ class Exclusion:
 
 
 @dataclass(frozen=True)
-class Flow:
-    """The people of all organisations in one analysis.
+class Flow(Sequence[tuple[str, int]]):
+    """The people of all organisations in one analysis. It is also the sequence of the flow table's lines.
 
     Attributes:
         analysed: People in the result, exactly.
@@ -180,6 +180,12 @@ class Flow:
             yield self._of_organisations, self.available
         yield from ((f"excluded {each.why}", each.people) for each in self.exclusions)
         yield "analysed", self.analysed
+
+    def __getitem__(self, index: Any) -> Any:
+        return [*iter(self)][index]
+
+    def __len__(self) -> int:
+        return self.is_recorded + len(self.exclusions) + 1
 
     @property
     def lines(self) -> tuple[tuple[str, str], ...]:

@@ -9,7 +9,6 @@ from typing import Any
 
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.findings import Findings
-from fabric_fl.analyses.flow import Flow
 from fabric_fl.data.spreadsheet import csv_line
 
 
@@ -28,7 +27,8 @@ class Report:
         covariance: Of the coefficients of those records that have one, in their order and per so many units; none where
             it does not hold.
         calibration: Of a logistic regression, people of similar risk: see `findings.Tenth`.
-        flow: How many people were available, excluded and analysed; None if the analysis does not count them.
+        flow: How many people were available, excluded and analysed, as labels and numbers. Built-in analyses give a
+            `Flow`, or nothing if they do not count them.
         people: Of a regression, who takes part: each column with what is usual.
         picture: How a page draws it: ratios, differences, curves or importance; "" for not at all.
         findings: The numbers of a regression or a survival analysis, from which its sentences are made.
@@ -44,7 +44,7 @@ class Report:
     picture: str = ""
     covariance: Sequence[Sequence[float]] = ()
     calibration: Sequence[Any] = ()
-    flow: Flow | None = None
+    flow: Sequence[tuple[str, int]] = ()
     people: Sequence[tuple[str, str]] = ()
     findings: Findings | None = None
 

@@ -409,7 +409,7 @@ class Trees(Study):
         analysed = () if flow is None else (f"The trees were grown from {flow.summary}.", flow.sentence)
         if self.depth == 1:
             card = self.scorecard(grown).report(grown.levels, self.organisations)
-            return replace(card, notes=(*card.notes, *analysed), flow=flow)
+            return replace(card, notes=(*card.notes, *analysed), flow=flow or ())
         gains: dict[str, float] = {}
         uses: dict[str, int] = {}
         for index, feature in enumerate(self.features):
@@ -430,7 +430,7 @@ class Trees(Study):
             records=records,
             facts={"trees": trees},
             notes=("Importance is the share of all that the splits have gained.", *analysed),
-            flow=flow,
+            flow=flow or (),
             picture="importance",
         )
 

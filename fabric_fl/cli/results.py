@@ -89,12 +89,14 @@ def results(task: str, number: int | None, form: str, decimal: str, profile: Pat
 
 def as_json(report: Report) -> dict[str, Any]:
     """Return a report for programs."""
+    from fabric_fl.analyses.flow import Flow
+
     return {
         "title": report.title,
         "results": list(report.records),
         "facts": dict(report.facts),
         "notes": list(report.notes),
-        **({"flow": report.flow.to_json()} if report.flow else {}),
+        **({"flow": report.flow.to_json()} if isinstance(report.flow, Flow) else {}),
         **({"formula": report.formula} if report.formula else {}),
         **({"covariance": [list(row) for row in report.covariance]} if report.covariance else {}),
     }

@@ -605,6 +605,10 @@ def _records(rows: Iterable[Row], header: Row) -> list[list[object]]:
     """Return the rows that are records, each as wide as the header."""
     width = len(header)
     even = [[*row[:width], *[""] * (width - len(row))] for row in rows if not _is_no_record(row, header)]
+    labels = [_label_of_totals(row) for row in even]
+    counts = Counter(labels)  # A label that many full rows have is a value, such as "Total knee replacement".
+    pairs = zip(even, labels, strict=True)
+    even = [row for row, label in pairs if not label or (counts[label] > 1 and 2 * row.count("") < width)]
     totals = Totals(even[:HEAD]).among(Stretch([columns_of(even)]), len(even)) if even else set()
     return [row for index, row in enumerate(even) if index not in totals]
 
@@ -625,11 +629,15 @@ def _without_flag(word: str) -> str:
 
 
 def _is_no_record(row: Row, header: Row) -> bool:
-    """Return whether a row is empty, has one cell of several, is the header again, or has totals."""
+    """Return whether a row is empty, has one cell of several, or is the header again."""
     filled = list(islice((cell for cell in row if cell != "" and word_of(cell)), 2))
-    if len(filled) < (2 if len(header) > 2 else 1) or list(row) == list(header):
-        return True
-    return isinstance(filled[0], str) and begins_totals(heading(filled[0]))
+    return len(filled) < (2 if len(header) > 2 else 1) or list(row) == list(header)
+
+
+def _label_of_totals(row: Row) -> str:
+    """Return a row's first text if it begins with a word such as "Total"; otherwise an empty text."""
+    first = next((cell for cell in row if cell != "" and word_of(cell)), None)
+    return label if isinstance(first, str) and begins_totals(label := heading(first)) else ""
 
 
 def _unit_in_cells(words: Counter[str]) -> str:

@@ -106,7 +106,7 @@ def answer_page(view: View, question: Question) -> AnswerPage:
         pictures=drawn,
         ward=ward,
         has_calculator=is_settled and analysis is not None and analysis.has_calculator,
-        flow=None if report is None else report.flow,
+        flow=report.flow if report is not None and isinstance(report.flow, Flow) else None,
         limits=tuple(analysis.limits(report)) if analysis and report and is_settled else (),
         methods="" if report is None else methods(task, ledger.head(task.id), report),
         is_complete=question.has_ended,

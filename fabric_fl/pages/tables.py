@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from fabric_fl.analyses.analysis import Analysis
-from fabric_fl.analyses.flow import ROUNDING
+from fabric_fl.analyses.flow import ROUNDING, Flow
 from fabric_fl.analyses.kinds.comparing import Comparing
 from fabric_fl.analyses.kinds.sentences import p_text, who, with_level
 from fabric_fl.analyses.report import Report, measured, p_value
@@ -64,10 +64,12 @@ def typeset(text: str) -> str:
 
 def people(report: Report) -> Iterator[Table]:
     """Yield who was left out of a regression, and who took part."""
-    if report.flow:
-        rows = [*report.flow.lines]
-        note = ROUNDING if report.flow.is_recorded and report.flow.exclusions else report.flow.sentence
-        yield Table("flow", "People available, excluded and analysed", ("", "people"), rows, (note,))
+    flow, title = report.flow, "People available, excluded and analysed"
+    if isinstance(flow, Flow):
+        note = ROUNDING if flow.is_recorded and flow.exclusions else flow.sentence
+        yield Table("flow", title, ("", "people"), [*flow.lines], (note,))
+    elif flow:  # from another package's analysis
+        yield Table("flow", title, ("", "records"), [(label, f"{number:,}") for label, number in flow], ())
     if report.people:
         note = "Numbers: mean (standard deviation). Others: how many (share)."
         header = ("", f"{round(report.facts['records']):,} records")

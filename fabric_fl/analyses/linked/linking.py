@@ -19,7 +19,6 @@ Places = npt.NDArray[np.int64]
 Key = tuple[str, ...]
 """The words of a rule, alike; () where one of them is missing."""
 
-WORD_KINDS = ("number", "name", "date")
 _FIRST = "first"  # the word of which only the beginning counts
 _LETTERS = str.maketrans(
     {

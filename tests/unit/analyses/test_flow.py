@@ -8,9 +8,12 @@ import pytest
 from studies import run, schema, tables_of, told_in_threes
 
 from fabric_fl.analyses.flow import MISSING, NOT_RECORDED, PROTECTED, Exclusion, Flow, OwnFlow
+from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.studies import new_study
+from fabric_fl.cli.results import as_json
 from fabric_fl.data.threes import chance_of
 from fabric_fl.learning.studies import requested_study
+from fabric_fl.pages import tables
 
 SCHEMA = """
 columns:
@@ -100,3 +103,18 @@ def test_many_exclusions_are_a_limitation_of_the_result():
         "this result may be wrong."
     )
     assert replace(flow, analysed=2400).limitation("death") == ""
+
+
+def test_the_flow_of_a_report_is_a_sequence_of_labels_and_numbers_as_in_released_versions():
+    flow = Flow(876, 876, 3, (Exclusion(MISSING, 124, "age"),))
+
+    assert (len(flow), flow[0][1], flow[1][1], flow[-1]) == (3, 1000, 124, ("analysed", 876))
+    assert len(Flow.not_recorded(876, 3)) == 1
+    assert Report("Title", (), (), ()).flow == ()
+
+
+def test_the_paper_prints_the_plain_flow_of_another_package():
+    report = Report("Title", (), (), (), flow=[("all", 1200), ("analysed", 900)])
+
+    assert [table.rows for table in tables.people(report)] == [[("all", "1,200"), ("analysed", "900")]]
+    assert "flow" not in as_json(report)

@@ -7,7 +7,7 @@ from click.testing import CliRunner
 
 from fabric_fl.cli import main
 from fabric_fl.data import ReadingOptions, SchemaError, TableError, examine, read_schema, read_table
-from fabric_fl.data.drafting import draft_schema, headers_of
+from fabric_fl.data.drafting import count_records, draft_schema, headers_of
 
 ROWS = 60
 HEADER = "Ward 7;;;;;;;;;;\nPat.-Nr.;Name;Alter;Kreatinin;Weight (lb);Glukose;Severity;Raucher;Remark;Admitted;died\n"
@@ -258,3 +258,11 @@ def test_the_meaning_of_codes_is_written_into_the_draft(tmp_path):
     (tmp_path / "r.csv").write_text("age,status\n" + "".join(f"{40 + n},{n % 3}\n" for n in range(60)))
     with pytest.raises(TableError, match=r"status: 0 and 1: yes or no\? Say --yes status=WORD, --no status=WORD"):
         draft_schema(tmp_path / "r.csv", "status", ReadingOptions(yes={"status": "2"}))
+
+
+def test_a_value_that_begins_with_total_is_no_row_of_totals(tmp_path):
+    operations = ("Total knee replacement", "Arthroscopy")
+    rows = [f"{operations[number % 2]},{40 + number},{'yes' if number % 3 else 'no'}" for number in range(40)]
+    (tmp_path / "knees.csv").write_text("\n".join(["operation,age,died", *rows, "Total of all wards,2380,26", ""]))
+
+    assert count_records(tmp_path / "knees.csv") == 40

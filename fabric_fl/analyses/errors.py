@@ -9,4 +9,4 @@ class StudyError(FabricFLError):
     """A regression, survival analysis or set of trees cannot be what the task's `model` says."""
 
     code = "FL-MODEL-STUDY"
-    remedy = "Correct the task's `model`; `fabric-fl task fields KIND` lists the fields of each kind."
+    remedy = "Correct the task's `model`; `fabric-fl task fields logistic`, for example, lists the fields of a kind."

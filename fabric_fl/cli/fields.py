@@ -24,7 +24,9 @@ def fields(kind: str | None, out: Output) -> None:
     kinds = ", ".join(name for name, each in KINDS.items() if each.describe)
     if kind is None:
         texts = {name: f"{field.meaning}. {_default(field)}." for name, field in FIELDS.items()}
-        more = f"\n\n`fabric-fl task fields KIND` lists the fields under `model`. The kinds are {kinds}."
+        more = (
+            f"\n\n`fabric-fl task fields logistic` lists the fields under `model` for that kind. The kinds are {kinds}."
+        )
     elif (known := kind_of(kind)).describe:
         texts, more = {name: f"{meaning}." for name, meaning in known.fields.items()}, ""
     else:

@@ -116,7 +116,7 @@ def test_another_task_under_this_name_is_not_taken_for_it(release):
     said = []
     me._member.on_wait = said.append
     assert me.train("release").number == 2  # the result does not depend on the benefit
-    assert said[-1].startswith("The benefit of release is not computed: release-worth is not what follows")
+    assert said[-1].startswith("The benefit of release is not computed: release-worth does not match")
     me.close()
 
 

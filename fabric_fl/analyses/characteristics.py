@@ -13,7 +13,7 @@ from fabric_fl.analyses.likelihood import COX, LOGISTIC
 from fabric_fl.analyses.report import measured
 from fabric_fl.data.schema import Column, Number
 
-_UNTOLD = "too few to be told"
+_UNTOLD = "too few to be shown"
 
 
 def characteristics(study: Agreed, fit: Fit) -> Iterator[tuple[str, str]]:

@@ -203,7 +203,12 @@ def draft_schema(
             remedy="Name a column with yes and no, a few classes, or numbers.",
         )
     if len(drafts) < 2 and target is not None:
-        raise TableError("no column is left from which the target could be predicted", code="FL-DATA-TARGET")
+        reasons = "".join(f"; {name!r}: {why}" for name, why in list(left_out.items())[:5])
+        raise TableError(
+            f"no column can be used to predict {target!r}{reasons}",
+            code="FL-DATA-TARGET",
+            remedy="Use a table that also has numbers, yes-no columns or categories.",
+        )
     if len(drafts) > MOST_COLUMNS:
         raise TableError(
             f"{len(drafts):,} columns could be used, and a schema has {MOST_COLUMNS:,} columns at most",

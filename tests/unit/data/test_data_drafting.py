@@ -266,3 +266,10 @@ def test_a_value_that_begins_with_total_is_no_row_of_totals(tmp_path):
     (tmp_path / "knees.csv").write_text("\n".join(["operation,age,died", *rows, "Total of all wards,2380,26", ""]))
 
     assert count_records(tmp_path / "knees.csv") == 40
+
+
+def test_a_table_without_a_usable_column_gets_the_reason_for_each(tmp_path):
+    path = tmp_path / "few.csv"
+    path.write_text("name,site,sick\n" + "".join(f"Person {n},A,{('yes', 'no')[n % 2]}\n" for n in range(60)))
+    with pytest.raises(TableError, match=r"predict 'sick'; 'name': it may identify a person; 'site': it is the same"):
+        draft_schema(path, "sick")

@@ -364,10 +364,14 @@ def _holds(study: Agreed, fit: Fit, facts: dict[str, float]) -> Iterator[str]:
         yield f"Do ratios stay the same over time? All together: {equals_p(facts['time_p'])}.{which}"
     elif study.kind == COX and _is_examined(fit):
         yield "Whether ratios stay the same over time was not tested: the fit has opened all nine matrices."
-    if "auc" in facts:
+    if "auc" in facts and fit.known:  # No interval: around an AUC that is too high, it would often miss the true one.
+        yield (
+            f"AUC within organisations = {facts['auc']:.3f}, on the records that the model was fitted to. For other "
+            "people, it is likely to be lower."
+        )
+    elif "auc" in facts:
         interval = f"{facts['auc_low']:.3f} to {facts['auc_high']:.3f}"
-        name = "AUC within organisations" if fit.known else "AUC"
-        yield f"{name} = {facts['auc']:.3f} (95 % interval {interval}), on the records that the model was fitted to."
+        yield f"AUC = {facts['auc']:.3f} (95 % interval {interval}), on the records that the model was fitted to."
 
 
 def _formula(study: Agreed, fit: Fit) -> str:

@@ -156,7 +156,7 @@ class Wording:
                 f"In {100 * prediction.auc.value:.0f} of 100 pairs from one organisation, one person with {name} and "
                 f"one without, the model gives the one with {name} the higher risk; by chance, it would be 50."
             )
-        more.append("The model was fitted to these same people.")
+        more.append("The model was fitted to these same people, so it is likely to do worse for others.")
         return Headline(sentence, " ".join(more), p=p, claims=True, associated=self._associated())
 
     def _associated(self) -> tuple[str, ...]:

@@ -273,7 +273,7 @@ def test_a_prediction_is_described_only_if_the_columns_predict_and_outcomes_are_
         "Overall, the risk of death was 14 in 100. For eight in ten people, the model predicts a risk of 6 to 41 in "
         "100, depending on stage and age. In 73 of 100 pairs from one organisation, one person with death and one "
         "without, the model gives the one with death the higher risk; by chance, it would be 50. The model was fitted "
-        "to these same people."
+        "to these same people, so it is likely to do worse for others."
     )
     for weak in ({"joint_p": 0.3}, {"joint_p": 1e-4, "outcomes": 19}):
         assert said(*columns, **asked, **weak).people.startswith("The data do not support a more specific prediction")

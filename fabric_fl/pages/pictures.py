@@ -313,7 +313,8 @@ def _marked(times: Sequence[Time], horizon: Time | None) -> list[int]:
 
     marked: list[int] = []
     for place in sorted(range(len(times)), key=rank, reverse=True):
-        if all(abs(times[place].value - times[other].value) >= gap for other in marked):
+        room = gap if _tick(times[place], times[-1])[-1].isdigit() else 1.8 * gap  # A unit makes a label wider.
+        if all(abs(times[place].value - times[other].value) >= room for other in marked):
             marked.append(place)
     return sorted(marked)
 

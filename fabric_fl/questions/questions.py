@@ -23,7 +23,7 @@ from fabric_fl.data.looking import look_and_read
 from fabric_fl.data.plan import Plan
 from fabric_fl.data.population import Population
 from fabric_fl.data.question import POSSIBLE
-from fabric_fl.data.schema import SPANS, Number, Schema
+from fabric_fl.data.schema import SPANS, Category, Number, Schema
 from fabric_fl.data.schemafile import UNANSWERED
 from fabric_fl.data.spoken import spoken
 from fabric_fl.data.units import SECONDS
@@ -40,6 +40,7 @@ _ADJUSTED = 8  # other columns up to which a comparison starts with all of them
 _MOST_COUNTED = 10  # if most numbers of a column are no larger, they count events
 _REMARKS = "remark remarks comment comments note notes bemerkung bemerkungen kommentar commentaire remarque"
 _OUTCOME_NEEDED = {SOON: "a yes-or-no outcome, a follow-up time and one more column", WHO: "a table"}
+_CONTROLS = "placebo plazebo control kontrolle sham standard usual none"
 _AUTOMATIC = "automatic"
 _HORIZONS = ((30, "days"), (90, "days"), (6, "months"), (1, "years"), (2, "years"), (3, "years"), (5, "years"))
 _TRIAL = (Option("yes", "Yes, this was a trial"), Option("no", "No"), Option("unknown", "I do not know"))
@@ -272,6 +273,9 @@ class _Understanding:
             replaces=said.replaces,
         )
         needs = [*understood.needs]
+        if self._columns.keeps_reading and (control := _control(table, said)):
+            needs.append(control)
+            model |= {"reference": {labels[said.about]: control.chosen}} if control.chosen else {}
         if self._columns.keeps_reading and (said.trial or not said.about):
             labelled = replace(table, schema=schema, values={labels[name]: each for name, each in table.values.items()})
             plan, about_design = _designed(model, labelled, plan, said)
@@ -322,6 +326,18 @@ def _designed(model: Mapping[str, Any], table: Table, plan: Plan, said: Said) ->
     except StudyError as error:
         needs.append(Need("", f"{capitalised(error.message)}.", "Use other columns, or ask something else."))
     return plan, needs
+
+
+def _control(table: Table, said: Said) -> Need | None:
+    """Return the question with which group the others are compared; None unless a category is asked about."""
+    column = table.schema.column(said.about) if said.about else None
+    if not isinstance(column, Category):
+        return None
+    likely = next((level for level in column.answers if has_word(level, _CONTROLS)), "")
+    chosen = said.control if said.control in column.answers else likely
+    why = "The result says whether the others do better or worse than this one."
+    options = [Option(level, level) for level in column.answers]
+    return Need("control", "Which is the control group?", why, options, chosen=chosen, stays=True)
 
 
 def _horizon(table: Table, said: Said) -> Need:

@@ -44,6 +44,7 @@ class Said:
         about: The column that is asked about.
         used: The columns of the question; None lets the program choose.
         trial: yes, no or unknown: whether the column that is asked about was randomised.
+        control: If that column is a category, the group with which the others are compared.
         design: The answers to the other questions about the study's design. Their key is the question in words, so that
             none counts for other columns.
         trees: Whether boosted trees predict.
@@ -67,6 +68,7 @@ class Said:
     about: str = ""
     used: tuple[str, ...] | None = None
     trial: str = ""
+    control: str = ""
     design: Mapping[str, str] = field(default_factory=dict)
     trees: bool = False
     time: str = ""
@@ -109,6 +111,7 @@ class Said:
             about=names.get(plan.about, ""),
             used=tuple(names.values()),
             trial="yes" * plan.trial,
+            control=plan.model.get("reference", {}).get(plan.about, ""),
             labels={name: label for label, name in names.items() if name != label},
             population=terms.population.id if terms.population else "",
             replaces=question,
@@ -129,6 +132,7 @@ class Said:
             "target",
             "about",
             "trial",
+            "control",
             "time",
             "at",
             "since",

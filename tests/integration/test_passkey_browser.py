@@ -57,7 +57,13 @@ def test_a_log_in_link_stays_out_of_addresses_and_failures_name_their_cause(tmp_
         assert link.partition("=")[2] not in "".join(addresses)
 
         page.route("**/files?*", lambda route: route.fulfill(status=413, body="<h1>Request Entity Too Large</h1>"))
+        held = []  # The table is chosen before the page's script has arrived.
+        page.route("**/page.js*", held.append)
+        with page.expect_request("**/page.js*"):
+            page.reload(wait_until="commit")
         page.set_input_files("input[type=file]", {"name": "ward.csv", "mimeType": "text/csv", "buffer": b"a,b"})
+        held[0].continue_()
+        page.unroute("**/page.js*")
         page.get_by_text("client_max_body_size").wait_for()
 
         page.goto(f"http://localhost:{pages.port}/login")

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 from answers import ANSWERED, questions
-from browser import browser, needs_chromium
+from browser import browser, needs_chromium, tab_to
 from contract.contract_scenario import ORG1
 from served_pages import ATTRIBUTES, ServedPages
 
@@ -37,14 +37,6 @@ def page(pages, tmp_path_factory):
         opened.get_by_role("button", name="Continue").click()
         opened.wait_for_url(f"{pages.url}/")
         yield opened
-
-
-def tab_to(page, element):
-    for _ in range(80):
-        page.keyboard.press("Tab")
-        if element.evaluate("element => element === document.activeElement"):
-            return
-    raise AssertionError(f"the Tab key does not reach {element}")
 
 
 def test_every_state_fits_a_phone_and_all_its_controls_have_names(pages, page):

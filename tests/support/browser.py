@@ -48,3 +48,14 @@ def unnamed_fields(page: Any) -> list[str]:
     fields = [node for node in nodes if not node["ignored"] and node["role"]["value"] in roles]
     assert fields
     return [node["role"]["value"] for node in fields if not node.get("name", {}).get("value")]
+
+
+def tab_to(page: Any, element: Any) -> None:
+    """Press the Tab key until an element has the focus; for a radio button, until one of its group has it."""
+    has_focus = "it => it === document.activeElement || it.type === 'radio' && it.name === document.activeElement.name"
+    handle = element.element_handle()
+    for _ in range(120):
+        if handle.evaluate(has_focus):
+            return
+        page.keyboard.press("Tab")
+    raise AssertionError(f"the Tab key does not reach {element}")

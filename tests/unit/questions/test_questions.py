@@ -110,11 +110,11 @@ def without_dates(rows):
 
 def test_a_trial_with_a_yes_or_no_outcome_is_asked_as_a_trial(table):
     rows = without_dates(records(Therapy=lambda number: "AB"[number % 2]))
-    seen = answered(table(rows), Said(used=()), trial="yes")
+    seen = answered(table(rows), Said(used=()), trial="yes", control="B")
 
     assert seen.question == "Does therapy affect how often relapse occurs?"
     assert (seen.model, seen.plan.about, seen.plan.trial) == (
-        {"kind": "logistic", "columns": ["Therapy"]},
+        {"kind": "logistic", "columns": ["Therapy"], "reference": {"Therapy": "B"}},
         "Therapy",
         True,
     )
@@ -130,6 +130,20 @@ def test_people_in_whom_the_analyst_calls_the_outcome_impossible_are_excluded_by
     assert need.text == "Relapse occurred in none of your 40 people with sex male. Is it possible in them?"
     assert answered(path, Said(trial="no"), **{need.field: "no"}).plan.impossible == {"Sex": ("male",)}
     assert answered(path, Said(trial="no"), **{need.field: "yes"}).plan.impossible == {}
+
+
+@pytest.mark.parametrize(("groups", "control"), [(("aspirin", "placebo"), "placebo"), (("liquorice", "sugar"), "")])
+def test_the_control_group_is_guessed_only_from_a_word_that_says_so(table, groups, control):
+    seen = understand(table(records(Therapy=lambda number: groups[number % 2])), Said())
+    assert [need.chosen for need in seen.needs if need.field == "control"] == [control]
+
+
+def test_a_column_stays_in_use_when_another_one_is_asked_about(table):
+    path = table(records())
+    shown = understand(path, Said()).said
+    said = Said().with_form({"columns": "1", "about": "Age", "use:Age": "1"}, shown)
+    assert shown.about == "Therapy"
+    assert "Therapy" in understand(path, said).said.used
 
 
 def test_an_answer_about_randomisation_does_not_count_for_another_column(table):

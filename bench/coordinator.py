@@ -97,7 +97,7 @@ async def asked(service: Service, pages: Pages, path: str) -> float:
         *task_routes(service, pages),
         *detail_routes(service, pages),
     )
-    for route in (home_route(service, pages, reader, None), *others):
+    for route in (home_route(service, pages, reader, None, None), *others):
         match, matched = route.matches({"type": "http", "method": "GET", "path": path, "root_path": ""})
         if match.value == 2:
             scope = {"type": "http", "method": "GET", "path": path, "query_string": b"", "headers": [], "state": {}}

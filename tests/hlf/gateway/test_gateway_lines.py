@@ -91,7 +91,7 @@ def test_a_server_that_asks_gets_the_clients_certificate():
     ("certificate", "code", "said"),
     [
         ({"hosts": ("peer0.org1",)}, "FL-GATEWAY-TLS", "is for another host name"),
-        ({"end": datetime.timedelta(minutes=-1)}, "FL-GATEWAY-TLS", "has ended"),
+        ({"end": datetime.timedelta(minutes=-1)}, "FL-GATEWAY-TLS", "has expired"),
     ],
 )
 def test_a_tls_mistake_is_told_as_what_it_is(certificate, code, said):

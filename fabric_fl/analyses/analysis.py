@@ -50,6 +50,7 @@ class Headline:
         claims: Whether the sentence states that there is a difference or an association.
         associated: The columns that are associated with the outcome after correction for multiple testing.
         shows_ratio: False if one ratio for the column in question would mislead.
+        ratios: The part of `numbers` with the ratios.
     """
 
     sentence: str
@@ -61,6 +62,7 @@ class Headline:
     claims: bool = False
     associated: tuple[str, ...] = ()
     shows_ratio: bool = True
+    ratios: str = ""
 
     @property
     def limits(self) -> str:

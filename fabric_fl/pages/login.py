@@ -18,6 +18,7 @@ from fabric_fl.pages import passkeys
 from fabric_fl.pages.door import Rules, cookie_name, local_user, posted
 from fabric_fl.pages.people import SESSION_SECONDS, People
 from fabric_fl.pages.rendering import StillPage
+from fabric_fl.pages.service import CopyMissing
 from fabric_fl.pages.site import Pages
 from fabric_fl.pages.tickets import LoginError
 
@@ -83,6 +84,8 @@ def login_routes(people: People, pages: Pages, rules: Rules) -> list[Route]:
             return _refused(LoginError("that is not JSON"))
         except LoginError as error:
             return _refused(error)
+        except CopyMissing as error:
+            return _refused(error, 503)
         return JSONResponse(reply)
 
     async def show(request: Request) -> Response:
@@ -159,5 +162,5 @@ def login_routes(people: People, pages: Pages, rules: Rules) -> list[Route]:
     ]
 
 
-def _refused(error: FabricFLError) -> JSONResponse:
-    return JSONResponse({"code": error.code, "message": error.message, "remedy": error.remedy}, 403)
+def _refused(error: FabricFLError, status: int = 403) -> JSONResponse:
+    return JSONResponse({"code": error.code, "message": error.message, "remedy": error.remedy}, status)

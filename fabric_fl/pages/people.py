@@ -25,6 +25,7 @@ from itsdangerous import BadData, Signer, URLSafeTimedSerializer
 from fabric_fl.desk.people import CERTIFICATE, READER, Actor, Colleague, House, PeopleError, roles_of
 from fabric_fl.errors import FabricFLError
 from fabric_fl.pages import passkeys
+from fabric_fl.pages.service import CopyMissing
 from fabric_fl.pages.tickets import LoginError, signed_bytes
 from fl_chaincode.caller import Caller
 from hlf.identity import InvalidIdentity
@@ -261,7 +262,7 @@ class People:
             identity = Identity.deserialize(serialized)
             self._judge(identity)
             caller = Caller.from_creator(serialized)
-        except (BadData, LoginError, InvalidIdentity, PeopleError, ValueError):
+        except (BadData, CopyMissing, LoginError, InvalidIdentity, PeopleError, ValueError):
             return None
         return Person(identity.msp_id, identity.common_name, caller.roles, roles_of(caller.roles))
 

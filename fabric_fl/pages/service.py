@@ -117,7 +117,7 @@ class Service:
         """Return who vouches for certificates, by the channel's newest configuration.
 
         Raises:
-            CopyMissing: It has not been copied yet.
+            CopyMissing: It has not been copied yet, or is still from before this organisation joined.
         """
         with self.reading() as reading:
             number = reading.meta("configured")
@@ -126,7 +126,10 @@ class Service:
             if self._msps is None or self._msps[0] != number:
                 block = common_pb2.Block.FromString(reading.meta("configuration"))
                 self._msps = number, ChannelConfig.from_block(block).msps
-        return self._msps[1]
+        msps, following = self._msps[1], self.following
+        if self.caller.msp_id not in msps.msps and (following.behind or not following.height):
+            raise CopyMissing("the copy of the ledger has not reached the block that admitted this organisation")
+        return msps
 
     def _look(self) -> None:
         health = self._health

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import json
 import ssl
+import time
 import urllib.error
 import urllib.request
 from dataclasses import dataclass, field
@@ -17,6 +18,7 @@ from hlf.identity import SigningIdentity
 from hlf.machine import outside
 
 _SECONDS = 15.0
+_COPYING_SECONDS = 120.0  # A server that has just started may still be copying the ledger.
 _LARGEST = 1 << 20  # bytes of an answer
 
 
@@ -71,6 +73,17 @@ def log_in(url: str, identity: SigningIdentity, authority: Path | None = None) -
             context = ssl.create_default_context(cafile=authority)
         except OSError as error:
             raise LoginError(f"{authority} holds no certificate: {error}") from error
+    deadline = time.monotonic() + _COPYING_SECONDS
+    while True:
+        try:
+            return _log_in_once(origin, identity, context)
+        except LoginError as error:
+            if error.code != "FL-COORDINATOR-COPY" or time.monotonic() > deadline:
+                raise
+        time.sleep(0.5)
+
+
+def _log_in_once(origin: str, identity: SigningIdentity, context: ssl.SSLContext | None) -> Login:
     challenge = str(_ask(f"{origin}/login/challenge", context, {})["challenge"])
     answer = {
         "challenge": challenge,

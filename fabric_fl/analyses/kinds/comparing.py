@@ -75,9 +75,11 @@ class Comparing(Analysis):
             findings, self.measure, self.terms.schema, look.limit, is_causal, self.plan.predicts
         ).headline()
         cautions = (*self.cautions(findings, report, headline), *self._repeated(context.earlier), look.sentence)
+        ratios = " ".join(self._ratios(findings)) if headline.shows_ratio else ""
         return replace(
             headline,
-            numbers=" ".join((self.title(report), *(self._ratios(findings) if headline.shows_ratio else ()))),
+            numbers=f"{self.title(report)} {ratios}".rstrip(),
+            ratios=ratios,
             cautions=tuple(filter(None, cautions)),
             checks=tuple(self._checks(findings, report, headline, look)),
         )

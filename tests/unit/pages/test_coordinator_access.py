@@ -19,6 +19,7 @@ from scenes import RecordedScenario
 from served_pages import ATTRIBUTES, ServedPages
 
 from fabric_fl.desk.folder import Desk
+from fabric_fl.ledger.mirror import Following, Reading
 from fabric_fl.pages import news, people
 from fabric_fl.pages import peer as peer_module
 from fabric_fl.pages.server import ListeningError, settle
@@ -26,6 +27,7 @@ from fabric_fl.pages.tickets import LoginError, signed_bytes
 from hlf.devnet.ca.authority import certificate_pem, subject_name
 from hlf.devnet.identity import Organization
 from hlf.identity import Identity, SigningIdentity
+from hlf.msp import MSPManager
 
 ORG1 = Organization.create("org1", "Org1MSP", client_attributes=ATTRIBUTES)
 ORG2 = Organization.create("org2", "Org2MSP", client_attributes=ATTRIBUTES)
@@ -66,6 +68,21 @@ def test_a_link_opens_the_page_also_where_somebody_is_logged_in(pages):
     sent = {"form_token": re.search(r'name="form_token" value="([^"]+)"', form)[1], "ticket": link.partition("=")[2]}
 
     assert pages.post("/login", urllib.parse.urlencode(sent), Cookie=cookie).status == 303
+
+
+def test_logging_in_waits_until_the_copy_has_the_block_that_admitted_the_organisation(pages, monkeypatch):
+    service, configurations = pages.service, [MSPManager({"Org2MSP": ORG2.msp()}), pages.msps]
+    monkeypatch.setattr(service._follower, "following", Following(height=3, behind=40, problem=""))
+    monkeypatch.setattr(Reading, "meta", lambda _, name: 1)
+
+    def msps():
+        service._msps = 1, configurations.pop(0)
+        return service.msps()
+
+    monkeypatch.setattr(pages.people, "_msps", msps)
+
+    assert pages.log_in().token
+    assert configurations == []
 
 
 def test_a_token_serves_programs(pages, session):

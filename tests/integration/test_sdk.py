@@ -232,8 +232,9 @@ def test_a_directory_keeps_the_state_and_a_result_outlives_the_network(tmp_path)
 
 
 ENDLESS = """
-import numpy as np, fabric_fl as fl
+import signal, numpy as np, fabric_fl as fl
 from fabric_fl.learning import describe_mlp
+signal.signal(signal.SIGINT, signal.default_int_handler)  # Tests that a shell runs in the background ignore it.
 with fl.local_network(["North"]) as network:
     network["North"].create_task("long", describe_mlp([1, 1]), rounds=1_000_000)
     print(network["North"].profile.parent, flush=True)

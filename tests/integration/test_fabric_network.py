@@ -165,7 +165,7 @@ def test_the_doctor_finds_nothing_on_a_sound_network(folder, up):
         f"ok       {name}"
         for name in (
             *("Fabric's programs", "one version of Fabric", "disk", "certificates", "endorsement policy", "processes"),
-            *("clocks", "heights", "approvals", "endorsement", "blob stores"),
+            *("clocks", "orderers", "heights", "approvals", "endorsement", "blob stores", "jobs"),
         )
     ]
 

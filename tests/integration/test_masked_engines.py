@@ -17,6 +17,7 @@ from fabric_protos.peer import proposal_pb2
 from forged_transactions import Transaction
 from organisations import trainer
 from task_processes import Network, finish, running_network, undisturbed
+from waiting import wait_for
 
 from fabric_fl import Participant
 from fabric_fl.aggregation import MaskingError
@@ -86,11 +87,13 @@ def test_nobody_masks_with_a_key_that_endorsers_have_written_for_another(engine:
         prepared.envelope.CopyFrom(common_pb2.Envelope.FromString(transaction.put_together(endorsers=peers)))
         status = gateway.new_transaction(prepared.SerializeToString()).submit().status()
         assert status.successful
-    written = {
-        masking.participant: masking.public
-        for masking in network.ledgers["Org1MSP"].records(Masking, {"task": "forged"})
-    }
-    assert written["Org2MSP"] == forged
+
+    def written():  # Org1's peer may get the block a moment later.
+        maskings = network.ledgers["Org1MSP"].records(Masking, {"task": "forged"})
+        return [masking.public for masking in maskings if masking.participant == "Org2MSP"]
+
+    wait_for(written, 60)
+    assert written() == [forged]
 
     with (
         Participant.connect(network.folders[0], trainer=trainer(0)) as me,

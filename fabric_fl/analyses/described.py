@@ -21,17 +21,17 @@ from fabric_fl.data.terms import Terms
 
 @dataclass(frozen=True)
 class Counted:
-    """What the first round has opened.
+    """The combined counts of a description's first round.
 
     Attributes:
         terms: The task's terms.
         columns: The columns of the table that are described.
-        design: The columns of numbers that are made of them.
-        records: How many there are.
+        design: Their encoding as numbers.
+        records: The number of records.
         verdicts: Which columns of numbers are added up.
-        lacking: How many lack a value, by column of the table, in threes; 0 only for nobody.
-        filled: Where so few lack it that they count with the mean, by column of the table.
-        together: Of which two columns of the table sums over the same people may tell, `[columns, columns]`.
+        lacking: For each column, the number of missing values, rounded to a multiple of three; 0 only if none is.
+        filled: For each column, whether so few values are missing that the mean replaces them.
+        together: For each pair of columns, whether their joint sums may be published, `[columns, columns]`.
     """
 
     terms: Terms

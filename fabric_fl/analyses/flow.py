@@ -185,7 +185,7 @@ class Flow(Sequence[tuple[str, int]]):
         return [*iter(self)][index]
 
     def __len__(self) -> int:
-        return self.is_recorded + len(self.exclusions) + 1
+        return sum(1 for _ in self)
 
     @property
     def lines(self) -> tuple[tuple[str, str], ...]:

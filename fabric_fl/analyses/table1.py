@@ -30,7 +30,7 @@ _QUARTERS = (0.25, 0.5, 0.75)
 
 @dataclass(frozen=True)
 class Found:
-    """What all rounds have opened.
+    """The combined totals from which the table of groups is made.
 
     Attributes:
         terms: The task's terms.
@@ -39,11 +39,11 @@ class Found:
         values: Each number with None, and each other column with each of its levels.
         is_of_patients: Whether patients were counted; earlier versions counted records.
         sizes: How many people each group has, rounded.
-        there: Of which groups and values is told, `[groups, values]`: a number has one value, a category its levels.
-        moments: Of each number and group how many there are, Σx and Σx² of scaled values, `[numbers, groups, 3]`.
+        there: Whether a group has enough people with a value for it to be published, `[groups, values]`.
+        moments: For each number and group, the count, Σx and Σx² of scaled values, `[numbers, groups, 3]`.
         counts: How many of each group have each level, `[groups, values]`; 0 of numbers.
-        cells: How many of each number and group are in each cell, in threes, `[numbers, groups, cells]`.
-        ranks: Of each number Σ of ranks in each group, and Σ of their squares in all, `[numbers, groups + 1]`.
+        cells: For each number and group, the rounded count in each cell, `[numbers, groups, cells]`.
+        ranks: For each number, the sum of ranks in each group, then of all squared ranks, `[numbers, groups + 1]`.
         edges: For each number, where its cells begin and where the last one ends, in its unit.
         are_independent: False if it is known that some patients are in more than one group.
     """

@@ -16,52 +16,60 @@ from fabric_fl.learning import NoData
 from fabric_fl.learning.kinds import CROSSED, KINDS
 from fabric_fl.testing import Network
 
-VERSION = Path(__file__).with_name("1f0d1e75")
-TASKS = json.loads((VERSION / "kinds.json").read_text())
+RELEASED = {path.parent: json.loads(path.read_text()) for path in sorted(Path(__file__).parent.glob("*/kinds.json"))}
+
+
+@pytest.fixture(scope="module", params=RELEASED, ids=lambda version: version.name)
+def version(request):
+    return request.param
 
 
 @pytest.fixture(scope="module")
-def folder(tmp_path_factory):
+def tasks(version):
+    return RELEASED[version]
+
+
+@pytest.fixture(scope="module")
+def folder(version, tmp_path_factory):
     """The first organisation's folder on the released network."""
     home = tmp_path_factory.mktemp("released")
-    with tarfile.open(VERSION / "kinds.tar.xz") as archive:
+    with tarfile.open(version / "kinds.tar.xz") as archive:
         archive.extractall(home, filter="data")
     with Network(4, directory=home, command=None) as network:
         yield network.organization("org1")
 
 
-def test_there_is_a_task_of_every_kind_that_the_version_had():
-    kinds = {said["kind"] for said in TASKS.values()}
+def test_there_is_a_task_of_every_kind_that_the_version_had(tasks):
+    kinds = {said["kind"] for said in tasks.values()}
 
     assert len(kinds) == 14
     assert kinds <= {*KINDS, *CROSSED}
 
 
-@pytest.mark.parametrize("task", TASKS)
-def test_a_task_has_the_same_models_payments_numbers_and_predictions(folder, task):
-    expected = dict(TASKS[task])
+def test_each_task_has_the_same_models_payments_numbers_and_predictions(folder, tasks):
     with Participant.connect(folder, trainer=NoData()) as me:
-        said = facts(me, task)
+        for task, stored in tasks.items():
+            expected, said = dict(stored), facts(me, task)
 
-    for now, then in zip(said.pop("records", []), expected.pop("records", []), strict=True):
-        assert {name: now[name] for name in then} == pytest.approx(then, rel=1e-9, nan_ok=True)
-    assert said.pop("prediction", {}) == pytest.approx(expected.pop("prediction", {}), rel=1e-9)
-    assert said == expected
+            for now, then in zip(said.pop("records", []), expected.pop("records", []), strict=True):
+                assert {name: now[name] for name in then} == pytest.approx(then, rel=1e-9, nan_ok=True), task
+            assert said.pop("prediction", {}) == pytest.approx(expected.pop("prediction", {}), rel=1e-9), task
+            assert said == expected, task
 
 
-def test_every_round_is_recomputed_to_the_same_digest(folder, tmp_path):
+def test_every_round_is_recomputed_to_the_same_digest(folder, tasks, tmp_path):
     with open_session(folder) as session:
-        for task, expected in TASKS.items():
+        for task, expected in tasks.items():
             (tmp_path / task).mkdir()
             replayed = audit.replay_task(session.ledger, session.reader, task, tmp_path / task)
             assert [round_.recomputed for round_ in replayed.rounds] == expected["digests"][1:], task
 
 
-def test_the_export_with_the_transactions_of_all_kinds_verifies(tmp_path):
+def test_the_export_with_the_transactions_of_all_kinds_verifies(version, tasks, tmp_path):
     export = tmp_path / "export.tar"
-    export.write_bytes(lzma.decompress((VERSION / "kinds-export.tar.xz").read_bytes()))
+    export.write_bytes(lzma.decompress((version / "kinds-export.tar.xz").read_bytes()))
 
     verified = audit.verify(export)
 
     assert verified.findings == ()
-    assert [round_.recomputed for round_ in verified.rounds] == TASKS["keras"]["digests"][1:]
+    assert [round_.recomputed for round_ in verified.rounds] == tasks["keras"]["digests"][1:]

@@ -29,6 +29,7 @@ SLOW = (
     "contract/test_contract_statemachine.py",
     "contract/test_our_data.py",
     "released/test_released_kinds.py",
+    "released/test_released_unfinished.py",
     "unit/aggregation/test_aggregate_variants.py",
     "unit/aggregation/test_robust_rules.py",
     "unit/aggregation/test_worker.py",

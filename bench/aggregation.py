@@ -37,8 +37,8 @@ from fabric_fl.aggregation import (
     worker,
     write,
 )
+from fabric_fl.aggregation.block_reader import Pass
 from fabric_fl.aggregation.files import fingerprint
-from fabric_fl.aggregation.passes import Pass
 from fabric_fl.aggregation.pipeline import Step
 from fabric_fl.aggregation.worker import messages
 

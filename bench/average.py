@@ -43,8 +43,8 @@ from fabric_fl.aggregation import (
 )
 from fabric_fl.aggregation.masking.keys import ROUND
 from fabric_fl.aggregation.masking.keystream import PairMask
-from fabric_fl.aggregation.masking.vectors import MEMBERS, sample_key
-from fabric_fl.aggregation.masking.weighing import Weighing, masked_blob
+from fabric_fl.aggregation.masking.self_test import MEMBERS, sample_key
+from fabric_fl.aggregation.masking.weighting import Weighing, masked_blob
 
 F, BOUND = 24, 1 << 30  # as `task create` sets them
 ROUNDS, BATCH, HELD_OUT = 12, 16, 497

@@ -11,7 +11,7 @@ import numpy as np
 
 from fabric_fl.analyses.findings import Comparison, Findings
 from fabric_fl.analyses.report import Report
-from fabric_fl.pages.paper import Paper
+from fabric_fl.web.paper import Paper
 
 Numbers = Iterator[tuple[str, Any]]
 """Each name with a number or a list of them. None stands for a number that is not shown, and a slice for a range."""

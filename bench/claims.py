@@ -20,17 +20,17 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
-from fabric_fl.analyses.analysis import Context, Headline
+from fabric_fl.analyses.computation import Study
 from fabric_fl.analyses.findings import Estimate, Findings
+from fabric_fl.analyses.presentation import Context, Headline
+from fabric_fl.analyses.registry import analysis_of, new_study
 from fabric_fl.analyses.report import Report
-from fabric_fl.analyses.studies import analysis_of, new_study
-from fabric_fl.analyses.study import Study
 from fabric_fl.data import Schema, SchemaError, Table, Terms
+from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.counts import count_in_threes
-from fabric_fl.data.plan import Plan
+from fabric_fl.data.random_rounding import chance_of
 from fabric_fl.data.schemafile import schema_of
-from fabric_fl.data.threes import chance_of
-from hlf.machine.strictyaml import loads
+from hlf.osutil.strictyaml import loads
 
 Floats = npt.NDArray[np.float64]
 

@@ -23,9 +23,9 @@ from bench.results import Result
 from fabric_fl.testing import Network
 from fl_chaincode.caller import Caller
 from fl_chaincode.canonical import H
-from fl_chaincode.functions import FUNCTIONS
+from fl_chaincode.function_spec import Write
 from fl_chaincode.memory import MemoryLedger, MemoryState
-from fl_chaincode.signatures import Write
+from fl_chaincode.routes import FUNCTIONS
 from hlf.gateway import Contract
 
 PROGRAM = (sys.executable, str(Path(__file__).with_name("contract_process.py")))

@@ -5,7 +5,7 @@ Noop() answers and writes nothing. Fill(owner, first, count) writes so many entr
 
 import os
 
-from fl_chaincode import tokens
+from fl_chaincode.economy import tokens
 from fl_chaincode.server import FLChaincode
 from hlf.chaincode import Response, ServerConfig, Stub, serve
 

@@ -19,14 +19,14 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from fabric_fl.ledger.mirror import Call, CopiedBlock, Mirror
-from fabric_fl.pages.details import detail_routes
-from fabric_fl.pages.home import home_route
-from fabric_fl.pages.members import member_routes
-from fabric_fl.pages.network import network_routes
-from fabric_fl.pages.organisation import Organisation
-from fabric_fl.pages.service import Service
-from fabric_fl.pages.site import Pages
-from fabric_fl.pages.tasks import task_routes
+from fabric_fl.web.backend import Organisation
+from fabric_fl.web.frame import Pages
+from fabric_fl.web.state import Service
+from fabric_fl.web.views.home import home_route
+from fabric_fl.web.views.members import member_routes
+from fabric_fl.web.views.network import network_routes
+from fabric_fl.web.views.task_details import detail_routes
+from fabric_fl.web.views.tasks import task_routes
 from fl_chaincode.caller import Caller
 from fl_chaincode.codec import Record
 from fl_chaincode.records import (

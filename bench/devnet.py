@@ -20,9 +20,9 @@ from fabric_fl import network
 from fabric_fl.ledger import FLLedger
 from fabric_fl.network import Consortium
 from fabric_fl.network.engine import FABRIC_PROGRAMS, find_program
-from fabric_fl.network.fabric import external
+from fabric_fl.network.fabric import external_chaincode
 from fabric_fl.testing import FL_CHAINCODE, Network
-from hlf.machine.ports import free_ports
+from hlf.osutil.ports import free_ports
 
 KV = (sys.executable, str(Path(__file__).with_name("kv.py")))
 CHAINCODE = "kv"
@@ -143,7 +143,7 @@ def _fabric() -> Costs | None:
         }
         for address in addresses.values():
             stack.enter_context(_chaincode(address))
-        external.deploy(CHAINCODE, addresses, home=home)
+        external_chaincode.deploy(CHAINCODE, addresses, home=home)
         profile = home / consortium.organisations[0].name
         until_committed(profile, CHAINCODE)
         start = time.perf_counter() - begun
@@ -153,7 +153,7 @@ def _fabric() -> Costs | None:
 
 @contextmanager
 def _chaincode(address: str) -> Iterator[None]:
-    identifier = external.chaincode_id(CHAINCODE)
+    identifier = external_chaincode.chaincode_id(CHAINCODE)
     environment = {**os.environ, "CHAINCODE_ID": identifier, "CHAINCODE_SERVER_ADDRESS": address}
     process = subprocess.Popen(KV, env=environment, stderr=subprocess.DEVNULL)
     try:

@@ -12,8 +12,8 @@ from pathlib import Path
 import numpy as np
 
 from fabric_fl.learning import DataError
-from fabric_fl.learning.earlier import Studies
-from fabric_fl.learning.hashes import Read
+from fabric_fl.learning.disclosure.differencing_guard import Studies
+from fabric_fl.learning.disclosure.record_hashes import Read
 
 SITES, STUDIES, COLUMNS, DRAWS = 3, 10, 6, 5
 TABLES = "pbc", "cancer", "mgus2", "colon"

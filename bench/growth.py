@@ -27,11 +27,11 @@ from bench.results import Result
 from bench.rounds import WARM_UP, organisations
 from bench.usage import peak, processor
 from bench.workload import SIZES
-from fabric_fl.analyses.studies import study_class
+from fabric_fl.analyses.registry import study_class
 from fabric_fl.data import Table, Terms, read_schema, read_table
-from fabric_fl.data.threes import chance_of
-from fabric_fl.learning.earlier import Studies
-from fabric_fl.learning.hashes import Read
+from fabric_fl.data.random_rounding import chance_of
+from fabric_fl.learning.disclosure.differencing_guard import Studies
+from fabric_fl.learning.disclosure.record_hashes import Read
 from fabric_fl.network.engine import find_program
 
 ORGANISATIONS = (3, 8, 16, 32, 64)

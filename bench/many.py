@@ -23,7 +23,7 @@ from fabric_fl.aggregation import AggregationWorker, write
 from fabric_fl.blobs import BlobStore
 from fabric_fl.learning import ModelDescription, NumpyTrainer, describe_mlp
 from fabric_fl.ledger import FLLedger
-from fabric_fl.questions.drawing import drawn_validators
+from fabric_fl.tasks.validator_draw import drawn_validators
 from fabric_fl.testing import Network
 from hlf.gateway import Timeouts, connect
 

@@ -21,7 +21,7 @@ from bench.workload import SIZES, Size
 from fabric_fl.aggregation import MaskedBlob, Tensors, UpdateHeader, encode, pipeline, quantise
 from fabric_fl.aggregation.masking.keys import ROUND, MaskingKey
 from fabric_fl.aggregation.masking.keystream import PairMask
-from fabric_fl.aggregation.masking.weighing import Weighing, masked_blob
+from fabric_fl.aggregation.masking.weighting import Weighing, masked_blob
 
 MB = 1 << 20
 MEMBERS = 5

@@ -18,10 +18,10 @@ import yaml
 from lifelines.datasets import load_gbsg2
 
 from fabric_fl.data import Schema, SchemaError, TableError
-from fabric_fl.data.drafting import draft_schema
-from fabric_fl.data.matching import matches, own_columns
+from fabric_fl.data.mapping.infer_schema import draft_schema
+from fabric_fl.data.mapping.matching import matches, own_columns
 from fabric_fl.data.schemafile import UNANSWERED, schema_of
-from hlf.machine.strictyaml import loads
+from hlf.osutil.strictyaml import loads
 
 TABLES = """
 # breast

@@ -19,11 +19,11 @@ import numpy as np
 
 from fabric_fl.aggregation import ModelBlob
 from fabric_fl.learning import NumpyTrainer, TFFTrainer, TrainingTask, describe_keras_model, describe_mlp
-from fabric_fl.learning.model import ModelDescription
-from fabric_fl.learning.rehearsal import Worth, worth_of
+from fabric_fl.learning.models.description import ModelDescription
+from fabric_fl.learning.privacy.noise_trial import Worth, worth_of
 from fabric_fl.learning.tff.runtime import tensorflow
-from fabric_fl.questions.noise import least_noise
-from fabric_fl.questions.taskfields import FIELDS
+from fabric_fl.tasks.dp_calibration import least_noise
+from fabric_fl.tasks.taskfields import FIELDS
 from fl_chaincode.records import PrivacySpec
 
 ORGANISATIONS, ROUNDS, STEPS, HELD_OUT, DRAWS = 4, 6, 5, 1500, 30

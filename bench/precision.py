@@ -67,7 +67,7 @@ def _split(like: Tensors, flat: np.ndarray[Any, Any]) -> Tensors:
 
 
 def main() -> None:
-    logging.getLogger("fabric_fl.aggregation.ring").setLevel(logging.ERROR)  # clipping is what we count
+    logging.getLogger("fabric_fl.aggregation.quantisation").setLevel(logging.ERROR)  # clipping is what we count
     exact = run(None)
     print(f"in float64: loss {exact.loss:.6f}, accuracy {100 * exact.accuracy:.2f} %, ", end="")
     print(f"largest change of a weight in a round {exact.largest:.3g}\n")

@@ -19,8 +19,8 @@ from bench import patients
 from fabric_fl.aggregation import Tensors, UpdateHeader, quantise
 from fabric_fl.aggregation.masking.keys import ROUND
 from fabric_fl.aggregation.masking.keystream import PairMask
-from fabric_fl.aggregation.masking.vectors import MEMBERS, sample_key
-from fabric_fl.aggregation.masking.weighing import Weighing, masked_blob
+from fabric_fl.aggregation.masking.self_test import MEMBERS, sample_key
+from fabric_fl.aggregation.masking.weighting import Weighing, masked_blob
 from fabric_fl.learning import NumpyTrainer, TrainingTask, TrainResult, describe_mlp
 
 F, BOUND = 24, 1 << 30

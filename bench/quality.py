@@ -10,13 +10,13 @@ import xgboost
 from sklearn.metrics import roc_auc_score
 
 from bench.results import Result
-from fabric_fl.analyses.columns import in_units
-from fabric_fl.analyses.trees import Trees, without_privacy
+from fabric_fl.analyses.boosting.trees import Trees, without_privacy
+from fabric_fl.analyses.regression.design_matrix import in_units
 from fabric_fl.data import ReadingOptions, SchemaError, Table, Terms, read_table
 from fabric_fl.data.counts import count
 from fabric_fl.data.schemafile import schema_of
-from fabric_fl.examples.trades import TRADES
-from hlf.machine.strictyaml import loads
+from fabric_fl.examples.datasets import TRADES
+from hlf.osutil.strictyaml import loads
 
 SPLITS = 5
 

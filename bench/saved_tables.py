@@ -22,10 +22,10 @@ import xlsxwriter
 import yaml
 
 from fabric_fl.data import ReadingOptions, Schema, SchemaError, TableError, examine
-from fabric_fl.data.drafting import draft_schema
+from fabric_fl.data.mapping.infer_schema import draft_schema
 from fabric_fl.data.schema import Category, Number
 from fabric_fl.data.schemafile import UNANSWERED, schema_of
-from hlf.machine.strictyaml import loads
+from hlf.osutil.strictyaml import loads
 
 TABLES = """
 AER/Guns COUNT/medpar DAAG/tinting Ecdat/Fatality HLMdiag/radon HSAUR/epilepsy HistData/PearsonLee ISLR/Smarket

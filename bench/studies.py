@@ -10,8 +10,8 @@ from pathlib import Path
 
 from bench.results import Result
 from bench.usage import processor
-from fabric_fl.cli.examplerun import require_running, started
-from fabric_fl.cli.session import open_session
+from fabric_fl.cli.examples.run import require_running, started
+from fabric_fl.cli.support.session import open_session
 
 MODEL = {"kind": "trees", "trees": 50, "depth": 2}
 ROUNDS = 100

@@ -19,7 +19,7 @@ from sklearn.datasets import load_digits
 
 import fabric_fl as fl
 from fabric_fl.learning import describe_mlp
-from fabric_fl.learning.arrays import Array
+from fabric_fl.learning.datasets.convert import Array
 
 NAMES = ("North", "South", "East", "West", "Centre")
 TRAINING = {"learning_rate": 0.2, "epochs": 5, "batch_size": 16}

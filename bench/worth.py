@@ -24,21 +24,21 @@ import pandas as pd
 
 from fabric_fl import Participant
 from fabric_fl.aggregation import ModelBlob, RoundInputs, UpdateInput, aggregate, read_model, write
-from fabric_fl.analyses.differences import Differences
-from fabric_fl.cli.session import open_session
+from fabric_fl.analyses.stats.paired_test import Differences
+from fabric_fl.cli.support.session import open_session
 from fabric_fl.coordinator import create_task, read_task_file
 from fabric_fl.data import SchemaError, Terms
 from fabric_fl.data.schemafile import schema_of
 from fabric_fl.learning import NumpyTrainer, TrainingTask, describe_mlp
-from fabric_fl.learning.alone import Ridge, best_alone
-from fabric_fl.learning.answers import trained
-from fabric_fl.learning.judged import Judged
 from fabric_fl.learning.trainer import make_update, training_seed
-from fabric_fl.learning.worth import differences_of
+from fabric_fl.learning.trainer_checks import trained
 from fabric_fl.network import lifecycle
 from fabric_fl.network.consortium import Consortium
-from fabric_fl.questions.judging import judging_task
-from hlf.machine.strictyaml import loads
+from fabric_fl.tabular.benefit.creation import judging_task
+from fabric_fl.tabular.benefit.holdout_predictions import Judged
+from fabric_fl.tabular.benefit.local_baseline import Ridge, best_alone
+from fabric_fl.tabular.benefit.task import differences_of
+from hlf.osutil.strictyaml import loads
 
 ROUNDS, RATE, EPOCHS, BATCH = 8, "0.6", 2, 40
 F, BOUND, EXAMPLES = 24, 1 << 30, 10_000

@@ -15,4 +15,5 @@ class Kit(BuildHookInterface):  # type: ignore[type-arg]  # hatchling's own, wit
         """Add nothing where the checkout itself is read: a copy of a part would hide the whole kit there."""
         if version != "editable":
             kit = Path(self.root).parent / "hlf"
-            build_data["force_include"] |= {str(kit / name): f"hlf/{name}" for name in ("__init__.py", "chaincode")}
+            parts = ("__init__.py", "_moved.py", "import_aliases.py", "chaincode")
+            build_data["force_include"] |= {str(kit / name): f"hlf/{name}" for name in parts}

@@ -11,7 +11,7 @@ from statistics import median
 import pandas as pd
 
 from fabric_fl import CommittedModel, Participant
-from fabric_fl.examples.trades import Site
+from fabric_fl.examples.datasets import Site
 
 _WEEKS = range(30, 43)
 

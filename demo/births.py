@@ -17,7 +17,7 @@ from demo.answer import answer
 from demo.enrol import enrol
 from demo.report import Story, ledger_facts
 from fabric_fl import network as networks
-from fabric_fl.cli.examplerun import (
+from fabric_fl.cli.examples.run import (
     BUDGET,
     HIDDEN,
     HOLDOUT,
@@ -27,7 +27,7 @@ from fabric_fl.cli.examplerun import (
     training_of,
     write_files,
 )
-from fabric_fl.examples.trades import TRADES
+from fabric_fl.examples.datasets import TRADES
 from fabric_fl.learning.tff.runtime import federated
 
 TASK = "hospital"

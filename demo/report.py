@@ -10,8 +10,8 @@ from typing import Any
 
 from demo.answer import Answer, draw
 from fabric_fl import Participant, Result
-from fabric_fl.cli.examplerun import Outcome, RunningExample
-from fabric_fl.sdk.tables import aligned
+from fabric_fl.cli.examples.run import Outcome, RunningExample
+from fabric_fl.sdk.display import aligned
 from fl_chaincode.records import COMMITTED
 from hlf.gateway import connect
 

@@ -17,7 +17,7 @@ from pathlib import Path
 from demo import interrupt, report
 from demo.births import run
 from fabric_fl.errors import FabricFLError
-from fabric_fl.network.home import shown
+from fabric_fl.network.directory import shown
 
 ROOT = Path(__file__).parent.parent
 

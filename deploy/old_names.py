@@ -1,4 +1,4 @@
-"""Let type checkers and editors know the earlier paths of modules, which `fabric_fl/_moved.py` lists.
+"""Let type checkers and editors know the earlier paths of modules, which each package's `_moved.py` lists.
 
 Python finds these when a program runs. Type checkers read files: the wheel gets one of one line for each path.
 """
@@ -13,24 +13,32 @@ from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
+_PACKAGES = ("fabric_fl", "hlf", "chaincode/fl_chaincode")
+
 
 def stubs(root: Path) -> dict[str, str]:
     """Return the text of each file by its path."""
-    moved: dict[str, str] = runpy.run_path(str(root / "fabric_fl" / "_moved.py"))["MOVED"]
-    texts = {}
+    moved: dict[str, str] = {}
+    files: dict[str, Path] = {}
+    for folder in (root / package for package in _PACKAGES):
+        moved |= runpy.run_path(str(folder / "_moved.py"))["MOVED"]
+        for file in sorted(folder.rglob("*.py")):
+            name = ".".join(file.relative_to(folder.parent).with_suffix("").parts)
+            files[name.removesuffix(".__init__")] = file
+    present = {name: name for name in files if not name.endswith("__main__")} | moved
+    earlier = dict(moved)
     for old, new in moved.items():
-        place = root / new.replace(".", "/")
-        others = {root / other.replace(".", "/") for other in moved.values()} - {place}
-        if not place.is_dir():
-            texts[f"{old.replace('.', '/')}.pyi"] = f"from {new} import *\n"
-            continue
-        for file in sorted(place.rglob("*.py")):
-            # a package that moved on its own has its own line
-            if file.name != "__main__.py" and not any(file.is_relative_to(other) for other in others if other > place):
-                path = file.relative_to(place).with_suffix("")
-                module = ".".join((new, *path.parts)).removesuffix(".__init__")
-                texts[f"{old.replace('.', '/')}/{path.as_posix()}.pyi"] = f"from {module} import *\n"
-    return texts
+        if files[new].name == "__init__.py":
+            inside = {name.removeprefix(new): place for name, place in present.items() if name.startswith(f"{new}.")}
+            renamed = {place for name, place in moved.items() if name.startswith(f"{new}.")}
+            for rest, place in inside.items():
+                if new + rest in moved or place not in renamed:  # A module's new name never had the old package.
+                    earlier.setdefault(old + rest, place)
+    return {
+        old.replace(".", "/")
+        + ("/__init__.pyi" if files[new].name == "__init__.py" else ".pyi"): f"from {new} import *\n"
+        for old, new in earlier.items()
+    }
 
 
 class OldNames(BuildHookInterface):  # type: ignore[type-arg]  # hatchling's own, without a configuration

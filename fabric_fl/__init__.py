@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from fabric_fl._lazy import loader
 from fabric_fl._moved import MOVED
-from hlf.machine import moved
+from hlf import import_aliases
 
 if TYPE_CHECKING:
     from fabric_fl.errors import FabricFLError
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 __all__ = ["CommittedModel", "FabricFLError", "LocalNetwork", "Participant", "Result", "connect", "local_network"]
 __version__ = "0.3.0"
 
-moved.install(MOVED)
+import_aliases.install(MOVED)
 __getattr__ = loader(
     __name__,
     {

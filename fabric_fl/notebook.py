@@ -10,14 +10,14 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self
 
 from fabric_fl.errors import FabricFLError
-from fabric_fl.explain.contributions import Contributions
-from fabric_fl.explain.history import history_rows
-from fabric_fl.explain.outcome import guesses, outcome, terms_of
-from fabric_fl.learning.kinds import kind_of
+from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.waiting import waits
-from fabric_fl.question import name_of
+from fabric_fl.reporting.contributions import Contributions
+from fabric_fl.reporting.history import history_rows
+from fabric_fl.reporting.model_quality import guesses, outcome, terms_of
+from fabric_fl.tasks.taskgroup import name_of
 
 if TYPE_CHECKING:
     import pandas as pd

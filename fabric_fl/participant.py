@@ -23,33 +23,34 @@ from typing import TYPE_CHECKING, Any, Literal, Self
 from fabric_fl import notebook
 from fabric_fl.aggregation import AggregationWorker
 from fabric_fl.blobs import BlobReader, BlobStore
-from fabric_fl.desk.approvals import Approvals
-from fabric_fl.desk.folder import Desk
-from fabric_fl.explain.best import number_to_use
-from fabric_fl.jobs import comparing, sequence
-from fabric_fl.jobs.announcer import Listener
-from fabric_fl.jobs.conditions import NotNamedError
-from fabric_fl.jobs.member import Choices, Follow, Member
-from fabric_fl.jobs.participation import Observer
-from fabric_fl.jobs.spending import Spending, SpentFile
+from fabric_fl.jobs import workflow
+from fabric_fl.jobs.context import Observer
+from fabric_fl.jobs.organisation import Choices, Follow, Member
+from fabric_fl.jobs.preconditions import NotNamedError
+from fabric_fl.jobs.privacy_budget import Spending, SpentFile
+from fabric_fl.jobs.wait_notices import Listener
 from fabric_fl.learning import NoData, Trainer, TrainingTask
-from fabric_fl.learning.choosing import trainer_for_task
-from fabric_fl.learning.comparison import Comparison
-from fabric_fl.learning.holding import Holding
-from fabric_fl.learning.tables import OwnRules, OwnTable
-from fabric_fl.learning.torch.ranks import rank
+from fabric_fl.learning.base_trainer import Holding
+from fabric_fl.learning.factory import trainer_for_task
+from fabric_fl.learning.torch.distributed import rank
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.wallet import Wallet
 from fabric_fl.models import CommittedModel
-from fabric_fl.question import Question
-from fabric_fl.questions.resolving import msp_id_of
-from fabric_fl.questions.taskfile import TaskFileError
-from fabric_fl.sdk import using
+from fabric_fl.reporting.best_model import number_to_use
+from fabric_fl.sdk import inference
 from fabric_fl.sdk.connection import open_organisation
 from fabric_fl.sdk.creation import Creator
 from fabric_fl.sdk.errors import UnknownNameError
-from fabric_fl.sdk.modules import module_builder
+from fabric_fl.sdk.native_model import module_builder
 from fabric_fl.sdk.result import Result
+from fabric_fl.tabular import compare_job
+from fabric_fl.tabular.benefit.comparison import Comparison
+from fabric_fl.tabular.local_table import OwnRules, OwnTable
+from fabric_fl.tasks.resolve import msp_id_of
+from fabric_fl.tasks.taskfile import TaskFileError
+from fabric_fl.tasks.taskgroup import Question
+from fabric_fl.workspace.approvals import Approvals
+from fabric_fl.workspace.folder import Desk
 from fl_chaincode.records import Offer, Order, Task, Transfer
 from hlf.gateway import GatewayError
 from hlf.profile import ConnectionProfile, ProfileError
@@ -277,13 +278,13 @@ class Participant:
             else:
                 if not has_trainer:
                     self._use_new(record, data, holdout, {name: options[name] for name in options.keys() & {"reading"}})
-                if sequence.count_first(member, task, choices) is not None:
+                if workflow.count_first(member, task, choices) is not None:
                     return self.result(record.id)
                 table = self.table
             record = self.ledger.task(task)
         if not has_trainer:
             self._use_new(record, data, holdout, options, table)
-        return self._result(sequence.run(member, task, choices, with_benefit=True))
+        return self._result(workflow.run(member, task, choices, with_benefit=True))
 
     def result(self, task: str) -> Result:
         """Return a task's last committed model, scores and history, without taking part.
@@ -372,7 +373,7 @@ class Participant:
                 cause and run again.
         """
         self._use_given()
-        return sequence.run(self._member, task, Choices(stop, accept, without_noise, progress, approval))
+        return workflow.run(self._member, task, Choices(stop, accept, without_noise, progress, approval))
 
     def latest(self, task: str) -> CommittedModel:
         """Fetch the newest committed model, or the initial one before the first round."""
@@ -409,7 +410,7 @@ class Participant:
             LearningError: A record does not fit the task.
         """
         own = self._member.with_own_layers(model)
-        return using.predictions(own, record, self._member.trainer, partial(self.module, model))
+        return inference.predictions(own, record, self._member.trainer, partial(self.module, model))
 
     def decide(self, model: CommittedModel, state: Any) -> int:
         """Return the number of the best action in a state, among those that the organisations' logs have taken.
@@ -421,7 +422,7 @@ class Participant:
         Raises:
             LearningError: The task learns no rule, or the state is not as in the logs.
         """
-        return using.best_action(model, state)
+        return inference.best_action(model, state)
 
     def module(self, model: CommittedModel) -> Any:
         """Return a committed model in its own library: a Keras model, a `torch.nn.Module`, or a `SavedModel`.
@@ -452,7 +453,7 @@ class Participant:
         chosen = number_to_use(self.ledger, task) if number is None else number
         if not chosen:
             raise LedgerRefused("FL-MODEL-UNKNOWN", f"{task} has no common model yet")
-        return comparing.compare(self._member, task, chosen)[0]
+        return compare_job.compare(self._member, task, chosen)[0]
 
     def comparison(self, task: str) -> Comparison | None:
         """Return the stored result of `compare` for a task's best model, or None if there is none yet."""
@@ -474,7 +475,7 @@ class Participant:
         Raises:
             LedgerRefused: there is no such task, or another task has the ID that the benefit's task needs.
         """
-        return sequence.benefit(self._member, task)
+        return workflow.benefit(self._member, task)
 
     def results(self, task: str) -> Any:
         """Return the table of an analysis as a pandas DataFrame with all digits; `result` returns model and scores.
@@ -484,7 +485,7 @@ class Participant:
         Raises:
             FabricFLError: The task is not an analysis, nothing was committed yet, or pandas is not installed.
         """
-        return using.table_of(self.latest(task))
+        return inference.table_of(self.latest(task))
 
     def history(self, task: str) -> pd.DataFrame:
         """Return the metrics of a task's models as a DataFrame, indexed by the model's number."""
@@ -564,7 +565,7 @@ class Participant:
         Returns:
             Whether it exists. False if `stop` was set, or this organisation has left.
         """
-        return sequence.await_task(self._member, task, counting, stop)
+        return workflow.await_task(self._member, task, counting, stop)
 
     @property
     def table(self) -> OwnTable | None:
@@ -578,6 +579,8 @@ class Participant:
     def _approval_of(self, task: Task, given: str | None) -> str | None:
         if self.profile is None or self.msp_id not in task.trainers or not self._needs_approval:
             return given
-        from fabric_fl.desk.programs import approval_of  # Few programs need what reads tables for an approval.
+        from fabric_fl.workspace.sdk_approvals import (
+            approval_of,  # Few programs need what reads tables for an approval.
+        )
 
         return approval_of(Desk(self.profile), task, self.table, given, self._member.on_wait)

@@ -25,7 +25,7 @@ from cryptography.x509.oid import NameOID
 
 from hlf.errors import FabricError
 from hlf.identity import Identity, SigningIdentity
-from hlf.machine.installing import package_command
+from hlf.osutil.pip_hint import package_command
 from hlf.profile import Authority
 
 EXTRA = Path(__file__).with_name("ca.txt")

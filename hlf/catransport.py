@@ -14,7 +14,7 @@ from requests.auth import HTTPBasicAuth
 
 from hlf import signing
 from hlf.ca import CAError, CAUnavailable
-from hlf.machine import outside
+from hlf.osutil import http_client
 
 
 class Transport(CAClient):  # type: ignore[misc]  # the library has no types
@@ -61,7 +61,7 @@ class Transport(CAClient):  # type: ignore[misc]  # the library has no types
                 if headers:
                     prepared.headers["Authorization"] = _token(prepared, headers["Authorization"])
                 settings = session.merge_environment_settings(url, {}, None, verify or self._ca_certs_path, None)
-                settings["proxies"] = outside.proxies(url)
+                settings["proxies"] = http_client.proxies(url)
                 try:
                     response = session.send(prepared, timeout=self._timeout, **settings)
                 except requests.exceptions.ProxyError:  # it does not know the organisation's own machines
@@ -92,10 +92,10 @@ def _token(request: requests.PreparedRequest, caller: Enrollment) -> str:
 
 def _unavailable(url: str, error: Exception) -> CAUnavailable:
     """Return what went wrong without the names of the library's objects, and who can mend it."""
-    why = outside.reason(error)
+    why = http_client.reason(error)
     if isinstance(error, requests.exceptions.SSLError):
         why = why or "its TLS certificate is not accepted"
-        ended = outside.ended_certificate(url)
+        ended = http_client.ended_certificate(url)
         if ended is not None:
             return CAUnavailable(
                 f"{url}: its TLS certificate ended on {ended:%Y-%m-%d}",

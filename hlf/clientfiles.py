@@ -12,8 +12,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from hlf.machine.wholefile import PRIVATE, write_whole
 from hlf.mspdir import make_private
+from hlf.osutil.atomic_write import PRIVATE, write_whole
 
 LEAST = 10
 """Patients of whom sums may tell at least; a new organisation joins no study that says fewer."""

@@ -19,7 +19,7 @@ from fabric_protos.msp import identities_pb2
 from google.protobuf.message import DecodeError
 
 from hlf import signing
-from hlf.machine.textfile import as_pem, read_pem, read_text
+from hlf.osutil.textfile import as_pem, read_pem, read_text
 
 ATTRIBUTES_OID = x509.ObjectIdentifier("1.2.3.4.5.6.7.8.1")
 """The extension in which Fabric CA puts attributes: raw JSON, not wrapped in DER."""

@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
 from hlf.identity import InvalidIdentity, SigningIdentity
-from hlf.machine.strictyaml import Field, load_json
+from hlf.osutil.strictyaml import Field, load_json
 from hlf.profilefile import ProfileError, Section
 
 __all__ = ["Authority", "ConnectionProfile", "Endpoint", "ParticipantFile", "ProfileError"]

@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 import yaml
 
 from hlf.errors import FabricError
-from hlf.machine.textfile import read_text
+from hlf.osutil.textfile import read_text
 
 _Value = TypeVar("_Value")
 _SECRET = re.compile("secret|pass|key|pem|token|registrar", re.IGNORECASE)  # fields that no message quotes

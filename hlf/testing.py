@@ -31,8 +31,8 @@ from hlf.devnet.config import ChaincodeConfig, DevnetConfig, OrdererConfig, Orga
 from hlf.devnet.control import request_fault
 from hlf.errors import FabricError
 from hlf.gateway import Contract, EvaluateError, Gateway, connect
-from hlf.machine import companion
-from hlf.machine.ports import free_ports
+from hlf.osutil import child_process
+from hlf.osutil.ports import free_ports
 
 DEVNET = "devnet"
 
@@ -160,7 +160,7 @@ class Network:
             ready.unlink(missing_ok=True)
         self.log(name).parent.mkdir(parents=True, exist_ok=True)
         with self.log(name).open("ab") as log:
-            self._processes[name] = companion.start(
+            self._processes[name] = child_process.start(
                 command, cwd=self.directory, env={**os.environ, **environment}, output=log
             )
         if name == DEVNET:
@@ -179,7 +179,7 @@ class Network:
         """End a process with a signal, by default the one that it cannot see, and wait for its end."""
         process = self._processes.pop(name)
         process.send_signal(number)
-        companion.end(process, _STOP_SECONDS)
+        child_process.end(process, _STOP_SECONDS)
 
     def restart(self, name: str) -> None:
         """Kill a process and start it again."""
@@ -225,7 +225,7 @@ class Network:
         for process in processes.values():
             process.terminate()
         for process in processes.values():
-            companion.end(process, _STOP_SECONDS)
+            child_process.end(process, _STOP_SECONDS)
         if self._temporary is not None:
             self._temporary.cleanup()
 

@@ -19,7 +19,7 @@ from fabric_programs import MISSING  # noqa: E402 -- after its directory is know
 from task_processes import Network, finish, running_network, undisturbed  # noqa: E402
 
 from fabric_fl.network import Consortium, Plan, lifecycle, readiness  # noqa: E402
-from fabric_fl.network.home import Home  # noqa: E402
+from fabric_fl.network.directory import Home  # noqa: E402
 
 PAGE = ROOT / "docs" / "measured.md"
 _RECOVERY_SECONDS = 60.0

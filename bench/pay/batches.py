@@ -18,10 +18,11 @@ from fabric_fl.aggregation.millionths import NUM_EXAMPLES
 from fabric_fl.learning import describe_mlp
 from fabric_fl.scoring.gains import Measured, Movements
 from fabric_fl.scoring.updates import Updates
-from fl_chaincode import selection, settlement, validation
-from fl_chaincode.elections import Electorate
+from fl_chaincode.incentives import settlement
+from fl_chaincode.incentives.standing_rule import AVERAGE, Standings
 from fl_chaincode.records import Model, Opening, Settlement, Task
-from fl_chaincode.standings import AVERAGE, Standings
+from fl_chaincode.training import selection, spec_parser
+from fl_chaincode.training.elections import Electorate
 
 RUNS = 10
 _NORM_BOUND, _HEAVIEST = 4, 3  # a task's defaults
@@ -155,7 +156,7 @@ def settle(rule: str, case: Case, scored: Scored) -> Outcome:
     runs, rounds, _ = scored.units.shape
     names = [f"Org{number:02}MSP" for number in range(1, len(case.sizes) + 1)]
     model = describe_mlp([1, 1]).to_spec(BlobFile(Path(), "0" * 64, 100))  # a settlement does not look at it
-    task = validation.specification("task", json.dumps(specification(names, rounds, model, scoring=rule)))
+    task = spec_parser.specification("task", json.dumps(specification(names, rounds, model, scoring=rule)))
     pay, grades = np.zeros((runs, len(names))), np.zeros(scored.units.shape)
     for run in range(runs):
         equal = np.zeros(len(names))

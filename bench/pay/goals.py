@@ -15,7 +15,7 @@ import numpy as np
 from scipy.stats import kendalltau
 
 from bench.pay.batches import RUNS, Case, Outcome, Scored, Setting, View, score, settle
-from fl_chaincode.standings import MAX_SCORE
+from fl_chaincode.incentives.standing_rule import MAX_SCORE
 
 RULES = ("standing", "merit")
 COLUMNS: Mapping[str, tuple[Setting, ...]] = {

@@ -4,7 +4,7 @@ import sys
 from importlib import import_module
 from pkgutil import iter_modules
 
-from hlf import chaincode
+from hlf import chaincode, import_aliases
 from hlf.chaincode import *  # noqa: F403 -- all that it exports, whatever that is
 
 __all__ = chaincode.__all__
@@ -14,3 +14,5 @@ for _found in iter_modules(chaincode.__path__):
     _module = import_module(f"{chaincode.__name__}.{_found.name}")
     sys.modules[f"{__name__}.{_found.name}"] = _module
     globals().setdefault(_found.name, _module)
+
+import_aliases.install({f"{__name__}.{name}": f"{chaincode.__name__}.{name}" for name in ("admission", "setting")})

@@ -6,12 +6,16 @@ first used: many programs need only records or hashes.
 
 from typing import TYPE_CHECKING
 
+from fl_chaincode._moved import MOVED
 from fl_chaincode.errors import FLError
+from hlf import import_aliases
 
 if TYPE_CHECKING:
     from fl_chaincode.dispatching import Outcome, dispatch
 
 __all__ = ["FLError", "Outcome", "dispatch"]
+
+import_aliases.install(MOVED)
 
 
 def __getattr__(name: str) -> object:

@@ -14,7 +14,7 @@ from typing import Any, Generic, Self, TypeVar
 from fl_chaincode import canonical
 from fl_chaincode.canonical import MAX_INTEGER
 from fl_chaincode.errors import FLError
-from fl_chaincode.probe import Probe, Schema
+from fl_chaincode.schema_probe import Probe, Schema
 
 T = TypeVar("T")
 

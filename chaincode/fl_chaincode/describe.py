@@ -13,12 +13,12 @@ import typing
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from fl_chaincode import probe
+from fl_chaincode import schema_probe
 from fl_chaincode.codec import SCHEMA, Record, Value, is_required
 from fl_chaincode.errors import HELP
-from fl_chaincode.kinds import KINDS
-from fl_chaincode.probe import Schema
-from fl_chaincode.signatures import Query, Write
+from fl_chaincode.function_spec import Query, Write
+from fl_chaincode.record_types import KINDS
+from fl_chaincode.schema_probe import Schema
 
 _META = "https://hyperledger.github.io/fabric-chaincode-node/main/api/contract-schema.json"
 _PLAIN: Mapping[Any, Schema] = {
@@ -73,7 +73,7 @@ def _standing(entry: Write) -> str | None:
 
 def _argument(name: str, decode: Callable[[str, str], Any], components: dict[str, Schema]) -> Schema:
     """Return the schema of an argument; one that is JSON has its content among the components."""
-    schema = probe.describe(name, decode)
+    schema = schema_probe.describe(name, decode)
     if "contentSchema" in schema:
         components[name] = schema["contentSchema"]
         schema["contentSchema"] = {"$ref": f"#/components/schemas/{name}"}

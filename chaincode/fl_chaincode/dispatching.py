@@ -8,9 +8,9 @@ from fl_chaincode import access, args, canonical
 from fl_chaincode.caller import Caller
 from fl_chaincode.codec import plain
 from fl_chaincode.errors import FLError
-from fl_chaincode.functions import FUNCTIONS
+from fl_chaincode.function_spec import Query, Write
 from fl_chaincode.records import Participant, Task
-from fl_chaincode.signatures import Query, Write
+from fl_chaincode.routes import FUNCTIONS
 from fl_chaincode.state import Reader, State, Writer
 
 

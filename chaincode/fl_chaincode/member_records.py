@@ -4,8 +4,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Self
 
-from fl_chaincode import privacy_cost
 from fl_chaincode.codec import Record
+from fl_chaincode.governance import privacy_accountant
 
 ACTIVE, SUSPENDED, WITHDRAWN = "active", "suspended", "withdrawn"
 ADD, REMOVE, SUSPEND, REINSTATE, CANCEL = "add", "remove", "suspend", "reinstate", "cancel"
@@ -138,13 +138,13 @@ class Budget(Record):
     @property
     def fits(self) -> bool:
         """Whether no more is spent than the budget has."""
-        return privacy_cost.fits(self.epsilon, self.delta, self.spent)
+        return privacy_accountant.fits(self.epsilon, self.delta, self.spent)
 
     @property
     def used(self) -> int:
         """The epsilon of what is spent, in millionths, whatever the budget is."""
-        return privacy_cost.used(self.delta, self.spent)
+        return privacy_accountant.used(self.delta, self.spent)
 
     def after(self, cost: tuple[int, ...], times: int = 1) -> Self:
         """Return the budget after so many equal charges."""
-        return replace(self, spent=privacy_cost.added(self.spent, cost, times))
+        return replace(self, spent=privacy_accountant.added(self.spent, cost, times))

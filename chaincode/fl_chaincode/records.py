@@ -11,7 +11,6 @@ from types import MappingProxyType
 from typing import Self, TypedDict
 
 from fl_chaincode.codec import SCHEMA, Record, Value
-from fl_chaincode.groups import Groups, whole
 from fl_chaincode.market_records import Ballot, Offer, Order, PriceList, Publication
 from fl_chaincode.member_records import (
     ACTIVE,
@@ -64,6 +63,7 @@ from fl_chaincode.task_records import (
     Validation,
 )
 from fl_chaincode.token_records import Allowance, Approval, Entry, Escrow, Issue, Lock, Spending, Supply, Transfer
+from fl_chaincode.training.mask_groups import Groups, whole
 
 __all__ = [
     "ABORT",

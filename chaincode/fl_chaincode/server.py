@@ -6,8 +6,8 @@ from functools import lru_cache
 from fl_chaincode.caller import Caller
 from fl_chaincode.dispatching import Outcome, dispatch
 from fl_chaincode.errors import FLError
-from fl_chaincode.functions import FUNCTIONS
-from fl_chaincode.signatures import Query
+from fl_chaincode.function_spec import Query
+from fl_chaincode.routes import FUNCTIONS
 from fl_chaincode.state import Entries, Modification, Modifications
 from hlf.chaincode import InvalidArgumentError, Response, Stub
 

@@ -9,9 +9,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Annotated, Any
 
-from fl_chaincode import privacy_cost
 from fl_chaincode.codec import Record, Value
-from fl_chaincode.groups import Groups, deal, deal_alike
+from fl_chaincode.governance import privacy_accountant
+from fl_chaincode.training.mask_groups import Groups, deal, deal_alike
 
 Decimal = Annotated[str, "a decimal"]
 """The type of fields that hold a decimal as text."""
@@ -361,9 +361,9 @@ class Task(Record):
     def cost(self) -> tuple[int, ...]:
         """What an update costs a privacy budget, by the orders of privacy_cost.py; nothing without noise."""
         if self.privacy is None:
-            return (0,) * len(privacy_cost.ORDERS)
+            return (0,) * len(privacy_accountant.ORDERS)
         steps = self.training.epochs * self.privacy.batches
-        return privacy_cost.cost(self.privacy.noise, self.privacy.batches, steps)
+        return privacy_accountant.cost(self.privacy.noise, self.privacy.batches, steps)
 
     @property
     def groups(self) -> Groups:

@@ -5,12 +5,12 @@ from typing import ClassVar
 
 import numpy as np
 
-from fabric_fl.analyses.analysis import Analysis, Headline, Picture
-from fabric_fl.analyses.columns import complete, in_large_groups
-from fabric_fl.analyses.distributions import quantile, t_p
+from fabric_fl.analyses.computation import Study
 from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.presentation import Analysis, Headline, Picture
+from fabric_fl.analyses.regression.design_matrix import complete, in_large_groups
 from fabric_fl.analyses.report import Report, measured, p_value
-from fabric_fl.analyses.study import Study
+from fabric_fl.analyses.stats.distributions import quantile, t_p
 
 
 class Welch(Study, Analysis):

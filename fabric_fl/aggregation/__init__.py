@@ -37,10 +37,10 @@ if TYPE_CHECKING:
         WorkerError,
     )
     from fabric_fl.aggregation.files import BlobFile, read_model, read_state, write
-    from fabric_fl.aggregation.ring import quantise
-    from fabric_fl.aggregation.rounds import AggregationResult, RoundInputs, UpdateInput, header_of
-    from fabric_fl.aggregation.rules import NormBound, Rule, robust_rule
-    from fabric_fl.aggregation.steps import (
+    from fabric_fl.aggregation.inputs import AggregationResult, RoundInputs, UpdateInput, header_of
+    from fabric_fl.aggregation.quantisation import quantise
+    from fabric_fl.aggregation.robust import NormBound, Rule, robust_rule
+    from fabric_fl.aggregation.server_optimizers import (
         FedAdagrad,
         FedAdam,
         FedAvg,
@@ -134,12 +134,12 @@ __getattr__ = loader(
             ("REFUSALS", "AggregationError", "BlobError", "MaskingError", "NotFiniteError", "WorkerError"), "errors"
         ),
         **dict.fromkeys(("BlobFile", "read_model", "read_state", "write"), "files"),
-        "quantise": "ring",
-        **dict.fromkeys(("AggregationResult", "RoundInputs", "UpdateInput", "header_of"), "rounds"),
-        **dict.fromkeys(("NormBound", "Rule", "robust_rule"), "rules"),
+        "quantise": "quantisation",
+        **dict.fromkeys(("AggregationResult", "RoundInputs", "UpdateInput", "header_of"), "inputs"),
+        **dict.fromkeys(("NormBound", "Rule", "robust_rule"), "robust"),
         **dict.fromkeys(
             ("FedAdagrad", "FedAdam", "FedAvg", "FedAvgM", "FedYogi", "ServerStep", "server_step", "state_size"),
-            "steps",
+            "server_optimizers",
         ),
         **dict.fromkeys(("Layout", "Tensors"), "tensors"),
         "AggregationWorker": "worker",

@@ -16,19 +16,19 @@ from pathlib import Path
 
 import numpy as np
 
-from fabric_fl.aggregation import ring
+from fabric_fl.aggregation import quantisation
+from fabric_fl.aggregation.blob_writer import OutputStream
+from fabric_fl.aggregation.block_reader import Pass
 from fabric_fl.aggregation.codec import model_header, state_header
 from fabric_fl.aggregation.errors import AggregationError
 from fabric_fl.aggregation.files import BlobFile
-from fabric_fl.aggregation.floats import require_subnormals
-from fabric_fl.aggregation.output import OutputStream
-from fabric_fl.aggregation.passes import Pass
-from fabric_fl.aggregation.pieces import aggregate_pieces
+from fabric_fl.aggregation.float_check import require_subnormals
+from fabric_fl.aggregation.inner_products import Products
+from fabric_fl.aggregation.inputs import AggregationResult, RoundInputs, UpdateInput
 from fabric_fl.aggregation.pipeline import Step
-from fabric_fl.aggregation.products import Products
-from fabric_fl.aggregation.rounds import AggregationResult, RoundInputs, UpdateInput
-from fabric_fl.aggregation.rules import Rule, Selection, robust_rule
-from fabric_fl.aggregation.steps import State
+from fabric_fl.aggregation.robust import Rule, Selection, robust_rule
+from fabric_fl.aggregation.secret_shares import aggregate_pieces
+from fabric_fl.aggregation.server_optimizers import State
 from fl_chaincode import hashes
 from fl_chaincode.specification import INCOMPLETE
 
@@ -137,7 +137,7 @@ def _sum(inputs: RoundInputs, rule: Rule, updates: Sequence[UpdateInput], direct
             digest.update(reading.total(number).astype("<i8", copy=False).data)
 
         def take_step(number: int) -> None:
-            mean = ring.dequantise(reading.total(number), divisor, inputs.f)
+            mean = quantisation.dequantise(reading.total(number), divisor, inputs.f)
             after[reading.place(number)] = step.apply(reading.start.state(step, *reading.blocks[number]), mean)
 
         def write_model(number: int) -> None:
@@ -204,7 +204,7 @@ def leave_one_out_models(inputs: RoundInputs, included: Sequence[str], directory
                     total = reading.total(number) - np.multiply(q[index], np.int64(weights[index]), dtype=np.int64)
                 else:
                     total = np.array(others, np.int64) @ np.delete(q, index, axis=0)
-                mean = ring.dequantise(total, divisor, inputs.f)
+                mean = quantisation.dequantise(total, divisor, inputs.f)
                 outputs[index].write(reading.blocks[number][0], step.apply(before[reading.place(number)], mean)["w"])
 
             return Step(write)

@@ -16,8 +16,8 @@ import numpy as np
 
 from fabric_fl.aggregation.codec import Blob, ModelBlob, StateBlob, chunks, decode_model, decode_state
 from fabric_fl.aggregation.errors import SIZE, BlobError
-from hlf.machine import system
-from hlf.machine.wholefile import sync
+from hlf.osutil import portability
+from hlf.osutil.atomic_write import sync
 
 _PIECE = 1 << 20  # bytes that are hashed while they are in the processor's cache
 _AHEAD = 1 << 24  # bytes, for each of which the disk is set to work while the rest is hashed
@@ -51,7 +51,7 @@ def open_blob(path: Path, size: int) -> FileIO:
         BlobError: It is a link, a pipe or anything else, or of another size.
         OSError: It cannot be opened.
     """
-    descriptor = os.open(path, os.O_RDONLY | system.NO_LINK | system.NO_WAIT)
+    descriptor = os.open(path, os.O_RDONLY | portability.NO_LINK | portability.NO_WAIT)
     status = os.fstat(descriptor)
     if not stat.S_ISREG(status.st_mode) or status.st_size != size:
         os.close(descriptor)

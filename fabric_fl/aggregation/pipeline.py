@@ -17,7 +17,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from fabric_fl.aggregation.errors import AggregationError
-from hlf.machine import system
+from hlf.osutil import portability
 
 THREADS = "FABRIC_FL_THREADS"
 """The environment variable with the number of cores for sums, where organisations share a machine."""
@@ -42,7 +42,7 @@ def cores() -> int:
     Raises:
         AggregationError: FL-AGGREGATE-THREADS where that is not a number of threads.
     """
-    available = system.cores()
+    available = portability.cores()
     share = os.environ.get(THREADS, str(available))
     if not (share.isascii() and share.isdigit() and int(share) > 0):
         raise AggregationError(

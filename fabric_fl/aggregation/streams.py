@@ -10,17 +10,17 @@ from io import FileIO
 
 import numpy as np
 
-from fabric_fl.aggregation import ring
+from fabric_fl.aggregation import quantisation
+from fabric_fl.aggregation.blob_writer import CopyFile
 from fabric_fl.aggregation.codec import DTYPES, read_layout, with_any_salt
 from fabric_fl.aggregation.errors import BOUND, HEADER, SIZE, AggregationError, BlobError
 from fabric_fl.aggregation.files import BlobFile, Fingerprint, fingerprint, open_blob, read_into
 from fabric_fl.aggregation.header import Header, decode_header, header_length
-from fabric_fl.aggregation.output import CopyFile
-from fabric_fl.aggregation.ring import Float64, Int32
-from fabric_fl.aggregation.rounds import RoundInputs, UpdateInput
-from fabric_fl.aggregation.steps import ServerStep, State
+from fabric_fl.aggregation.inputs import RoundInputs, UpdateInput
+from fabric_fl.aggregation.quantisation import Float64, Int32
+from fabric_fl.aggregation.server_optimizers import ServerStep, State
 from fabric_fl.aggregation.tensors import Layout
-from hlf.machine import system
+from hlf.osutil import portability
 
 _CHUNK = 1 << 18  # bytes
 
@@ -102,7 +102,7 @@ class UpdateStream:
 
     def check(self, block: Int32) -> None:
         """Refuse the update where values that were read of it are out of bounds."""
-        if self.usable and ring.largest(block) > self._inputs.bound:
+        if self.usable and quantisation.largest(block) > self._inputs.bound:
             self.refused = BOUND
 
     def finish(self) -> None:
@@ -172,7 +172,7 @@ class StartStream:
         stop = self._blob.size * (part + 1) // parts
         chunk = memoryview(bytearray(_CHUNK))
         while self._hashed < stop:
-            count = system.read_at(self._file.fileno(), chunk[: stop - self._hashed], self._hashed)
+            count = portability.read_at(self._file.fileno(), chunk[: stop - self._hashed], self._hashed)
             if not count:
                 return
             self._hash.update(chunk[:count])
@@ -196,7 +196,7 @@ class StartStream:
         for index, slot in enumerate(self.slots or ("w",)):
             block = np.empty(count, self._dtype)
             position = self._data + self._dtype.itemsize * (index * self.layout.size + start)
-            if system.read_at(self._file.fileno(), block.view(np.uint8).data, position) != block.nbytes:
+            if portability.read_at(self._file.fileno(), block.view(np.uint8).data, position) != block.nbytes:
                 raise AggregationError("the committed state changed while it was read", code="FL-AGGREGATE-UNAVAILABLE")
             blocks[slot] = block.astype(np.float64, copy=False)
         return blocks

@@ -14,17 +14,17 @@ from typing import Any
 
 import numpy as np
 
-from fabric_fl.analyses.columns import Factor, Predictors
+from fabric_fl.analyses.boosting.trees import BITS, Grown, Trees
+from fabric_fl.analyses.computation import Model, Study
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.first.regression import Regression
-from fabric_fl.analyses.fitted import Fit, fit_of
-from fabric_fl.analyses.likelihood import LINEAR, LOGISTIC, POISSON
-from fabric_fl.analyses.prediction import Predictions
-from fabric_fl.analyses.rounds import Rounds
-from fabric_fl.analyses.study import Model, Study
-from fabric_fl.analyses.trees import BITS, Grown, Trees
+from fabric_fl.analyses.legacy.regression import Regression
+from fabric_fl.analyses.regression.client import Rounds
+from fabric_fl.analyses.regression.design_matrix import Factor, Predictors
+from fabric_fl.analyses.regression.fit import Fit, fit_of
+from fabric_fl.analyses.regression.likelihood import LINEAR, LOGISTIC, POISSON
+from fabric_fl.analyses.regression.prediction import Predictions
 from fabric_fl.data.schema import CELLS, Column, Number
-from fabric_fl.data.terms import Terms
+from fabric_fl.data.spec import Terms
 
 FEW = 10
 """Where fewer people were counted, the page warns."""

@@ -6,9 +6,9 @@ from collections.abc import Mapping, Sequence
 from decimal import Decimal
 from typing import Any
 
+from fabric_fl.analyses.encoding import MOST_ORGANISATIONS
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.sums import MOST_ORGANISATIONS
-from hlf.machine.strictyaml import Field
+from hlf.osutil.strictyaml import Field
 
 COLUMNS = {"columns": "the columns of `data` to use; by default all"}
 """The line of help of an option that many studies have."""

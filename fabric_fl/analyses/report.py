@@ -9,7 +9,7 @@ from typing import Any
 
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.findings import Findings
-from fabric_fl.data.spreadsheet import csv_line
+from fabric_fl.data.formats.export import csv_line
 
 
 @dataclass(frozen=True)

@@ -6,11 +6,11 @@ TensorFlow: signatures and the chain, what every transaction may have written, a
 model as if an organisation had not taken part.
 """
 
-from fabric_fl.audit.exclusion import RebuiltRound, without
 from fabric_fl.audit.export import export
 from fabric_fl.audit.finding import Finding
-from fabric_fl.audit.outcome import RoundReplay, TaskReplay, UncommittedRound
+from fabric_fl.audit.leave_out import RebuiltRound, without
 from fabric_fl.audit.replay import replay, replay_task
+from fabric_fl.audit.replay_result import RoundReplay, TaskReplay, UncommittedRound
 from fabric_fl.audit.verification import Verification, verify
 
 __all__ = [

@@ -6,11 +6,11 @@ from collections.abc import Iterator
 
 from fabric_fl.audit.finding import Finding
 from fabric_fl.ledger import FLLedger, LedgerRefused
-from fl_chaincode import privacy_cost
+from fl_chaincode.governance import privacy_accountant
 from fl_chaincode.records import Budget, Charge, Task, Update
 from hlf.gateway.errors import EvaluateError
 
-_NOTHING = (0,) * len(privacy_cost.ORDERS)
+_NOTHING = (0,) * len(privacy_accountant.ORDERS)
 
 
 def check_budgets(ledger: FLLedger, task: Task) -> Iterator[Finding]:
@@ -22,10 +22,10 @@ def check_budgets(ledger: FLLedger, task: Task) -> Iterator[Finding]:
     for noisy in ledger.tasks():
         if noisy.purpose == task.purpose and noisy.privacy is not None:
             for trainer, times in _charged(ledger, noisy).items():
-                costs[trainer] = privacy_cost.added(costs.get(trainer, _NOTHING), noisy.cost, times)
+                costs[trainer] = privacy_accountant.added(costs.get(trainer, _NOTHING), noisy.cost, times)
     for trainer, budget in _budgets(ledger, task).items():
         told = budget.recalled or _NOTHING  # what a ledger that was restored from a backup had forgotten
-        expected = privacy_cost.added(costs.get(trainer, _NOTHING), told)
+        expected = privacy_accountant.added(costs.get(trainer, _NOTHING), told)
         if budget.spent != expected and budget == before.get(trainer):  # another task may have charged it meanwhile
             differs = f"holds {budget.spent[0]} at the first order, and its updates have cost {expected[0]}"
             yield Finding("budget", trainer, f"its privacy budget for {task.purpose} {differs}")

@@ -15,9 +15,9 @@ from cryptography import x509
 from fabric_protos.common import common_pb2
 from fabric_protos.peer import transaction_pb2
 
-from fabric_fl.audit.derived import SnapshotState
-from fabric_fl.audit.execution import unexplained
 from fabric_fl.audit.finding import Finding
+from fabric_fl.audit.rebuilt_state import SnapshotState
+from fabric_fl.audit.reexecute import unexplained
 from hlf.channel.channelconfig import ChannelConfig, InvalidChannelConfig
 from hlf.channel.configvalidator import ConfigUpdateRefused, check_update, is_configuration
 from hlf.channel.policies import SignedData

@@ -8,13 +8,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import astuple, dataclass
 
-from fabric_fl.audit.circumstances import Circumstances
 from fabric_fl.audit.finding import Finding
+from fabric_fl.audit.round_context import Circumstances
 from fabric_fl.ledger.status import Attested, ScoredRound, SubmittedUpdate
-from fl_chaincode import abort, hashes, selection, settlement
-from fl_chaincode.decision import current_attestations, fetched_by_quorum, proven
+from fl_chaincode import hashes
+from fl_chaincode.incentives import settlement
+from fl_chaincode.incentives.standing_rule import Standings
 from fl_chaincode.records import ABORTED, RUNNING, Head, Merit, Model, Opening, Round, Settlement, Standing, Task
-from fl_chaincode.standings import Standings
+from fl_chaincode.training import abort, selection
+from fl_chaincode.training.quorum import current_attestations, fetched_by_quorum, proven
 
 
 @dataclass(frozen=True)

@@ -10,8 +10,8 @@ from typing import Any
 
 from fabric_fl.aggregation import BlobError
 from fabric_fl.audit.finding import Finding
-from fabric_fl.audit.outcome import RoundReplay, UncommittedRound
 from fabric_fl.audit.replay import Replay
+from fabric_fl.audit.replay_result import RoundReplay, UncommittedRound
 from fabric_fl.blobs import BlobCorruptError, BlobReader, BlobStoreError, BlobUnavailableError
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger import FLLedger, LedgerFormatError, LedgerRefused

@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from fabric_fl.aggregation import AggregationResult
-from fabric_fl.audit.circumstances import Circumstances
 from fabric_fl.audit.finding import Finding
 from fabric_fl.audit.recomputation import Recomputation
+from fabric_fl.audit.round_context import Circumstances
 from fabric_fl.ledger.status import Attested
 from fl_chaincode import hashes
-from fl_chaincode.decision import proven
 from fl_chaincode.records import Attestation, Model, Round
+from fl_chaincode.training.quorum import proven
 
 
 def dissents(

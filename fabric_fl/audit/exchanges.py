@@ -13,7 +13,7 @@ from fabric_fl.audit.finding import Finding
 from fabric_fl.audit.recomputation import Means
 from fabric_fl.blobs import BlobUnavailableError
 from fabric_fl.ledger import FLLedger
-from fabric_fl.ledger.names import listed
+from fabric_fl.ledger.display_names import listed
 from fabric_fl.ledger.status import Exchanged, SubmittedUpdate
 from fl_chaincode.records import Round, Task
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from cryptography import x509
 
 from fabric_fl.audit import archive
-from fabric_fl.audit.collecting import Blobs, collect, validated
+from fabric_fl.audit.export_blobs import Blobs, collect, validated
 from fabric_fl.audit.roots import root_certificates
 from fabric_fl.blobs import BlobReader
 from fabric_fl.ledger import FLLedger

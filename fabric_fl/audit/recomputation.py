@@ -25,7 +25,7 @@ from fabric_fl.aggregation import (
 )
 from fabric_fl.aggregation.codec import DTYPES, model_header, state_header
 from fabric_fl.aggregation.header import Header
-from fabric_fl.aggregation.rounds import expected_header
+from fabric_fl.aggregation.inputs import expected_header
 from fabric_fl.analyses.linked.tasks import pieces_of
 from fabric_fl.audit.finding import Finding
 from fabric_fl.blobs import BlobReader, BlobUnavailableError
@@ -240,8 +240,8 @@ def check_study(task: Task, before: Files | Finding, result: AggregationResult |
 
     The sum may be right all the same: then somebody has sent other trees than the others.
     """
-    from fabric_fl.analyses.studies import read_study
-    from fabric_fl.analyses.study import Model as StudyModel
+    from fabric_fl.analyses.computation import Model as StudyModel
+    from fabric_fl.analyses.registry import read_study
     from fabric_fl.data import Terms
 
     if task.data is None or isinstance(before, Finding) or isinstance(result, Finding):

@@ -12,23 +12,23 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from fabric_fl.aggregation import AggregationResult, BlobError, Layout
-from fabric_fl.analyses.studies import is_study
+from fabric_fl.analyses.registry import is_study
 from fabric_fl.audit.budgets import check_budgets
 from fabric_fl.audit.checks import RoundRecords, check, check_missed, check_selection, check_standings, escrow
-from fabric_fl.audit.circumstances import Circumstances
 from fabric_fl.audit.dissent import dissents
 from fabric_fl.audit.exchanges import check_exchanges
 from fabric_fl.audit.finding import Finding
-from fabric_fl.audit.outcome import RoundReplay, TaskReplay, UncommittedRound
 from fabric_fl.audit.recomputation import Means, Recomputation, Start, check_study
+from fabric_fl.audit.replay_result import RoundReplay, TaskReplay, UncommittedRound
+from fabric_fl.audit.round_context import Circumstances
 from fabric_fl.blobs import BlobReader
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.status import ScoredRound, SubmittedUpdate
 from fabric_fl.ledger.weights import Weights
 from fabric_fl.models import CommittedModels
+from fl_chaincode.incentives.settlement import standing_kind
+from fl_chaincode.incentives.standing_rule import Standings
 from fl_chaincode.records import ABORTED, COMMITTED, RUNNING, Escrow, Head, Merit, Model, Round, Standing, Task
-from fl_chaincode.settlement import standing_kind
-from fl_chaincode.standings import Standings
 
 __all__ = ["RoundReplay", "replay", "replay_task"]
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from fabric_fl.blobs.errors import StoreDriverError
-from hlf.machine.installing import package_command
+from hlf.osutil.pip_hint import package_command
 
 _S3 = {
     # A single error of the server is no outage, so each request is made twice. More would hide for a minute that a

@@ -22,8 +22,8 @@ from fabric_fl.blobs.errors import (
     BlobUnreachableError,
     StoreFullError,
 )
-from hlf.machine import system
-from hlf.machine.wholefile import sync
+from hlf.osutil import portability
+from hlf.osutil.atomic_write import sync
 
 CHUNK = 1 << 20
 MODE = 0o640
@@ -127,7 +127,7 @@ class Directory:
                 if file_digest(file) != digest:
                     raise BlobCorruptError(f"{path} does not have the digest {digest}")
                 with self._writing():
-                    system.set_mode(file.fileno(), MODE)
+                    portability.set_mode(file.fileno(), MODE)
                     os.fsync(file.fileno())
             self._adopt(temporary, digest)
         return size
@@ -137,7 +137,7 @@ class Directory:
         with self._writing():
             self.root.mkdir(parents=True, exist_ok=True)
         with self._reading(digest), open_blob(path, path.lstat().st_size) as file, self._writing():
-            system.set_mode(file.fileno(), MODE)
+            portability.set_mode(file.fileno(), MODE)
             if durable:
                 os.fsync(file.fileno())
         try:
@@ -173,7 +173,7 @@ class Directory:
         if not hasattr(os, "posix_fadvise"):  # macOS
             return
         with suppress(OSError):
-            descriptor = os.open(self.root / digest, os.O_RDONLY | system.NO_LINK | system.NO_WAIT)
+            descriptor = os.open(self.root / digest, os.O_RDONLY | portability.NO_LINK | portability.NO_WAIT)
             try:
                 os.fdatasync(descriptor)
                 os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
@@ -197,7 +197,7 @@ class Directory:
             self.root.mkdir(parents=True, exist_ok=True)
             descriptor, name = tempfile.mkstemp(dir=self.root, prefix=f".{digest[:16]}-", suffix=".part")
         temporary = Path(name)
-        system.set_mode(descriptor, MODE)
+        portability.set_mode(descriptor, MODE)
         os.close(descriptor)
         if not create:
             temporary.unlink()

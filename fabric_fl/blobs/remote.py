@@ -21,7 +21,7 @@ import fsspec
 
 from fabric_fl.aggregation.errors import BlobError
 from fabric_fl.aggregation.files import Fingerprint, file_digest, open_blob
-from fabric_fl.blobs.copies import LentCopies, temporary_copies
+from fabric_fl.blobs.cache import LentCopies, temporary_copies
 from fabric_fl.blobs.errors import (
     DELETION_REFUSED,
     BlobCorruptError,
@@ -34,7 +34,7 @@ from fabric_fl.blobs.errors import (
     StoreWaitError,
 )
 from fabric_fl.blobs.local import CHUNK, Directory, file_chunks
-from hlf.machine import outside
+from hlf.osutil import http_client
 
 _ANSWER_S = 10.0
 """Seconds for a question about a blob, and for the next bytes of one."""
@@ -79,7 +79,7 @@ class Remote:
     @cached_property
     def _place(self) -> tuple[Any, str]:
         try:
-            filesystem, root = outside.within(self.opening_s, self._open)
+            filesystem, root = http_client.within(self.opening_s, self._open)
         except ImportError as error:
             raise StoreDriverError(f"{self} cannot be used: {error}") from error
         return filesystem, root.rstrip("/")
@@ -268,7 +268,7 @@ class Remote:
             raise BlobUnreachableError(f"{self} cannot be read: {self._silence} a moment ago")
         try:
             filesystem, root = self._place
-            return outside.within(
+            return http_client.within(
                 self.repeats_s + (_ANSWER_S if seconds is None else seconds),
                 lambda: call(filesystem, f"{root}/{digest}"),
             )
@@ -284,7 +284,7 @@ class Remote:
             raise StoreWaitError(f"the blob store {self} cannot be written: {self._silence} a moment ago")
         try:
             filesystem, root = self._place
-            return outside.within(self.repeats_s + longest(size), lambda: call(filesystem, f"{root}/{digest}"))
+            return http_client.within(self.repeats_s + longest(size), lambda: call(filesystem, f"{root}/{digest}"))
         except BlobStoreError:
             raise
         except Exception as error:
@@ -293,7 +293,7 @@ class Remote:
 
     def _rest(self, error: BaseException) -> None:
         """Leave a store that did not answer alone, so that it costs a round its patience once, not for every blob."""
-        if any(isinstance(cause, TimeoutError) for cause in outside.causes(error)):
+        if any(isinstance(cause, TimeoutError) for cause in http_client.causes(error)):
             self._rests_until, self._silence = time.monotonic() + _REST_S, _why(error)
 
     def _unread(self, error: BaseException, digest: str) -> BlobStoreError:
@@ -310,23 +310,23 @@ class Remote:
         if isinstance(status, int) and status in http.HTTPStatus._value2member_map_:
             return BlobUnreachableError(f"{self} answers with status {status}, {http.HTTPStatus(status).phrase}")
         return BlobUnreachableError(
-            f"{self} cannot be read: {_why(error)}", remedy=outside.trusting(error, self.trusted)
+            f"{self} cannot be read: {_why(error)}", remedy=http_client.trusting(error, self.trusted)
         )
 
     def _unwritten(self, error: BaseException) -> BlobStoreError:
         """Return what an error means for somebody who writes: whether waiting helps."""
         if isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT):
             return StoreFullError(f"the blob store {self} is full")
-        if outside.reason(error):
+        if http_client.reason(error):
             return StoreWaitError(
-                f"the blob store {self} cannot be written: {outside.reason(error)}",
-                remedy=outside.trusting(error, self.trusted),
+                f"the blob store {self} cannot be written: {http_client.reason(error)}",
+                remedy=http_client.trusting(error, self.trusted),
             )
         return BlobStoreError(f"the blob store {self} cannot be written: {type(error).__name__}: {error}")
 
 
 def _why(error: BaseException) -> str:
-    return outside.reason(error) or f"{type(error).__name__}: {error}"
+    return http_client.reason(error) or f"{type(error).__name__}: {error}"
 
 
 def longest(size: int) -> float:
@@ -366,7 +366,7 @@ def _web(url: str) -> tuple[str, dict[str, Any]]:
     redirects = aiohttp.TraceConfig()
     redirects.on_request_redirect.append(_check_redirect)
     client = {"timeout": limits, "trace_configs": [redirects]}
-    through = next(iter(outside.proxies(url).values()), None)
+    through = next(iter(http_client.proxies(url).values()), None)
     options: dict[str, Any] = {"client_kwargs": client, **({"proxy": through} if through else {})}
     if at:
         encoded = base64.b64encode(unquote_to_bytes(credentials)).decode()

@@ -54,7 +54,7 @@ class BlobStore:
             self._location, self._server = str(root.resolve()), ""
             self._place: Directory | Remote = Directory(root)
         else:
-            from fabric_fl.blobs.objects import Bucket  # with fsspec, which a directory does not need
+            from fabric_fl.blobs.object_stores import Bucket  # with fsspec, which a directory does not need
             from fabric_fl.blobs.remote import Remote
 
             self._location = str(url).partition("://")[2].rpartition("@")[2].rstrip("/")

@@ -7,7 +7,7 @@ import gc
 
 import click
 
-from fabric_fl.cli.lazy import LazyGroup
+from fabric_fl.cli.support.lazy import LazyGroup
 
 _COMMANDS = {
     "Get started": {
@@ -69,7 +69,7 @@ _COMMANDS = {
 @click.option("-v", "--verbose", is_flag=True, help="Write log messages to stderr.")
 @click.option("--log-format", type=click.Choice(["text", "json"]), default="text", help="Format of log messages.")
 def main(verbose: bool, log_format: str) -> None:
-    from fabric_fl.cli.logs import configure
+    from fabric_fl.cli.support.logs import configure
 
     configure(log_format, verbose=verbose)
     # Python would look for garbage a last time, which takes a second after TensorFlow; what commands open, they close.

@@ -7,16 +7,16 @@ from typing import TYPE_CHECKING
 
 import click
 
+from fabric_fl._command_text import command_line
 from fabric_fl.cli.data import with_corrections, with_reading
-from fabric_fl.cli.files import new_file, require_files
-from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.owndata import share_or_file
-from fabric_fl.cli.session import open_session, with_profile
-from fabric_fl.commandline import command_line
+from fabric_fl.cli.support.files import new_file, require_files
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.saved_data_args import share_or_file
+from fabric_fl.cli.support.session import open_session, with_profile
 
 if TYPE_CHECKING:
     from fabric_fl.data import ReadingOptions
-    from fabric_fl.desk.approvals import Approvals, Asked, Decision
+    from fabric_fl.workspace.approvals import Approvals, Asked, Decision
 
 with_name = click.option("--by", required=True, metavar="NAME", help="Who decides.")
 with_reason = click.option("--why", required=True, help="The reason. Only your organisation can read it.")
@@ -62,9 +62,9 @@ def ask(
 
     Pass the data and its options as `participant run` will get them. Without data, the request is for your devices.
     """
-    from fabric_fl.desk.asking import Part
-    from fabric_fl.desk.asking import ask as asked_for
-    from fabric_fl.desk.folder import Desk
+    from fabric_fl.workspace.approval_requests import Part
+    from fabric_fl.workspace.approval_requests import ask as asked_for
+    from fabric_fl.workspace.folder import Desk
     from hlf.profile import ConnectionProfile
 
     loaded, held_out = ConnectionProfile.load(profile), share_or_file(holdout)
@@ -73,7 +73,7 @@ def ask(
     with open_session(profile) as session:
         asked = asked_for(Desk(loaded.folder), session.ledger, task, part, by, called)
     if target is not None:
-        from fabric_fl.pages.approval import printed
+        from fabric_fl.web.views.approval import printed
 
         with new_file(target) as page:
             page.write_text(printed(asked), encoding="utf-8")
@@ -91,8 +91,8 @@ def ask(
 @with_output
 def paper(task: str, by: str, newer: bool, profile: Path, out: Output) -> None:
     """Record that NAME has approved the request for TASK on paper."""
-    from fabric_fl.desk.approvals import ON_PAPER
-    from fabric_fl.desk.decisions import declare_approved
+    from fabric_fl.workspace.actions import declare_approved
+    from fabric_fl.workspace.approvals import ON_PAPER
     from hlf.profile import ConnectionProfile
 
     approvals, asked = _asked(profile, task)
@@ -116,8 +116,8 @@ def paper(task: str, by: str, newer: bool, profile: Path, out: Output) -> None:
 @with_output
 def refuse(task: str, by: str, why: str, profile: Path, out: Output) -> None:
     """Decline the request for TASK. The other organisations see that yours does not take part."""
-    from fabric_fl.desk.approvals import ON_PAPER
-    from fabric_fl.desk.asking import decline
+    from fabric_fl.workspace.approval_requests import decline
+    from fabric_fl.workspace.approvals import ON_PAPER
 
     approvals, asked = _asked(profile, task)
     decision = approvals.refuse(task, asked.digest, by, ON_PAPER, why)
@@ -134,9 +134,9 @@ def refuse(task: str, by: str, why: str, profile: Path, out: Output) -> None:
 @with_output
 def take_back(task: str, by: str, why: str, profile: Path, out: Output) -> None:
     """Withdraw the approval for TASK. Nothing more is sent; totals that include your data do not change."""
-    from fabric_fl.desk.approvals import ON_PAPER, Approvals
-    from fabric_fl.desk.folder import Desk
-    from fabric_fl.explain.leaving import TAKEN_BACK
+    from fabric_fl.reporting.withdrawal_text import TAKEN_BACK
+    from fabric_fl.workspace.approvals import ON_PAPER, Approvals
+    from fabric_fl.workspace.folder import Desk
 
     decision = Approvals(Desk(_folder(profile))).take_back(task, by, ON_PAPER, why)
     out.text(f"{_told(decision)} {TAKEN_BACK} A running job stops automatically.", _decided(decision))
@@ -162,8 +162,8 @@ def _folder(profile: Path) -> Path:
 
 
 def _asked(profile: Path, task: str) -> tuple[Approvals, Asked]:
-    from fabric_fl.desk.approvals import Approvals
-    from fabric_fl.desk.folder import Desk
+    from fabric_fl.workspace.approvals import Approvals
+    from fabric_fl.workspace.folder import Desk
 
     approvals = Approvals(Desk(_folder(profile)))
     return approvals, approvals.require(task)

@@ -12,10 +12,10 @@ from typing import Any
 
 import click
 
-from fabric_fl.cli.files import new_file
-from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.session import open_session, with_profile
-from fabric_fl.cli.verified import numbered, verified_rows, verified_value
+from fabric_fl.cli.support.files import new_file
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.session import open_session, with_profile
+from fabric_fl.cli.support.verify_output import numbered, verified_rows, verified_value
 
 
 class _TaskOrCommand(click.Group):
@@ -62,8 +62,8 @@ def audit_task(task: str, profile: Path, out: Output) -> None:
     exit code.
     """
     from fabric_fl.audit import replay_task
-    from fabric_fl.cli import replayed
-    from fabric_fl.explain.masked import privacy
+    from fabric_fl.cli.support import replay_output
+    from fabric_fl.reporting.masking_notice import privacy
 
     # in a directory of the system's: what is recomputed is only compared
     with open_session(profile) as session, tempfile.TemporaryDirectory(prefix="fabric-fl-audit-") as folder:
@@ -71,11 +71,11 @@ def audit_task(task: str, profile: Path, out: Output) -> None:
         specification = session.ledger.task(task)
     if specification.masking is not None:
         click.echo(privacy(specification), err=True)
-    out.table(replayed.COLUMNS, replayed.rows(outcome), replayed.value(outcome))
-    for sentence in replayed.sentences(outcome):
+    out.table(replay_output.COLUMNS, replay_output.rows(outcome), replay_output.value(outcome))
+    for sentence in replay_output.sentences(outcome):
         click.echo(sentence, err=True)
-    click.echo(replayed.verdict(outcome), err=True)
-    sys.exit(replayed.status(outcome))
+    click.echo(replay_output.verdict(outcome), err=True)
+    sys.exit(replay_output.status(outcome))
 
 
 @audit.command("export")
@@ -143,7 +143,7 @@ def replay_(task: str, organisations: tuple[str, ...], output: Path | None, prof
     A file whose name ends in .keras becomes a plain Keras model, as `models export` writes it. The server step's state
     is written to FILE.state.safetensors.
     """
-    from fabric_fl.audit.exclusion import state_beside, without
+    from fabric_fl.audit.leave_out import state_beside, without
 
     target = output or Path(f"{task}-without-{'-'.join(organisations)}.safetensors")
     with new_file(target) as file, tempfile.TemporaryDirectory(prefix="fabric-fl-audit-") as folder:
@@ -153,7 +153,9 @@ def replay_(task: str, organisations: tuple[str, ...], output: Path | None, prof
             rounds = list(without(session.ledger, session.reader, task, organisations, Path(folder), made))
         if target.suffix == ".keras":
             from fabric_fl.aggregation import read_model
-            from fabric_fl.learning.export import save_keras  # TensorFlow, in whose process nothing is summed any more
+            from fabric_fl.learning.models.export import (
+                save_keras,  # TensorFlow, in whose process nothing is summed any more
+            )
 
             last = rounds[-1]
             save_keras(file, record, last.number, read_model(made, last.rebuilt, made.stat().st_size), None)

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import click
 
-from fabric_fl.cli.bestmodel import model_to_take
-from fabric_fl.cli.files import new_file
-from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.revoked import warn_revoked
-from fabric_fl.cli.session import open_session, with_profile
+from fabric_fl.cli.support.bestmodel import model_to_take
+from fabric_fl.cli.support.files import new_file
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.revocation_warning import warn_revoked
+from fabric_fl.cli.support.session import open_session, with_profile
 
 
 @click.command()
@@ -26,7 +26,7 @@ def calculator(task: str, target: Path, number: int | None, profile: Path, out: 
     than Cox.
     """
     from fabric_fl.models import CommittedModels
-    from fabric_fl.pages.calculator import ward
+    from fabric_fl.web.views.calculator import ward
 
     with new_file(target) as file:
         with open_session(profile) as session:

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.pasting import home_option
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.printed_commands import home_option
 
 if TYPE_CHECKING:
     from fabric_fl.network.fabric.channelchange import ChannelChange

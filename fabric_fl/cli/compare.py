@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING
 
 import click
 
-from fabric_fl.cli.allow import with_allow
-from fabric_fl.cli.bestmodel import model_to_take
 from fabric_fl.cli.data import with_reading
-from fabric_fl.cli.files import require_files
-from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.owndata import OwnData, share_or_file
-from fabric_fl.cli.session import open_session, with_profile
+from fabric_fl.cli.support.allow_option import with_allow
+from fabric_fl.cli.support.bestmodel import model_to_take
+from fabric_fl.cli.support.files import require_files
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.saved_data_args import OwnData, share_or_file
+from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.errors import FabricFLError
 
 if TYPE_CHECKING:
@@ -47,8 +47,8 @@ def compare(
 
     Both are tested on the held-out records. The result stays in your organisation's private folder.
     """
-    from fabric_fl.cli.dataset import trainer_for
-    from fabric_fl.learning.kinds import require_trainer
+    from fabric_fl.cli.support.dataset import trainer_for
+    from fabric_fl.learning.registry import require_trainer
     from fabric_fl.participant import Participant
     from hlf.profile import ConnectionProfile
 

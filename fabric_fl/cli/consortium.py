@@ -6,9 +6,9 @@ from pathlib import Path
 
 import click
 
-from fabric_fl.cli import members
-from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.session import open_session, with_profile
+from fabric_fl.cli import consortium_members
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.session import open_session, with_profile
 from fl_chaincode.member_records import MOTIONS, ON_THE_CHANNEL
 
 _BY_VOTES = tuple(kind for kind in MOTIONS if kind not in ON_THE_CHANNEL)
@@ -57,10 +57,10 @@ def vote(kind: str, subject: str, request_id: str | None, no: bool, profile: Pat
 
     SUBJECT is an MSP ID, or a task's ID. The motion takes effect as soon as a majority has voted for it.
     """
-    from fabric_fl.desk import decisions
+    from fabric_fl.workspace import actions
 
     with open_session(profile) as session:
-        done = decisions.vote(session.ledger, kind, subject, request_id, against=no)
+        done = actions.vote(session.ledger, kind, subject, request_id, against=no)
     out.text(done.said, done.record.to_json())
 
 
@@ -70,10 +70,10 @@ def vote(kind: str, subject: str, request_id: str | None, no: bool, profile: Pat
 @with_output
 def retract(request_id: str, profile: Path, out: Output) -> None:
     """Withdraw your vote on a motion that has not been carried yet."""
-    from fabric_fl.desk import decisions
+    from fabric_fl.workspace import actions
 
     with open_session(profile) as session:
-        done = decisions.retract(session.ledger, request_id)
+        done = actions.retract(session.ledger, request_id)
     out.text(done.said, done.record.to_json())
 
 
@@ -96,5 +96,5 @@ def motions(profile: Path, out: Output) -> None:
     )
 
 
-for _command in members.COMMANDS:
+for _command in consortium_members.COMMANDS:
     consortium.add_command(_command)

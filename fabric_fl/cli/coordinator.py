@@ -14,15 +14,15 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.session import open_session, with_profile
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.errors import FabricFLError
 from fabric_fl.extras import install_command
 
 if TYPE_CHECKING:
-    from fabric_fl.cli.session import Session
-    from fabric_fl.network.admitting import Members
-    from fabric_fl.pages.reports import Finding
+    from fabric_fl.cli.support.session import Session
+    from fabric_fl.network.membership.members import Members
+    from fabric_fl.web.queries import Finding
 
 logger = logging.getLogger(__name__)
 
@@ -90,18 +90,18 @@ def serve(
     (--public-host) or at another address, which needs a TLS certificate.
     """
     _require_extra()
-    from fabric_fl.cli.icon import remember_address
-    from fabric_fl.cli.organisation import ConnectedOrganisation
-    from fabric_fl.desk.folder import Desk
-    from fabric_fl.desk.people import House
+    from fabric_fl.cli.support.icon import remember_address
+    from fabric_fl.cli.support.web_backend import ConnectedOrganisation
     from fabric_fl.ledger.mirror import Mirror
-    from fabric_fl.pages.app import create_app
-    from fabric_fl.pages.ask import go_on
-    from fabric_fl.pages.part import Participating
-    from fabric_fl.pages.people import People
-    from fabric_fl.pages.server import serve as serve_app
-    from fabric_fl.pages.server import settle
-    from fabric_fl.pages.service import Service
+    from fabric_fl.web.app import create_app
+    from fabric_fl.web.auth.sessions import People
+    from fabric_fl.web.server import serve as serve_app
+    from fabric_fl.web.server import settle
+    from fabric_fl.web.state import Service
+    from fabric_fl.web.views.new_question import go_on
+    from fabric_fl.web.views.participate import Participating
+    from fabric_fl.workspace.folder import Desk
+    from fabric_fl.workspace.users import House
     from fl_chaincode.caller import Caller
     from hlf.profile import ConnectionProfile
 
@@ -165,9 +165,9 @@ def service(
 
     Jobs that were started in the browser continue when the web interface stops, and restart after a reboot.
     """
-    from fabric_fl.network.home import shown
-    from hlf.machine.systemd import unit, unit_name
-    from hlf.machine.wholefile import write_whole
+    from fabric_fl.network.directory import shown
+    from hlf.osutil.atomic_write import write_whole
+    from hlf.osutil.systemd import unit, unit_name
     from hlf.profile import ConnectionProfile
 
     folder = ConnectionProfile.load(profile).folder.absolute()
@@ -211,8 +211,8 @@ def login(url: str | None, ca: Path | None, opens: bool, icon: bool, profile: Pa
     """
     import webbrowser
 
-    from fabric_fl.cli.icon import forwarding_file, started, write_icon
-    from fabric_fl.pages.tickets import log_in
+    from fabric_fl.cli.support.icon import forwarding_file, started, write_icon
+    from fabric_fl.web.auth.login_client import log_in
     from hlf.profile import ConnectionProfile
 
     loaded = ConnectionProfile.load(profile)
@@ -238,7 +238,7 @@ def _members(profile: Path, session: Session, home: Path) -> Members | None:
     """Return what changes who belongs to the network in a directory; None where none was started from here."""
     if not (home / "network.json").exists():
         return None
-    from fabric_fl.network.admitting import Members
+    from fabric_fl.network.membership.members import Members
 
     return Members(profile, session.ledger, home, tell=logger.info)
 
@@ -254,7 +254,7 @@ def _health(home: Path) -> Callable[[], Sequence[Finding]] | None:
     if not (home / "network.json").exists():
         return None
     from fabric_fl.network.doctor import examine
-    from fabric_fl.pages.reports import Finding
+    from fabric_fl.web.queries import Finding
 
     def findings() -> list[Finding]:
         listed = []

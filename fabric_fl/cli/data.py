@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.pasting import remember, remember_arguments
-from fabric_fl.cli.session import with_profile
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.printed_commands import remember, remember_arguments
+from fabric_fl.cli.support.session import with_profile
 
 if TYPE_CHECKING:
     from fabric_fl.data import ReadingOptions, Schema, Terms
@@ -171,7 +171,7 @@ def _schema_of(schema: Path | None, task: str | None, profile: Path | None) -> S
 
 
 def _is_large(file: Path) -> bool:
-    from fabric_fl.data.textfile import MAX_BYTES
+    from fabric_fl.data.formats.delimited import MAX_BYTES
 
     return file.is_file() and file.stat().st_size > MAX_BYTES
 
@@ -312,10 +312,10 @@ def match(file: Path, task: str, reading: ReadingOptions, profile: Path, out: Ou
 
     Check the matches that are guesses. Once everything fits, the next file with the same headers needs no answers.
     """
-    from fabric_fl.commandline import command_line
-    from fabric_fl.desk.choices import Choices
-    from fabric_fl.desk.folder import Desk
-    from fabric_fl.desk.matching import look_for
+    from fabric_fl._command_text import command_line
+    from fabric_fl.workspace.folder import Desk
+    from fabric_fl.workspace.matching import look_for
+    from fabric_fl.workspace.saved_mappings import Choices
     from hlf.profile import ConnectionProfile
 
     loaded, terms = ConnectionProfile.load(profile), _terms(task, profile)
@@ -374,7 +374,7 @@ def pack(
 
     FILE may be larger than the memory. It is read once; --data and --holdout take the folder instead of a table.
     """
-    from fabric_fl.data.packing import pack_table
+    from fabric_fl.data.formats.packing import pack_table
 
     terms = _schema_of(schema, task, profile)
     if _is_large(file):
@@ -408,12 +408,12 @@ def preview(
     """
     from datetime import UTC, datetime
 
-    from fabric_fl.cli.files import new_file
-    from fabric_fl.cli.session import open_session
-    from fabric_fl.desk.leaving import leaving
-    from fabric_fl.ledger.maskedtasks import MaskedTasks
-    from fabric_fl.pages.preview import Preview
-    from fabric_fl.question import COUNTS, Question
+    from fabric_fl.cli.support.files import new_file
+    from fabric_fl.cli.support.session import open_session
+    from fabric_fl.ledger.masked_weights import MaskedTasks
+    from fabric_fl.tasks.taskgroup import COUNTS, Question
+    from fabric_fl.web.views.preview import Preview
+    from fabric_fl.workspace.disclosure_preview import leaving
     from hlf.profile import ConnectionProfile
 
     with new_file(target) as page:
@@ -448,9 +448,9 @@ def preview(
 @with_output
 def sent(profile: Path, out: Output) -> None:
     """List everything that your organisation has sent, when, and who could read it."""
-    from fabric_fl.cli.session import open_session
-    from fabric_fl.explain.departed import by_history, departed, on_days
-    from fabric_fl.ledger.names import named
+    from fabric_fl.cli.support.session import open_session
+    from fabric_fl.ledger.display_names import named
+    from fabric_fl.reporting.disclosure_log import by_history, departed, on_days
 
     with open_session(profile) as session:
         sent = departed(session.ledger, session.msp_id, by_history(session.ledger))
@@ -477,8 +477,8 @@ def forget(name: str, profile: Path, out: Output) -> None:
     NAME is the patient's name or number in the column that the schema calls `group`. Remove the patient from your own
     files first. Totals that were sent do not change.
     """
-    from fabric_fl.cli.session import open_session
-    from fabric_fl.jobs.copies import forget_patient
+    from fabric_fl.analyses.jobs.table_copies import forget_patient
+    from fabric_fl.cli.support.session import open_session
     from hlf.profile import ConnectionProfile
 
     private = ConnectionProfile.load(profile).participant.private
@@ -495,7 +495,7 @@ def forget(name: str, profile: Path, out: Output) -> None:
 def show(task: str, profile: Path, out: Output) -> None:
     """Show the schema of TASK, and the totals of its initial counts."""
     from fabric_fl.data.schema import Category, Number
-    from fabric_fl.question import has_rounded_counts
+    from fabric_fl.tasks.taskgroup import has_rounded_counts
 
     terms = _terms(task, profile)
     few = 2 * terms.schema.least if has_rounded_counts(terms.counted) else 0  # below which a count is not told
@@ -540,8 +540,8 @@ def _bars(cells: Sequence[int]) -> str:
 
 
 def _terms(task: str, profile: Path | None) -> Terms:
-    from fabric_fl.cli.session import open_session
-    from fabric_fl.question import Question
+    from fabric_fl.cli.support.session import open_session
+    from fabric_fl.tasks.taskgroup import Question
 
     if profile is None:
         raise click.UsageError("Name the organisation's folder with --profile or FABRIC_FL_PROFILE.")

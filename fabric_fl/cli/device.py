@@ -8,8 +8,8 @@ from pathlib import Path
 
 import click
 
-from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.session import with_profile
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.session import with_profile
 
 
 @click.group()
@@ -39,7 +39,7 @@ def add(name: str, url: str, file: Path, profile: Path, out: Output) -> None:
 @with_output
 def list_(profile: Path, out: Output) -> None:
     """List the machines, with their last contact, number of examples and share of the last round."""
-    from fabric_fl.devices.register import Register, ago
+    from fabric_fl.devices.registry import Register, ago
 
     with Register(_folder(profile)) as register:
         devices = register.devices()
@@ -65,7 +65,7 @@ def list_(profile: Path, out: Output) -> None:
 @with_output
 def remove(name: str, profile: Path, out: Output) -> None:
     """Remove the machine NAME. Its next request is rejected."""
-    from fabric_fl.devices.register import Register
+    from fabric_fl.devices.registry import Register
 
     with Register(_folder(profile)) as register:
         register.remove(name)

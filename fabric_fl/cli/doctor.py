@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.pasting import home_option, with_runnable
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.printed_commands import home_option, with_runnable
 
 if TYPE_CHECKING:
     from fabric_fl.network.doctor import Check

@@ -12,14 +12,14 @@ from typing import TYPE_CHECKING
 import click
 
 from fabric_fl.cli.data import answers_of, with_answers, with_yes_and_no, words_by_column
-from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.pasting import remember
-from fabric_fl.cli.population import chosen_population
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.population import chosen_population
+from fabric_fl.cli.support.printed_commands import remember
 from fabric_fl.errors import FabricFLError
 
 if TYPE_CHECKING:
     from fabric_fl.data import ReadingOptions
-    from fabric_fl.data.drafting import SchemaDraft
+    from fabric_fl.data.mapping.infer_schema import SchemaDraft
     from fabric_fl.data.population import Population
 
 _MASKED = 3  # trainers, or each would know the other's part of a sum
@@ -87,7 +87,7 @@ def draft(
     and sends nothing. With --part it writes one file, for the creator of a linked analysis.
     """
     from fabric_fl.data import ReadingOptions
-    from fabric_fl.data.drafting import draft_schema
+    from fabric_fl.data.mapping.infer_schema import draft_schema
 
     mark = decimal and {"point": ".", "comma": ","}.get(decimal, decimal)
     options = ReadingOptions(
@@ -137,8 +137,8 @@ def _draft_question(
     named: str | None,
 ) -> None:
     """Write the files of a question, which are those that the pages write, and say what it could show."""
-    from fabric_fl.questions.questions import task_file, understand
-    from fabric_fl.questions.said import Said
+    from fabric_fl.analyses.questions.builder import task_file, understand
+    from fabric_fl.analyses.questions.form import Said
 
     said = Said(kind, target, about, trial="yes" if trial else "no", reading=options)
     asked = understand(file, said, keeps_reading=False)
@@ -178,7 +178,7 @@ def _require_new(*files: Path) -> None:
 
 def _draft_part(file: Path, target: str | None, options: ReadingOptions, profile: Path | None, out: Output) -> None:
     """Write what this organisation brings to a cross-industry task, and say what comes next."""
-    from fabric_fl.data.partdrafting import draft_part
+    from fabric_fl.data.mapping.infer_linked_schema import draft_part
     from fabric_fl.data.schemafile import UNANSWERED
 
     written = file.with_name(f"{file.stem}.part.yaml")
@@ -197,7 +197,7 @@ def _draft_part(file: Path, target: str | None, options: ReadingOptions, profile
 
 def _own_name(profile: Path) -> str:
     """Return under which name the organisation has registered; its MSP id where it has not yet."""
-    from fabric_fl.cli.session import open_session
+    from fabric_fl.cli.support.session import open_session
 
     with open_session(profile) as session:
         names = {who.msp_id: who.name for who in session.ledger.participants()}
@@ -205,7 +205,7 @@ def _own_name(profile: Path) -> str:
 
 
 def _asked_target(file: Path, options: ReadingOptions) -> str:
-    from fabric_fl.data.drafting import headers_of
+    from fabric_fl.data.mapping.infer_schema import headers_of
 
     headers = headers_of(file, options)
     if not sys.stdin.isatty():
@@ -218,7 +218,7 @@ def _asked_trainers(profile: Path | None) -> tuple[str, ...]:
     """Return the names of who trains: those who have registered, unless somebody at the terminal says otherwise."""
     registered: tuple[str, ...] = ()
     if profile is not None:
-        from fabric_fl.cli.session import open_session
+        from fabric_fl.cli.support.session import open_session
         from fl_chaincode.records import ACTIVE
 
         with open_session(profile) as session:
@@ -231,7 +231,7 @@ def _asked_trainers(profile: Path | None) -> tuple[str, ...]:
 
 def _task(target: str, trainers: tuple[str, ...], population: Population | None) -> str:
     """Return the task's file: what people decide, and nothing else."""
-    from fabric_fl.data.drafting import flow
+    from fabric_fl.data.mapping.infer_schema import flow
     from fabric_fl.data.schemafile import UNANSWERED
 
     name = re.sub(r"[^a-z0-9]+", "-", target.lower()).strip("-")[:50] or "task"

@@ -7,8 +7,8 @@ from typing import TextIO
 
 import click
 
-from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.session import with_profile
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.session import with_profile
 from fabric_fl.errors import FabricFLError
 
 

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 
 import click
 
-from fabric_fl.cli.output import Output, with_output
+from fabric_fl.cli.support.output import Output, with_output
 
 if TYPE_CHECKING:
-    from fabric_fl.cli.examplerun import Processes, RunningExample
+    from fabric_fl.cli.examples.run import Processes, RunningExample
 
 _MASKED = "Updates were masked, so all were paid equally for training. With --plain, each is paid by its contribution."
 
@@ -59,8 +59,8 @@ def example(trade: str, home: Path | None, plain: bool, seeds: int | None, out: 
     if trade == "scans":
         _scans(home, tell, out, plain=plain)
         return
-    from fabric_fl.cli.examplerun import started
-    from fabric_fl.examples.trades import TRADES
+    from fabric_fl.cli.examples.run import started
+    from fabric_fl.examples.datasets import TRADES
 
     if plain and TRADES[trade].model:
         raise click.UsageError("an analysis is always masked: its totals reveal more than the weights of a network")
@@ -98,7 +98,7 @@ def example(trade: str, home: Path | None, plain: bool, seeds: int | None, out: 
 
 def _crossed(home: Path | None, tell: Callable[[str], None], out: Output) -> None:
     """Print what the four have found, beside the analysis of the joined table."""
-    from fabric_fl.cli.examplecross import run_crossed
+    from fabric_fl.cli.examples.linked import run_crossed
     from fabric_fl.cli.results import as_json, printed
 
     with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
@@ -118,7 +118,7 @@ def _crossed(home: Path | None, tell: Callable[[str], None], out: Output) -> Non
 
 def _scans(home: Path | None, tell: Callable[[str], None], out: Output, *, plain: bool) -> None:
     """Print how many scans are read rightly by each clinic's own model, and by the common one."""
-    from fabric_fl.cli.examplescans import run_scans
+    from fabric_fl.cli.examples.scans import run_scans
 
     with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
         clinics = run_scans(home or Path(folder), tell, plain=plain)
@@ -166,8 +166,8 @@ def _machines(seeds: int, home: Path | None, out: Output) -> None:
 def _study(running: RunningExample, processes: Processes, tell: Callable[[str], None], out: Output) -> None:
     """Print what the study has found, beside the analysis of the pooled records."""
     from fabric_fl.cli.results import as_json, printed
+    from fabric_fl.examples.datasets import TRADES
     from fabric_fl.examples.pooled import pooled_hazards
-    from fabric_fl.examples.trades import TRADES
 
     example = TRADES[running.task]
     report = running.findings(processes)

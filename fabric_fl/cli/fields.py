@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from fabric_fl.cli.output import Output, with_output
+from fabric_fl.cli.support.output import Output, with_output
 
 if TYPE_CHECKING:
-    from fabric_fl.questions.taskfields import TaskField
+    from fabric_fl.tasks.taskfields import TaskField
 
 
 @click.command()
@@ -18,8 +18,8 @@ if TYPE_CHECKING:
 @with_output
 def fields(kind: str | None, out: Output) -> None:
     """List the fields of a task file with their defaults, or those under `model` for a KIND such as logistic."""
-    from fabric_fl.learning.kinds import KINDS, kind_of
-    from fabric_fl.questions.taskfields import FIELDS
+    from fabric_fl.learning.registry import KINDS, kind_of
+    from fabric_fl.tasks.taskfields import FIELDS
 
     kinds = ", ".join(name for name, each in KINDS.items() if each.describe)
     if kind is None:

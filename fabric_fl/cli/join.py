@@ -12,18 +12,18 @@ from typing import TYPE_CHECKING
 import click
 
 from fabric_fl.cli.data import with_reading
-from fabric_fl.cli.files import new_file, require_files
-from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.pasting import home_option
-from fabric_fl.cli.session import open_session, with_profile
+from fabric_fl.cli.support.files import new_file, require_files
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.printed_commands import home_option
+from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.errors import FabricFLError
 from fabric_fl.network.consortium import INVITATION_DAYS
-from fabric_fl.network.home import shown
+from fabric_fl.network.directory import shown
 
 if TYPE_CHECKING:
-    from fabric_fl.cli.session import Session
+    from fabric_fl.cli.support.session import Session
     from fabric_fl.data import ReadingOptions
-    from fabric_fl.network.invitation import Invitation, Request
+    from fabric_fl.network.membership.invitation import Invitation, Request
 
 
 @click.command()
@@ -67,7 +67,7 @@ def invite(
     out: Output,
 ) -> None:
     """Write an invitation file for the new organisation GUEST. It is valid for one newcomer."""
-    from fabric_fl.network.admitting import Members
+    from fabric_fl.network.membership.members import Members
 
     with new_file(target) as file, open_session(profile) as session:
         model = b"" if task is None else _model(session, task)
@@ -86,9 +86,9 @@ def _model(session: Session, task: str) -> bytes:
     Raises:
         FabricFLError: It cannot be tried on a table.
     """
-    from fabric_fl.cli.bestmodel import model_to_take
-    from fabric_fl.learning.checking import can_be_checked
-    from fabric_fl.learning.savedmodel import SavedModel
+    from fabric_fl.analyses.jobs.external_validation import can_be_checked
+    from fabric_fl.cli.support.bestmodel import model_to_take
+    from fabric_fl.learning.models.model_file import SavedModel
     from fabric_fl.models import CommittedModels
 
     record = session.ledger.task(task)
@@ -147,13 +147,13 @@ def join(
     if invitation is None:
         _serve_page(home)
         return
-    from fabric_fl.network.invitation import Invitation
-    from fabric_fl.network.joining import Newcomer
+    from fabric_fl.network.membership.invitation import Invitation
+    from fabric_fl.network.membership.joining import Newcomer
 
     require_files(invitation)
     invited = Invitation.from_bytes(invitation.read_bytes())
     if data is not None:
-        from fabric_fl.cli.joinmodel import try_model
+        from fabric_fl.cli.support.joinmodel import try_model
 
         made, notes = try_model(invited, data, reading)
         lines = [made.sentence, *notes, "Nothing has been sent."]
@@ -183,9 +183,9 @@ def join(
 
 def _serve_page(home: Path) -> None:
     """Serve the newcomer's page until the command is ended, to whoever has the link alone."""
-    from fabric_fl.cli.joinpage import FolderJoining
-    from fabric_fl.pages.newcomer import create_join_app
-    from fabric_fl.pages.server import serve, settle
+    from fabric_fl.cli.support.joinpage import FolderJoining
+    from fabric_fl.web.server import serve, settle
+    from fabric_fl.web.views.onboarding import create_join_app
 
     word = secrets.token_urlsafe(16)
     listening = settle("127.0.0.1", 0)
@@ -196,7 +196,7 @@ def _serve_page(home: Path) -> None:
 def _made(target: Path, invitation: Invitation) -> Request | None:
     """Return the request that answers an invitation already, if there is one."""
     from fabric_fl.network.errors import InvitationError
-    from fabric_fl.network.invitation import Request
+    from fabric_fl.network.membership.invitation import Request
 
     if not target.exists():
         return None

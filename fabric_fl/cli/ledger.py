@@ -11,8 +11,8 @@ from typing import Any
 
 import click
 
-from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.session import open_session, with_profile
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.session import open_session, with_profile
 
 
 @click.group()
@@ -37,7 +37,7 @@ def read(key: str, profile: Path, out: Output) -> None:
 @with_output
 def list_(kind: str, where: tuple[str, ...], profile: Path, out: Output) -> None:
     """Print a line for each record of KIND, such as update or token/entry, whose fields have these values."""
-    from fl_chaincode.kinds import KINDS
+    from fl_chaincode.record_types import KINDS
 
     if kind not in KINDS:
         raise click.BadParameter(f"one of {', '.join(KINDS)}", param_hint="KIND")

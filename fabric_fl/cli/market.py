@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.payment import wallet_of, with_request_id
-from fabric_fl.cli.session import open_session, with_profile
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.payment import wallet_of, with_request_id
+from fabric_fl.cli.support.session import open_session, with_profile
 
 if TYPE_CHECKING:
     from fl_chaincode.records import Offer
@@ -95,10 +95,10 @@ def cancel(seller: str, offer: str, profile: Path, out: Output) -> None:
 @with_output
 def vote(seller: str, offer: str, outcome: str, profile: Path, out: Output) -> None:
     """Vote on a dispute about SELLER's OFFER. An outcome takes effect when a majority has voted for it."""
-    from fabric_fl.desk import decisions
+    from fabric_fl.workspace import actions
 
     with open_session(profile) as session:
-        done = decisions.vote_on_offer(session.ledger, seller, offer, outcome)
+        done = actions.vote_on_offer(session.ledger, seller, offer, outcome)
     out.text(done.said, done.record.to_json())
 
 
@@ -147,6 +147,6 @@ def _row(offer: Offer) -> tuple[object, ...]:
 
 
 def _told(offer: Offer) -> str:
-    from fabric_fl.desk.decisions import offer_told
+    from fabric_fl.workspace.actions import offer_told
 
     return offer_told(offer)

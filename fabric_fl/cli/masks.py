@@ -8,8 +8,8 @@ from pathlib import Path
 
 import click
 
-from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.session import open_session, with_profile
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.session import open_session, with_profile
 
 
 @click.group()
@@ -29,7 +29,7 @@ def rehearse(task: str, wait: int, profile: Path, out: Output) -> None:
     reveals nothing about any update.
     """
     from fabric_fl.jobs.journal import Journal
-    from fabric_fl.jobs.rehearsal import rehearse as rehearsed
+    from fabric_fl.jobs.roles.mask_check import rehearse as rehearsed
     from hlf.profile import ConnectionProfile
 
     deadline = time.monotonic() + wait

@@ -11,17 +11,17 @@ from typing import TYPE_CHECKING
 
 import click
 
-from fabric_fl.cli.allow import with_allow
-from fabric_fl.cli.bestmodel import model_to_take
 from fabric_fl.cli.calculator import calculator
-from fabric_fl.cli.check import check
 from fabric_fl.cli.data import with_reading
-from fabric_fl.cli.files import new_file
-from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.owndata import OwnData
-from fabric_fl.cli.revoked import warn_revoked
-from fabric_fl.cli.session import open_session, with_profile
-from fabric_fl.learning.kinds import export_forms, export_of, imported
+from fabric_fl.cli.models_check import check
+from fabric_fl.cli.support.allow_option import with_allow
+from fabric_fl.cli.support.bestmodel import model_to_take
+from fabric_fl.cli.support.files import new_file
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.revocation_warning import warn_revoked
+from fabric_fl.cli.support.saved_data_args import OwnData
+from fabric_fl.cli.support.session import open_session, with_profile
+from fabric_fl.learning.registry import export_forms, export_of, imported
 
 if TYPE_CHECKING:
     from fabric_fl.data import ReadingOptions
@@ -160,9 +160,9 @@ def predict(
     """
     import numpy as np
 
-    from fabric_fl.data.reading import numbered_rows
-    from fabric_fl.data.spreadsheet import csv_line, write_workbook
-    from fabric_fl.learning.prediction import predict_table, read_as
+    from fabric_fl.data.formats.export import csv_line, write_workbook
+    from fabric_fl.data.reader import numbered_rows
+    from fabric_fl.learning.models.prediction import predict_table, read_as
     from fabric_fl.learning.trainer import TrainingTask
     from fabric_fl.models import CommittedModels
     from hlf.profile import ConnectionProfile

@@ -10,10 +10,10 @@ from pathlib import Path
 import click
 
 from fabric_fl import network as networks
-from fabric_fl.cli.output import Output, aligned, with_output
-from fabric_fl.cli.pasting import home_option, runnable, with_runnable
+from fabric_fl.cli.support.output import Output, aligned, with_output
+from fabric_fl.cli.support.printed_commands import home_option, runnable, with_runnable
 from fabric_fl.network import Consortium, ExternalChaincode
-from fabric_fl.network.home import Home, shown
+from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.plan import Plan, load_asked
 
 _CONSORTIUM = Path("network/consortium.yaml")
@@ -164,7 +164,7 @@ def restart(name: str, home: Path, out: Output) -> None:
 @with_output
 def service(home: Path, out: Output) -> None:
     """Write a unit for systemd, which starts the network with the machine."""
-    from fabric_fl.network.service import UNIT, write_unit
+    from fabric_fl.network.systemd import UNIT, write_unit
 
     unit = write_unit(home)
     install = [f"sudo cp {shlex.quote(shown(unit))} /etc/systemd/system/", f"sudo systemctl enable --now {UNIT}"]
@@ -196,11 +196,11 @@ def renew(home: Path, out: Output) -> None:
 @with_output
 def share(file: Path, home: Path, out: Output) -> None:
     """Write the certificates that the other organisations need to FILE. It contains no keys."""
-    from fabric_fl.network.fabric import exchange, sharing
+    from fabric_fl.network.fabric import bootstrap_bundle, sharing
 
     content = sharing.share(home)
     file.write_bytes(content)
-    fingerprint = exchange.fingerprint(content)
+    fingerprint = bootstrap_bundle.fingerprint(content)
     out.text(
         f"{file} is for the other organisations. Send them its fingerprint by another route:\n{fingerprint}",
         {"file": str(file), "fingerprint": fingerprint},
@@ -227,7 +227,7 @@ def package(folder: Path, out: Output) -> None:
 @with_output
 def import_(files: tuple[Path, ...], home: Path, out: Output) -> None:
     """Import the files that other organisations have shared. Compare the fingerprints with theirs."""
-    from fabric_fl.network.fabric import exchange, sharing
+    from fabric_fl.network.fabric import bootstrap_bundle, sharing
 
     for file in files:
         content = file.read_bytes()
@@ -235,7 +235,7 @@ def import_(files: tuple[Path, ...], home: Path, out: Output) -> None:
             received = sharing.receive(content, home)
         except networks.ExchangeError as error:
             raise networks.ExchangeError(f"{file}: {error.message}", remedy=error.remedy) from error
-        fingerprint = exchange.fingerprint(content)
+        fingerprint = bootstrap_bundle.fingerprint(content)
         lines = [f"{', '.join(received.organisations)}: {fingerprint}"]
         if file == files[-1] and received.lacking:
             lines.append(f"Still missing: {', '.join(received.lacking)}.")

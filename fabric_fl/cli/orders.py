@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.payment import wallet_of, with_request_id
-from fabric_fl.cli.session import open_session, with_profile
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.payment import wallet_of, with_request_id
+from fabric_fl.cli.support.session import open_session, with_profile
 
 if TYPE_CHECKING:
     from fl_chaincode.records import Order
@@ -68,10 +68,10 @@ def refund(buyer: str, order: str, profile: Path, out: Output) -> None:
 @with_output
 def vote(buyer: str, order: str, outcome: str, profile: Path, out: Output) -> None:
     """Vote on a dispute about BUYER's ORDER. An outcome takes effect when a majority has voted for it."""
-    from fabric_fl.desk import decisions
+    from fabric_fl.workspace import actions
 
     with open_session(profile) as session:
-        done = decisions.vote_on_order(session.ledger, buyer, order, outcome)
+        done = actions.vote_on_order(session.ledger, buyer, order, outcome)
     out.text(done.said, done.record.to_json())
 
 
@@ -99,6 +99,6 @@ def _row(order: Order) -> tuple[object, ...]:
 
 
 def _told(order: Order) -> str:
-    from fabric_fl.desk.decisions import order_told
+    from fabric_fl.workspace.actions import order_told
 
     return order_told(order)

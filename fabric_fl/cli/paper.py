@@ -6,9 +6,9 @@ from pathlib import Path
 
 import click
 
-from fabric_fl.cli.files import new_file
-from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.session import open_session, with_profile
+from fabric_fl.cli.support.files import new_file
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.errors import FabricFLError
 
 
@@ -24,9 +24,9 @@ def paper(task: str, folder: Path, profile: Path, out: Output) -> None:
     CSV with all digits, all tables in tables.xlsx, and each figure as SVG. The newest description (`summary`) and
     curves (`survival`) of the same columns by the same organisations are included.
     """
-    from fabric_fl.data.spreadsheet import write_workbook
+    from fabric_fl.data.formats.export import write_workbook
     from fabric_fl.models import CommittedModels
-    from fabric_fl.pages.paper import paper_of
+    from fabric_fl.web.paper import paper_of
 
     with open_session(profile) as session:
         made = paper_of(session.ledger, task, lambda of: CommittedModels(session.ledger, session.reader, of))

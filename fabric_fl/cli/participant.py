@@ -13,24 +13,24 @@ from typing import TYPE_CHECKING
 
 import click
 
-from fabric_fl.cli.allow import with_allow
+from fabric_fl._command_text import command_line
 from fabric_fl.cli.data import with_corrections, with_reading
-from fabric_fl.cli.files import require_files
-from fabric_fl.cli.livelines import LiveLines
-from fabric_fl.cli.membership import COMMANDS
-from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.owndata import OwnData, reading_in, share_or_file
-from fabric_fl.cli.pasting import runnable
-from fabric_fl.cli.session import open_session, with_profile
-from fabric_fl.commandline import command_line
+from fabric_fl.cli.participant_profile import COMMANDS
+from fabric_fl.cli.support.allow_option import with_allow
+from fabric_fl.cli.support.files import require_files
+from fabric_fl.cli.support.live_output import LiveLines
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.printed_commands import runnable
+from fabric_fl.cli.support.saved_data_args import OwnData, reading_in, share_or_file
+from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.errors import FabricFLError
 
 if TYPE_CHECKING:
     from fabric_fl.data import ReadingOptions
-    from fabric_fl.desk.asking import Permission
     from fabric_fl.learning import Trainer
     from fabric_fl.ledger import FLLedger
     from fabric_fl.participant import CommittedModel, Participant
+    from fabric_fl.workspace.approval_requests import Permission
     from fl_chaincode.records import Task
 
 _LOOK_S = 0.5
@@ -72,10 +72,10 @@ def list_(profile: Path, out: Output) -> None:
 @with_output
 def register(name: str, description: str, contact: str | None, profile: Path, out: Output) -> None:
     """Register your organisation on the ledger under NAME; repeating it changes nothing."""
-    from fabric_fl.desk import decisions
+    from fabric_fl.workspace import actions
 
     with open_session(profile) as session:
-        done = decisions.register(session.ledger, name, description, contact)
+        done = actions.register(session.ledger, name, description, contact)
     out.text(done.said, done.record.to_json())
 
 
@@ -156,14 +156,14 @@ def run(
     out: Output,
 ) -> None:
     """Take part in TASK until it ends: train when selected, and validate if your organisation is a validator."""
-    from fabric_fl.cli.dataset import devices_trainer, trainer_for
-    from fabric_fl.desk.asking import Part, Permission
-    from fabric_fl.desk.folder import Desk
-    from fabric_fl.jobs.job import only_job
+    from fabric_fl.cli.support.dataset import devices_trainer, trainer_for
+    from fabric_fl.jobs.lock import only_job
     from fabric_fl.learning import LogTrainer, NoData
-    from fabric_fl.learning.kinds import CROSSED, kind_of
+    from fabric_fl.learning.registry import CROSSED, kind_of
     from fabric_fl.participant import Participant
-    from fabric_fl.question import COUNTS, counted_task
+    from fabric_fl.tasks.taskgroup import COUNTS, counted_task
+    from fabric_fl.workspace.approval_requests import Part, Permission
+    from fabric_fl.workspace.folder import Desk
     from hlf.profile import ConnectionProfile
 
     if sum(source is not None for source in (data, log, devices)) > 1:
@@ -259,9 +259,9 @@ def _interruptible(task: str) -> Iterator[None]:
 
 def _conclude(me: Participant, model: CommittedModel, own: OwnData | None) -> None:
     """Say on a terminal what a study has found, or which model is the best, and whether taking part was worth it."""
-    from fabric_fl.explain.best import best_model
     from fabric_fl.learning import TrainingTask
-    from fabric_fl.learning.kinds import kind_of, part_of
+    from fabric_fl.learning.registry import kind_of, part_of
+    from fabric_fl.reporting.best_model import best_model
 
     task, kind = model.task.id, kind_of(model.task.model.kind)
     if kind.results and model.number:
@@ -299,9 +299,9 @@ def _worth(me: Participant, task: str, lines: LiveLines) -> str:
 
 def _kind_of(task: str, profile: Path, *, wait: bool) -> str | None:
     """Return the kind of the task's model; None where only the task exists that counts its data."""
-    from fabric_fl.jobs.outage import LedgerOutage
+    from fabric_fl.jobs.retry import LedgerOutage
     from fabric_fl.ledger.client import LONGEST_ID
-    from fabric_fl.question import Question
+    from fabric_fl.tasks.taskgroup import Question
 
     told = False
     with open_session(profile) as session:
@@ -332,9 +332,9 @@ def _take_part(
     without_noise: bool = False,
 ) -> CommittedModel:
     """Say who will read this organisation's updates, then take part, where somebody has approved that."""
-    from fabric_fl.explain.reading import who_reads
-    from fabric_fl.explain.validators import trust
-    from fabric_fl.ledger.maskedtasks import MaskedTasks
+    from fabric_fl.ledger.masked_weights import MaskedTasks
+    from fabric_fl.reporting.validators import trust
+    from fabric_fl.reporting.visibility import who_reads
 
     record = me.ledger.task(task)
     if me.msp_id in record.trainers:
@@ -359,7 +359,7 @@ def _load(me: Participant, task: Task) -> None:
 
 def _ask_about_answers(me: Participant, task: str) -> None:
     """Ask at a terminal before joining with a table that leaves a question open; elsewhere it is logged."""
-    from fabric_fl.question import Question
+    from fabric_fl.tasks.taskgroup import Question
 
     record = Question(me.ledger, task).current
     if me.table is None or record.data is None or me.msp_id not in record.trainers or not sys.stdin.isatty():
@@ -370,9 +370,9 @@ def _ask_about_answers(me: Participant, task: str) -> None:
 
 def _ask_about_corrections(me: Participant, task: str, private: Path) -> None:
     """Ask at a terminal before others are left out of a study for a few corrected values; elsewhere it is logged."""
+    from fabric_fl.analyses.jobs.disclosure_preview import own_part
     from fabric_fl.learning import TrainingTask
-    from fabric_fl.learning.kinds import kind_of
-    from fabric_fl.learning.ownpart import own_part
+    from fabric_fl.learning.registry import kind_of
 
     record = me.ledger.find_task(task)
     if record is None or not kind_of(record.model.kind).results or not sys.stdin.isatty():
@@ -409,7 +409,7 @@ def _kind_when_counted(
     me: Participant, task: str, accept: bool, lines: LiveLines, permission: Permission
 ) -> str | None:
     """Count, and return the kind of the task's model once that is there; None where the organisation has left."""
-    from fabric_fl.question import Question
+    from fabric_fl.tasks.taskgroup import Question
 
     counting = Question(me.ledger, task).counts
     assert counting is not None  # or its kind would not have been None
@@ -419,7 +419,7 @@ def _kind_when_counted(
 
 def _usable_kind(record: Task) -> str:
     """Return the kind of a task's model, unless it comes from a package that is not installed here."""
-    from fabric_fl.learning.kinds import require_kind
+    from fabric_fl.learning.registry import require_kind
 
     require_kind(record.model.kind, record.model.architecture)
     return record.model.kind

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import click
 
-from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.payment import with_request_id
-from fabric_fl.cli.session import open_session, with_profile
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.payment import with_request_id
+from fabric_fl.cli.support.session import open_session, with_profile
 
 _COLUMNS = ("PROVIDER", "VERSION", "SERVICE", "TOKENS", "DESCRIPTION")
 

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from fabric_fl.cli.revoked import warn_revoked
-from fabric_fl.cli.session import open_session, with_profile
+from fabric_fl.cli.support.revocation_warning import warn_revoked
+from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.errors import FabricFLError
 
 if TYPE_CHECKING:
@@ -37,12 +37,12 @@ if TYPE_CHECKING:
 @with_profile
 def results(task: str, number: int | None, form: str, decimal: str, profile: Path) -> None:
     """Show what TASK has found: coefficients, curves, a summary, or which columns its trees use."""
-    from fabric_fl.data.spreadsheet import csv_with_decimal_commas, formula_with_decimal_commas
-    from fabric_fl.explain.context import context_of
-    from fabric_fl.explain.headline import headline
+    from fabric_fl.analyses.text.headline import headline
+    from fabric_fl.analyses.text.related_tasks import context_of
+    from fabric_fl.data.formats.export import csv_with_decimal_commas, formula_with_decimal_commas
     from fabric_fl.learning import TrainingTask
-    from fabric_fl.learning.kinds import part_of
-    from fabric_fl.learning.notes import Notes
+    from fabric_fl.learning.disclosure.history_store import Notes
+    from fabric_fl.learning.registry import part_of
     from fabric_fl.models import CommittedModels
     from hlf.profile import ConnectionProfile
 
@@ -89,7 +89,7 @@ def results(task: str, number: int | None, form: str, decimal: str, profile: Pat
 
 def as_json(report: Report) -> dict[str, Any]:
     """Return a report for programs."""
-    from fabric_fl.analyses.flow import Flow
+    from fabric_fl.analyses.participant_flow import Flow
 
     return {
         "title": report.title,

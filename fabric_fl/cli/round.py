@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 import click
 
 from fabric_fl.aggregation.millionths import CAP, ERRORS, NUM_EXAMPLES
-from fabric_fl.cli.livelines import LiveLines
-from fabric_fl.cli.output import Output, with_decimals, with_output
-from fabric_fl.cli.session import open_session, with_profile
-from fabric_fl.ledger.names import joined, named, organisations
+from fabric_fl.cli.support.live_output import LiveLines
+from fabric_fl.cli.support.output import Output, with_decimals, with_output
+from fabric_fl.cli.support.session import open_session, with_profile
+from fabric_fl.ledger.display_names import joined, named, organisations
 
 if TYPE_CHECKING:
     from fabric_fl.coordinator import RoundProgress
@@ -60,7 +60,7 @@ def watch(task: str, tensorboard: Path | None, profile: Path, out: Output) -> No
 
     On a terminal each round has one line, which is updated; elsewhere each change adds a line.
     """
-    from fabric_fl.explain.progress import watch_and_release
+    from fabric_fl.reporting.progress import watch_and_release
 
     managers = []
     if tensorboard is not None:

@@ -10,21 +10,21 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from fabric_fl._command_text import command_line
 from fabric_fl.aggregation.millionths import NUM_EXAMPLES
-from fabric_fl.cli.allow import with_allow
-from fabric_fl.cli.files import require_files
-from fabric_fl.cli.output import Output, aligned, with_decimals, with_output
-from fabric_fl.cli.pasting import runnable
-from fabric_fl.cli.session import open_session, with_profile
 from fabric_fl.cli.shapley import NEWEST, show_values
-from fabric_fl.commandline import command_line
+from fabric_fl.cli.support.allow_option import with_allow
+from fabric_fl.cli.support.files import require_files
+from fabric_fl.cli.support.output import Output, aligned, with_decimals, with_output
+from fabric_fl.cli.support.printed_commands import runnable
+from fabric_fl.cli.support.session import open_session, with_profile
 
 if TYPE_CHECKING:
-    from fabric_fl.explain.contributions import Contributions
-    from fabric_fl.explain.marks import Worth
     from fabric_fl.ledger import FLLedger
     from fabric_fl.ledger.refusals import Refusal
     from fabric_fl.ledger.status import ScoreBoard
+    from fabric_fl.reporting.contributions import Contributions
+    from fabric_fl.reporting.round_scores import Worth
     from fl_chaincode.records import Settlement, Task
 
 _HEADINGS = {NUM_EXAMPLES: "EXAMPLES"}
@@ -78,8 +78,8 @@ def scores(
         measured = _measured(session.ledger, task, settlements[-1]) if settlements else {}
         were_refused = any(participant.refused for participant in board.participants.values())
         refused = tuple(all_refusals(session.ledger, task)) if were_refused else ()
-    from fabric_fl.explain.contributions import contributions
-    from fabric_fl.explain.marks import worth
+    from fabric_fl.reporting.contributions import contributions
+    from fabric_fl.reporting.round_scores import worth
 
     worths = [worth(record, settlement) for settlement in settlements]
     if out.is_json:
@@ -129,7 +129,7 @@ def _for_programs(
 def _show_totals(
     task: Task, board: ScoreBoard, worths: Sequence[Mapping[str, Worth]], contributed: Contributions
 ) -> None:
-    from fabric_fl.explain.pay_sentences import POINTS, masked, points
+    from fabric_fl.reporting.pay_sentences import POINTS, masked, points
 
     rows = []
     for msp_id, part in board.participants.items():
@@ -172,7 +172,7 @@ def _bar(contribution: float) -> str:
 
 
 def _show_rounds(task: Task, settlements: Sequence[Settlement], worths: Sequence[Mapping[str, Worth]]) -> None:
-    from fabric_fl.explain.pay_sentences import loss_text, points
+    from fabric_fl.reporting.pay_sentences import loss_text, points
 
     def earned(settlement: Settlement, settled: Mapping[str, Worth], msp_id: str) -> str:
         return f"{''.join(map(points, _marks([settled], msp_id))) or '-'} / {settlement.payments.get(msp_id, 0)}"
@@ -212,8 +212,8 @@ def _show_metrics(task: Task, j: int, measured: Mapping[str, Mapping[str, int]])
 
 
 def _explain(ledger: FLLedger, task_id: str, msp_id: str, out: Output) -> None:
-    from fabric_fl.explain.pay import pay_rounds
-    from fabric_fl.explain.pay_sentences import explain
+    from fabric_fl.reporting.pay import pay_rounds
+    from fabric_fl.reporting.pay_sentences import explain
 
     task = ledger.task(task_id)
     if task.scoring.rule == "none":

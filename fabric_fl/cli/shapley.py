@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING
 
 import click
 
-from fabric_fl.cli.output import Output, aligned
+from fabric_fl.cli.support.output import Output, aligned
 from fabric_fl.errors import FabricFLError
 
 if TYPE_CHECKING:
-    from fabric_fl.cli.session import Session
+    from fabric_fl.cli.support.session import Session
     from fl_chaincode.records import Round
 
 NEWEST = 0
@@ -28,11 +28,11 @@ def show_values(session: Session, task_id: str, number: int, holdout: Path, out:
     """
     from fabric_fl.aggregation import AggregationWorker, ModelBlob
     from fabric_fl.audit.recomputation import Means, round_inputs
-    from fabric_fl.cli.dataset import trainer_for
-    from fabric_fl.explain.pay_sentences import points
+    from fabric_fl.cli.support.dataset import trainer_for
     from fabric_fl.learning import TrainingTask
     from fabric_fl.ledger.weights import Weights
     from fabric_fl.models import CommittedModels
+    from fabric_fl.reporting.pay_sentences import points
     from fabric_fl.scoring import shapley_round
     from fabric_fl.scoring.shapley import require_few
 

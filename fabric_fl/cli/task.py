@@ -10,23 +10,23 @@ from typing import TYPE_CHECKING
 
 import click
 
-from fabric_fl.cli.allow import with_allow
-from fabric_fl.cli.counting import await_counts, missing_lines
+from fabric_fl._command_text import command_line
 from fabric_fl.cli.draft import draft
 from fabric_fl.cli.fields import fields
-from fabric_fl.cli.output import Output, with_decimals, with_output
-from fabric_fl.cli.pasting import runnable
-from fabric_fl.cli.session import open_session, with_profile
-from fabric_fl.commandline import command_line
-from fabric_fl.ledger.names import all_of
+from fabric_fl.cli.support.allow_option import with_allow
+from fabric_fl.cli.support.output import Output, with_decimals, with_output
+from fabric_fl.cli.support.printed_commands import runnable
+from fabric_fl.cli.support.session import open_session, with_profile
+from fabric_fl.cli.support.wait_for_counts import await_counts, missing_lines
+from fabric_fl.ledger.display_names import all_of
 
 if TYPE_CHECKING:
     from fabric_fl.coordinator import TaskDraft
-    from fabric_fl.explain.best import BestModel
     from fabric_fl.ledger import FLLedger
     from fabric_fl.ledger.status import TaskStatus
     from fabric_fl.ledger.waiting import Stopped
     from fabric_fl.models import CommittedModel
+    from fabric_fl.reporting.best_model import BestModel
     from fl_chaincode.records import Task
 
 _COMMAND = "  fabric-fl "
@@ -67,11 +67,11 @@ def create(file: Path, wait: bool, plain: bool, accept: bool, profile: Path, out
     afterwards to create the task itself.
     """
     from fabric_fl.coordinator import count_data, create_task
-    from fabric_fl.explain.budgets import noise_told
-    from fabric_fl.explain.reading import who_reads
-    from fabric_fl.ledger.maskedtasks import MaskedTasks
-    from fabric_fl.question import Question
-    from fabric_fl.questions.creating import checked_draft
+    from fabric_fl.ledger.masked_weights import MaskedTasks
+    from fabric_fl.reporting.budgets import noise_told
+    from fabric_fl.reporting.visibility import who_reads
+    from fabric_fl.tasks.create import checked_draft
+    from fabric_fl.tasks.taskgroup import Question
 
     draft = _read(file, profile, plain)
     with open_session(profile) as session:
@@ -107,9 +107,9 @@ def _tell_notes(notes: Iterable[str]) -> None:
 
 
 def _tell_created(created: Task, out: Output, noise: str = "", read: Iterable[str] = ()) -> None:
-    from fabric_fl.explain.masked import opened_exactly
-    from fabric_fl.explain.reading import who_reads
-    from fabric_fl.explain.validators import traffic_warning, trust
+    from fabric_fl.reporting.masking_notice import opened_exactly
+    from fabric_fl.reporting.validators import traffic_warning, trust
+    from fabric_fl.reporting.visibility import who_reads
 
     _tell_notes(note for note in (opened_exactly(created), traffic_warning(created)) if note)
     told_reading = "; ".join(read or who_reads(created))
@@ -149,11 +149,11 @@ def next_(
 
     An analysis is repeated from the start, with new patients.
     """
-    from fabric_fl.desk import decisions
-    from fabric_fl.explain.budgets import noise_told
+    from fabric_fl.reporting.budgets import noise_told
+    from fabric_fl.workspace import actions
 
     with open_session(profile) as session:
-        done = decisions.go_on(session, task, name, without=without, including=including, plain=plain, accept=accept)
+        done = actions.go_on(session, task, name, without=without, including=including, plain=plain, accept=accept)
         noise = noise_told(session.ledger, done.record)
     _tell_notes(f"{sentence} {runnable(command)}".rstrip() for sentence, command in done.follows)
     _tell_created(done.record, out, noise)
@@ -172,9 +172,9 @@ def replace(file: Path, plain: bool, accept: bool, profile: Path, out: Output) -
     After `cancer` comes `cancer-2`: a task never changes. If FILE has not changed, nothing happens.
     """
     from fabric_fl.coordinator import replace_task
-    from fabric_fl.explain.following import newest_of
-    from fabric_fl.questions.replacing import counted_again
-    from fabric_fl.questions.resolving import resolve
+    from fabric_fl.reporting.series_names import newest_of
+    from fabric_fl.tasks.replace import counted_again
+    from fabric_fl.tasks.resolve import resolve
 
     def waits(old: str) -> None:
         click.echo(f"{old} ends with its round; its reward budget pays for the new task, which waits for it.", err=True)
@@ -200,8 +200,8 @@ def list_(profile: Path, out: Output) -> None:
     A task with the status `counting` is waiting for its initial counts. A task diverges if its newest loss is infinite,
     or more than three times its best earlier loss.
     """
-    from fabric_fl.explain.best import diverges
-    from fabric_fl.question import Question, name_of
+    from fabric_fl.reporting.best_model import diverges
+    from fabric_fl.tasks.taskgroup import Question, name_of
 
     with open_session(profile) as session:
         statuses = [session.ledger.status(task.id) for task in session.ledger.tasks()]
@@ -237,15 +237,15 @@ def list_(profile: Path, out: Output) -> None:
 @with_output
 def show(task: str, every: bool, profile: Path, out: Output) -> None:
     """Show the state and settings of TASK, or of its initial counts if it has not been created yet."""
-    from fabric_fl.explain.best import best_model
-    from fabric_fl.explain.budgets import noise_told
-    from fabric_fl.explain.masked import awaited, privacy, warnings
-    from fabric_fl.explain.revoked import revoked_data
-    from fabric_fl.learning.kinds import kind_of
-    from fabric_fl.ledger.names import all_of, named
+    from fabric_fl.learning.registry import kind_of
+    from fabric_fl.ledger.display_names import all_of, named
     from fabric_fl.ledger.waiting import Stopped, declined, waits_or_stop
     from fabric_fl.ledger.weights import Weights
-    from fabric_fl.question import Question
+    from fabric_fl.reporting.best_model import best_model
+    from fabric_fl.reporting.budgets import noise_told
+    from fabric_fl.reporting.masking_notice import awaited, privacy, warnings
+    from fabric_fl.reporting.revoked import revoked_data
+    from fabric_fl.tasks.taskgroup import Question
 
     with open_session(profile) as session:
         question = Question(session.ledger, task)
@@ -296,10 +296,10 @@ def show(task: str, every: bool, profile: Path, out: Output) -> None:
 @with_output
 def start(task: str, profile: Path, out: Output) -> None:
     """Start TASK, as its creator, without the trainers who have not joined yet; they can still join later."""
-    from fabric_fl.desk import decisions
+    from fabric_fl.workspace import actions
 
     with open_session(profile) as session:
-        done = decisions.start(session.ledger, task)
+        done = actions.start(session.ledger, task)
     out.text(done.said, done.record.to_json())
 
 
@@ -313,10 +313,10 @@ def cancel(task: str, profile: Path, out: Output) -> None:
     It ends with the running round. Committed rounds are paid, and the rest of the reward budget is returned. A task
     that still waits for its trainers ends at once.
     """
-    from fabric_fl.desk import decisions
+    from fabric_fl.workspace import actions
 
     with open_session(profile) as session:
-        done = decisions.cancel(session.ledger, task)
+        done = actions.cancel(session.ledger, task)
     out.text(done.said, done.record.to_json())
 
 
@@ -330,10 +330,10 @@ def withdraw(task: str, reason: str, profile: Path, out: Output) -> None:
 
     If it still runs, it ends. Its result stays readable, with a warning and the reason.
     """
-    from fabric_fl.desk import decisions
+    from fabric_fl.workspace import actions
 
     with open_session(profile) as session:
-        done = decisions.withdraw_question(session.ledger, task, reason)
+        done = actions.withdraw_question(session.ledger, task, reason)
     out.text(done.said, done.record.to_json())
 
 
@@ -365,17 +365,17 @@ def validators(task: str, profile: Path, out: Output) -> None:
 @with_output
 def elect(task: str, organisations: tuple[str, ...], q: int, profile: Path, out: Output) -> None:
     """Vote, as a validator of TASK, for ORGANISATIONS (MSP IDs) as its validators from the next round on."""
-    from fabric_fl.desk import decisions
+    from fabric_fl.workspace import actions
 
     with open_session(profile) as session:
-        done = decisions.elect(session.ledger, task, organisations, q)
+        done = actions.elect(session.ledger, task, organisations, q)
     out.text(done.said, done.record.to_json())
 
 
 def _read(file: Path, profile: Path, plain: bool) -> TaskDraft:
     """Read a task file and print its notes; with `plain`, leave out its masks. Only `model: {from: …}` connects."""
     from fabric_fl.coordinator import read_task_file
-    from fabric_fl.questions.earlier import fetch_model
+    from fabric_fl.tasks.warm_start import fetch_model
 
     def fetch(earlier: str, number: int | None) -> CommittedModel:
         with open_session(profile) as session:
@@ -388,8 +388,8 @@ def _read(file: Path, profile: Path, plain: bool) -> TaskDraft:
 
 def _stuck(ledger: FLLedger, status: TaskStatus, stop: Stopped | None) -> Iterator[str]:
     """Yield since when a round waits that is not run again, because that would only ask the same, and a way out."""
-    from fabric_fl.explain.following import disclosure, next_name, without_command
     from fabric_fl.ledger import LedgerRefused
+    from fabric_fl.reporting.series_names import disclosure, next_name, without_command
     from fl_chaincode.records import Round
     from hlf.gateway import EvaluateError
 
@@ -419,9 +419,9 @@ def _told_of(
     status: TaskStatus, best: BestModel | None, noise: str, stuck: Iterable[str] = (), revoked: Iterable[str] = ()
 ) -> Iterator[str]:
     """Yield where a task stands, for whom it waits, what its models are worth, who reads updates, and its rules."""
-    from fabric_fl.explain.masked import privacy
-    from fabric_fl.explain.taskwords import sentences
-    from fabric_fl.explain.validators import trust
+    from fabric_fl.reporting.masking_notice import privacy
+    from fabric_fl.reporting.task_text import sentences
+    from fabric_fl.reporting.validators import trust
 
     task, head = status.task, status.head
     stands = f"{task.id} is {status.state}: {head.j} of {task.rounds} models are committed"

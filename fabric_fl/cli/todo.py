@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING
 
 import click
 
-from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.session import ASKED, open_session, with_profile
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.session import ASKED, open_session, with_profile
 from fabric_fl.errors import FabricFLError
 
 if TYPE_CHECKING:
-    from fabric_fl.explain.nextstep import Step
+    from fabric_fl.reporting.nextstep import Step
 
 _VARIABLE = "FABRIC_FL_PROFILE"
 
@@ -47,8 +47,8 @@ def last_line(profile: Path) -> None:
 
 def _steps(profile: Path) -> tuple[tuple[Step, ...], dict[str, str], str]:
     """Return the steps with commands that run from here, everybody's names, and the own MSP id."""
-    from fabric_fl.explain.nextstep import next_steps, quiet_on
-    from fabric_fl.jobs.job import runs
+    from fabric_fl.jobs.lock import runs
+    from fabric_fl.reporting.nextstep import next_steps, quiet_on
     from hlf.profile import ConnectionProfile
 
     private = ConnectionProfile.load(profile).participant.private
@@ -70,8 +70,8 @@ def _own(step: Step, private: Path, profile: Path) -> Step:
     """Complete the organisation's own command with its folder, and with the data that it took part with before."""
     from dataclasses import replace
 
-    from fabric_fl.cli.owndata import OwnData
-    from fabric_fl.commandline import command_line
+    from fabric_fl._command_text import command_line
+    from fabric_fl.cli.support.saved_data_args import OwnData
 
     command = step.command
     if command.startswith("fabric-fl participant run") and step.task is not None:
@@ -97,6 +97,6 @@ def _whose(step: Step, names: dict[str, str], me: str) -> str:
 
 
 def _named(text: str, names: dict[str, str]) -> str:
-    from fabric_fl.ledger.names import named
+    from fabric_fl.ledger.display_names import named
 
     return named(text, names)

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import click
 
-from fabric_fl.cli.output import Output, with_output
-from fabric_fl.cli.payment import wallet_of, with_request_id
-from fabric_fl.cli.session import open_session, with_profile
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.payment import wallet_of, with_request_id
+from fabric_fl.cli.support.session import open_session, with_profile
 
 
 @click.command()
@@ -43,10 +43,10 @@ def tokens() -> None:
 @with_output
 def issue(to: str, amount: int, request_id: str, profile: Path, out: Output) -> None:
     """Agree to issue AMOUNT tokens to TO; a majority of the consortium must agree."""
-    from fabric_fl.desk import decisions
+    from fabric_fl.workspace import actions
 
     with open_session(profile) as session:
-        done = decisions.issue(session.ledger, to, amount, request_id)
+        done = actions.issue(session.ledger, to, amount, request_id)
     out.text(done.said, done.record.to_json())
 
 

@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING
 from fabric_fl._lazy import loader
 
 if TYPE_CHECKING:
-    from fabric_fl.explain.progress import RoundProgress, progress, watch
-    from fabric_fl.questions.counting import count_data, counted
-    from fabric_fl.questions.creating import create_task, entries_covering
-    from fabric_fl.questions.declaring import declare_data
-    from fabric_fl.questions.replacing import Replacement, replace_task
-    from fabric_fl.questions.taskfile import TaskDraft, TaskFileError, read_task_file
+    from fabric_fl.reporting.progress import RoundProgress, progress, watch
+    from fabric_fl.tabular.counts_creation import count_data, counted
+    from fabric_fl.tasks.create import create_task, entries_covering
+    from fabric_fl.tasks.declarations import declare_data
+    from fabric_fl.tasks.replace import Replacement, replace_task
+    from fabric_fl.tasks.taskfile import TaskDraft, TaskFileError, read_task_file
 
 __all__ = [
     "Replacement",
@@ -37,19 +37,19 @@ __all__ = [
 __getattr__ = loader(
     __name__,
     {
-        "Replacement": ".questions.replacing",
-        "RoundProgress": ".explain.progress",
-        "TaskDraft": ".questions.taskfile",
-        "TaskFileError": ".questions.taskfile",
-        "count_data": ".questions.counting",
-        "counted": ".questions.counting",
-        "create_task": ".questions.creating",
-        "declare_data": ".questions.declaring",
-        "entries_covering": ".questions.creating",
-        "progress": ".explain.progress",
-        "read_task_file": ".questions.taskfile",
-        "replace_task": ".questions.replacing",
-        "watch": ".explain.progress",
+        "Replacement": ".tasks.replace",
+        "RoundProgress": ".reporting.progress",
+        "TaskDraft": ".tasks.taskfile",
+        "TaskFileError": ".tasks.taskfile",
+        "count_data": ".tabular.counts_creation",
+        "counted": ".tabular.counts_creation",
+        "create_task": ".tasks.create",
+        "declare_data": ".tasks.declarations",
+        "entries_covering": ".tasks.create",
+        "progress": ".reporting.progress",
+        "read_task_file": ".tasks.taskfile",
+        "replace_task": ".tasks.replace",
+        "watch": ".reporting.progress",
     },
 )
 

@@ -10,11 +10,11 @@ from fabric_fl._lazy import loader
 if TYPE_CHECKING:
     from fabric_fl.data.errors import SchemaError, TableError
     from fabric_fl.data.options import ReadingOptions
-    from fabric_fl.data.reading import Examination, examine, read_table
+    from fabric_fl.data.reader import Examination, examine, read_table
     from fabric_fl.data.schema import Schema
     from fabric_fl.data.schemafile import read_schema
+    from fabric_fl.data.spec import Terms
     from fabric_fl.data.table import Table
-    from fabric_fl.data.terms import Terms
 
 __all__ = [
     "Examination",
@@ -34,10 +34,10 @@ __getattr__ = loader(
     {
         **dict.fromkeys(("SchemaError", "TableError"), "errors"),
         "ReadingOptions": "options",
-        **dict.fromkeys(("Examination", "examine", "read_table"), "reading"),
+        **dict.fromkeys(("Examination", "examine", "read_table"), "reader"),
         "Schema": "schema",
         "read_schema": "schemafile",
         "Table": "table",
-        "Terms": "terms",
+        "Terms": "spec",
     },
 )

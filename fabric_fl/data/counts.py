@@ -15,9 +15,9 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.data.errors import TableError
+from fabric_fl.data.random_rounding import Chance, in_threes
 from fabric_fl.data.schema import CELLS, Column, Number, Schema
 from fabric_fl.data.table import Table
-from fabric_fl.data.threes import Chance, in_threes
 
 MOST = 1 << 20
 """Rows that one count can tell."""

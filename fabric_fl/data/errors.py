@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from fabric_fl.data.question import Question
+from fabric_fl.data.clarifications import Question
 from fabric_fl.errors import FabricFLError
 
 CELL, MORE_CELLS, MEANING, RANGE = "cell", "more cells", "meaning", "range"

@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, TypeVar
 
-from fabric_fl.data.question import ORDER, ROWS, SAME_PATIENTS, UNIT, meanings_of
+from fabric_fl.data.clarifications import ORDER, ROWS, SAME_PATIENTS, UNIT, meanings_of
 from fabric_fl.data.schema import Number, Schema
 from fabric_fl.data.words import folded, without_zeros
 

@@ -8,7 +8,7 @@ from typing import Any
 
 from fabric_fl.data.schema import Schema, YesNo
 from fabric_fl.data.words import heading
-from hlf.machine.strictyaml import Field
+from hlf.osutil.strictyaml import Field
 
 _NAME = r"[^\x00-\x1f\x7f]{1,200}"
 _DECIMAL = r"[0-9]{1,9}(\.[0-9]{1,9})?"

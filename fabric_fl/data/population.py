@@ -9,7 +9,7 @@ from itertools import count
 from typing import Self
 
 from fabric_fl.data.words import folded
-from hlf.machine.strictyaml import Field
+from hlf.osutil.strictyaml import Field
 
 _NAME = r"[^\x00-\x1f\x7f]{1,120}"
 _ID = r"[\w-]{1,80}"

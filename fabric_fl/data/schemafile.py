@@ -10,7 +10,7 @@ from pathlib import Path
 from fabric_fl.data.errors import SchemaError
 from fabric_fl.data.schema import LEAST, SPANS, Category, Column, Group, Level, Number, Schema, YesNo
 from fabric_fl.data.words import folded, heading
-from hlf.machine.strictyaml import Field, load
+from hlf.osutil.strictyaml import Field, load
 
 _TEXT = r"[^\x00-\x1f\x7f]{1,200}"
 _DECIMAL = r"-?[0-9]{1,15}(\.[0-9]{1,15})?"

@@ -8,9 +8,9 @@ from dataclasses import dataclass, field, replace
 import numpy as np
 import numpy.typing as npt
 
-from fabric_fl.data.block import Integers, Mask, missing_in
-from fabric_fl.data.filecolumns import FileColumns
-from fabric_fl.data.question import Question
+from fabric_fl.data.clarifications import Question
+from fabric_fl.data.formats.filecolumns import FileColumns
+from fabric_fl.data.parsing.chunk import Integers, Mask, missing_in
 from fabric_fl.data.schema import Column, Schema
 
 Value = str | bool | None

@@ -11,12 +11,12 @@ from fabric_fl._lazy import loader
 from fabric_fl.devices.errors import DeviceError
 
 if TYPE_CHECKING:
-    from fabric_fl.devices.register import Device, LastRound, Register
+    from fabric_fl.devices.registry import Device, LastRound, Register
     from fabric_fl.devices.trainer import DeviceTrainer
 
 __all__ = ["Device", "DeviceError", "DeviceTrainer", "LastRound", "Register"]
 
 __getattr__ = loader(
     __name__,
-    {"Device": "register", "DeviceTrainer": "trainer", "LastRound": "register", "Register": "register"},
+    {"Device": "registry", "DeviceTrainer": "trainer", "LastRound": "registry", "Register": "registry"},
 )

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from hlf.machine.wholefile import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_whole
 
 ROOT, CERTIFICATE = "root.pem", "service.pem"
 """Each has a certificate and its key, so that whoever reads it gets what belongs together."""

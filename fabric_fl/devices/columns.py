@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 from fabric_fl.data import ReadingOptions, Terms
-from fabric_fl.data.categories import missing_words, words_of
+from fabric_fl.data.parsing.categories import missing_words, words_of
 from fabric_fl.data.schema import CELLS, Category, Column, Number, YesNo
 from fabric_fl.data.schemafile import units_of
 from fabric_fl.data.words import heading
 from fabric_fl.learning.errors import DataError
-from fabric_fl.learning.tables import learns_from_logs
+from fabric_fl.tabular.local_table import learns_from_logs
 
 
 def columns_of(data: str, reading: ReadingOptions | None = None) -> list[dict[str, Any]]:

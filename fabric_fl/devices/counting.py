@@ -12,13 +12,13 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.data import ReadingOptions, Schema, Table, TableError, Terms
-from fabric_fl.data.block import Integers, missing_in
 from fabric_fl.data.counts import MOST
+from fabric_fl.data.parsing.chunk import Integers, missing_in
 from fabric_fl.data.schema import CELLS, Column, Number
+from fabric_fl.devices.collector import Gathering
 from fabric_fl.devices.columns import columns_of
-from fabric_fl.devices.gathering import Gathering
 from fabric_fl.devices.service import Round
-from fabric_fl.learning.tables import OwnTable
+from fabric_fl.tabular.local_table import OwnTable
 from fl_chaincode.canonical import H
 
 Counts = npt.NDArray[np.int64]

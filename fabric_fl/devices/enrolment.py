@@ -8,8 +8,8 @@ from urllib.parse import urlsplit
 
 from fabric_fl.devices.certificate import vouch_for
 from fabric_fl.devices.errors import DeviceError
-from fabric_fl.devices.register import Register
-from hlf.machine.wholefile import PRIVATE, write_whole
+from fabric_fl.devices.registry import Register
+from hlf.osutil.atomic_write import PRIVATE, write_whole
 
 
 def add_device(folder: Path, name: str, url: str, file: Path) -> None:

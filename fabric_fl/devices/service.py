@@ -32,10 +32,10 @@ from starlette.routing import Route
 
 from fabric_fl.devices.certificate import CERTIFICATE
 from fabric_fl.devices.errors import DeviceError
-from fabric_fl.devices.register import Register
+from fabric_fl.devices.registry import Register
 from fabric_fl.devices.sums import Sums
-from hlf.machine import webserver
-from hlf.machine.system import allow_most_files
+from hlf.osutil import webserver
+from hlf.osutil.portability import allow_most_files
 
 logger = logging.getLogger(__name__)
 

@@ -20,16 +20,16 @@ import numpy.typing as npt
 
 from fabric_fl.aggregation import ModelBlob, Tensors, digest, encode
 from fabric_fl.data import ReadingOptions
+from fabric_fl.devices.collector import Gathering
 from fabric_fl.devices.columns import columns_of
 from fabric_fl.devices.counting import DeviceTable
-from fabric_fl.devices.gathering import Gathering
 from fabric_fl.devices.service import Round
-from fabric_fl.learning.data import require_number
+from fabric_fl.learning.datasets.examples import require_number
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.numpy_trainer import NumpyTrainer, require_sgd, widths_of
 from fabric_fl.learning.trainer import TrainingTask, TrainResult
 from fl_chaincode.canonical import H
-from hlf.machine.wholefile import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_whole
 
 F, BOUND = 24, 1 << 30
 """Devices send integers in these steps, up to this bound: changes up to 64, as exact as float32."""

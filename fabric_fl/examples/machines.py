@@ -13,16 +13,16 @@ from pathlib import Path
 import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, Tensors, quantise
-from fabric_fl.aggregation.ring import dequantise
+from fabric_fl.aggregation.quantisation import dequantise
 from fabric_fl.data import Terms
 from fabric_fl.data.policy import Policy
-from fabric_fl.learning.arrays import Array
-from fabric_fl.learning.log import Log
-from fabric_fl.learning.log_trainer import LogTrainer
-from fabric_fl.learning.model import ModelDescription
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.models.description import ModelDescription
 from fabric_fl.learning.numpy_trainer import KIND, describe_mlp
-from fabric_fl.learning.policy import decisions
 from fabric_fl.learning.trainer import TrainingTask, training_seed
+from fabric_fl.tabular.offline_rl.fitted_q import LogTrainer
+from fabric_fl.tabular.offline_rl.policy import decisions
+from fabric_fl.tabular.offline_rl.transitions import Log
 
 SERVICE, BREAKDOWN = 4_000, 30_000  # EUR
 LEAST, MOST = 500, 1_500  # EUR that a day's work earns

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from fabric_fl.examples.trades import ExamplesMissingError, Site
+from fabric_fl.examples.datasets import ExamplesMissingError, Site
 
 
 @dataclass(frozen=True)

@@ -15,8 +15,8 @@ from pathlib import Path
 import numpy as np
 
 from fabric_fl.errors import FabricFLError
-from fabric_fl.examples.trades import ExamplesMissingError
-from fabric_fl.learning.arrays import Array
+from fabric_fl.examples.datasets import ExamplesMissingError
+from fabric_fl.learning.datasets.convert import Array
 
 QUESTION = "Which digit does a scan show?"
 CREDIT = (

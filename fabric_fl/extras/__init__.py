@@ -6,7 +6,7 @@ import re
 from importlib.metadata import PackageNotFoundError, requires
 from pathlib import Path
 
-from hlf.machine.installing import package_command
+from hlf.osutil.pip_hint import package_command
 
 _LISTS = {
     "ca": Path(__file__).parents[2] / "hlf" / "ca.txt",

@@ -8,7 +8,7 @@ import sys
 import click
 
 from fabric_fl.extras import EXTRAS, install_command, pip_arguments
-from hlf.machine.installing import package_words
+from hlf.osutil.pip_hint import package_words
 
 
 @click.command()

@@ -33,8 +33,8 @@ from typing import Any
 from fabric_fl.aggregation import MaskedBlob, MaskedUpdateBlob, UpdateBlob, write
 from fabric_fl.aggregation.masking.keys import MaskingKey
 from fabric_fl.errors import FabricFLError
-from hlf.machine.system import lock
-from hlf.machine.wholefile import PRIVATE, sync, write_whole
+from hlf.osutil.atomic_write import PRIVATE, sync, write_whole
+from hlf.osutil.portability import lock
 
 __all__ = [
     "MODEL",

@@ -23,10 +23,10 @@ import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.blobs import BlobUnavailableError
-from fabric_fl.jobs.participation import Participation
+from fabric_fl.jobs.context import Participation
 from fabric_fl.learning import TrainingTask, TrainResult
-from fabric_fl.learning.arrays import Array
-from fabric_fl.learning.localstate import LocalState
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.local_state import LocalState
 
 logger = logging.getLogger(__name__)
 

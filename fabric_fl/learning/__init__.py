@@ -18,14 +18,12 @@ from fabric_fl.learning.errors import (
 )
 
 if TYPE_CHECKING:
-    from fabric_fl.learning.allowed import allowing
-    from fabric_fl.learning.crossing import NoData
+    from fabric_fl.analyses.jobs.linked_trainer import NoData
+    from fabric_fl.learning.import_allowlist import allowing
     from fabric_fl.learning.keras.trainer import KerasTrainer
-    from fabric_fl.learning.log_trainer import LogTrainer
-    from fabric_fl.learning.model import ModelDescription
+    from fabric_fl.learning.models.description import ModelDescription
+    from fabric_fl.learning.models.model_file import SavedModel
     from fabric_fl.learning.numpy_trainer import NumpyTrainer, describe_mlp
-    from fabric_fl.learning.policy import decide, play
-    from fabric_fl.learning.savedmodel import SavedModel
     from fabric_fl.learning.tff.model import build_keras_model, describe_keras_model
     from fabric_fl.learning.tff.trainer import TFFTrainer
     from fabric_fl.learning.torch.model import describe_torch_model
@@ -39,6 +37,8 @@ if TYPE_CHECKING:
         make_update,
         training_seed,
     )
+    from fabric_fl.tabular.offline_rl.fitted_q import LogTrainer
+    from fabric_fl.tabular.offline_rl.policy import decide, play
 
 __all__ = [
     "CountingTrainer",
@@ -77,24 +77,24 @@ __getattr__ = loader(
         "CountingTrainer": "trainer",
         "GradientTrainer": "trainer",
         "KerasTrainer": "keras.trainer",
-        "LogTrainer": "log_trainer",
-        "ModelDescription": "model",
-        "NoData": "crossing",
+        "LogTrainer": ".tabular.offline_rl.fitted_q",
+        "ModelDescription": "models.description",
+        "NoData": ".analyses.jobs.linked_trainer",
         "NumpyTrainer": "numpy_trainer",
-        "SavedModel": "savedmodel",
+        "SavedModel": "models.model_file",
         "TFFTrainer": "tff.trainer",
         "TorchTrainer": "torch.trainer",
         "TrainResult": "trainer",
         "Trainer": "trainer",
         "TrainingTask": "trainer",
-        "allowing": "allowed",
+        "allowing": "import_allowlist",
         "build_keras_model": "tff.model",
-        "decide": "policy",
+        "decide": ".tabular.offline_rl.policy",
         "describe_keras_model": "tff.model",
         "describe_mlp": "numpy_trainer",
         "describe_torch_model": "torch.model",
         "make_update": "trainer",
-        "play": "policy",
+        "play": ".tabular.offline_rl.policy",
         "training_seed": "trainer",
     },
 )

@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterable, Mapping
 import numpy as np
 import numpy.typing as npt
 
-from fabric_fl.learning.arrays import Array
+from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError
 
 logger = logging.getLogger(__name__)

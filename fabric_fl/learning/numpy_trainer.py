@@ -15,12 +15,12 @@ import numpy.typing as npt
 
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.data import ReadingOptions
-from fabric_fl.learning.data import Examples, require_number
+from fabric_fl.learning.base_trainer import Holding
+from fabric_fl.learning.datasets.examples import Examples, require_number
 from fabric_fl.learning.errors import DataError, ModelError, TrainingError
-from fabric_fl.learning.holding import Holding
 from fabric_fl.learning.metrics import measure
-from fabric_fl.learning.model import ModelDescription
-from fabric_fl.learning.noise import Float64, Noise, Weights, trained_with_noise
+from fabric_fl.learning.models.description import ModelDescription
+from fabric_fl.learning.privacy.dp_sgd import Float64, Noise, Weights, trained_with_noise
 from fabric_fl.learning.trainer import TrainingTask, TrainResult, require_kind
 from fl_device import network
 

@@ -18,14 +18,14 @@ import numpy.typing as npt
 from numpy.typing import ArrayLike
 
 from fabric_fl.aggregation import ModelBlob, NormBound, Tensors, UpdateBlob, UpdateHeader, quantise, robust_rule
+from fabric_fl.learning.delta import tensors_of
 from fabric_fl.learning.errors import ModelError
-from fabric_fl.learning.update import tensors_of
 from fl_chaincode.canonical import MAX_INTEGER, H
 from fl_chaincode.records import PrivacySpec, Task
 
 if TYPE_CHECKING:
-    from fabric_fl.learning.arrays import Array
-    from fabric_fl.learning.tables import OwnTable
+    from fabric_fl.learning.datasets.convert import Array
+    from fabric_fl.tabular.local_table import OwnTable
 
 _DIGITS = Context(prec=12)
 _LEAST_RATE = Decimal("1e-20")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from fl_chaincode import privacy_cost
+from fl_chaincode.governance import privacy_accountant
 from fl_chaincode.records import Budget
 
 
@@ -20,13 +20,13 @@ def as_told(budget: Budget, epsilon: float) -> tuple[int, ...]:
     wanted = round(epsilon * 10**6)
     if wanted <= -(-budget.used // 10_000) * 10_000:
         return budget.spent
-    low, high = 0, privacy_cost.UNIT * 100
+    low, high = 0, privacy_accountant.UNIT * 100
     while high - low > 1:
         middle = (low + high) // 2
-        enough = privacy_cost.used(budget.delta, _evenly(middle)) >= wanted
+        enough = privacy_accountant.used(budget.delta, _evenly(middle)) >= wanted
         low, high = (low, middle) if enough else (middle, high)
     return tuple(map(max, budget.spent, _evenly(high)))
 
 
 def _evenly(divergence: int) -> tuple[int, ...]:
-    return tuple(order * divergence for order in privacy_cost.ORDERS)
+    return tuple(order * divergence for order in privacy_accountant.ORDERS)

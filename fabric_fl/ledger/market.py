@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from fabric_fl.ledger.calls import ContractCalls, decoded
+from fabric_fl.ledger.transport import ContractCalls, decoded
 from fl_chaincode.records import Ballot, Offer, Order, PriceList, Publication
 
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from itertools import chain, count
 from typing import Any
 
-from fabric_fl.ledger.calls import ContractCalls, LedgerRefused, parsed
+from fabric_fl.ledger.transport import ContractCalls, LedgerRefused, parsed
 from fl_chaincode.records import (
     ACTIVE,
     ADD,

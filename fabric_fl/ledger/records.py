@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Generic
 
-from fabric_fl.ledger.calls import ContractCalls, R, decoded, parsed
+from fabric_fl.ledger.transport import ContractCalls, R, decoded, parsed
 from fl_chaincode.records import Task
 
 PAGE = 100  # records that one query asks for

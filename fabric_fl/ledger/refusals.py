@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from fabric_fl.ledger.client import FLLedger
-from fabric_fl.ledger.names import all_of
+from fabric_fl.ledger.display_names import all_of
 from fabric_fl.ledger.status import TaskStatus
 from fl_chaincode.records import ABORTED, Model
 from fl_chaincode.specification import BLAMELESS, MISMASKED, TOO_LONG

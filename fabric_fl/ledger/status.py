@@ -1,4 +1,4 @@
-"""What a participant sees of a task in one query. Other answers are as `fl_chaincode.answers` describes them."""
+"""What a participant sees of a task in one query. Other answers are as `fl_chaincode.responses` describes them."""
 
 from __future__ import annotations
 
@@ -6,21 +6,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Self
 
-from fl_chaincode.answers import (
-    Answer,
-    Attested,
-    Electorate,
-    Exchanged,
-    Exchanging,
-    Participation,
-    Renewal,
-    Revealed,
-    ScoreBoard,
-    ScoredRound,
-    SubmittedUpdate,
-    Unsettled,
-)
-from fl_chaincode.decision import DISPUTE, FIX, current_attestations, decide
 from fl_chaincode.records import (
     CLOSE,
     DISPUTED,
@@ -34,6 +19,21 @@ from fl_chaincode.records import (
     Round,
     Task,
 )
+from fl_chaincode.responses import (
+    Answer,
+    Attested,
+    Electorate,
+    Exchanged,
+    Exchanging,
+    Participation,
+    Renewal,
+    Revealed,
+    ScoreBoard,
+    ScoredRound,
+    SubmittedUpdate,
+    Unsettled,
+)
+from fl_chaincode.training.quorum import DISPUTE, FIX, current_attestations, decide
 
 __all__ = [
     "Action",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from fabric_fl.ledger.calls import ContractCalls, decoded
+from fabric_fl.ledger.transport import ContractCalls, decoded
 from fl_chaincode.records import Approval, Entry, Issue, Spending, Transfer
 
 

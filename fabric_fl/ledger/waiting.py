@@ -6,15 +6,15 @@ import json
 from collections.abc import Container
 from dataclasses import dataclass
 
-from fabric_fl.ledger.calls import LedgerRefused
 from fabric_fl.ledger.client import FLLedger
-from fabric_fl.ledger.names import Sentence, all_of, in_words, joined
+from fabric_fl.ledger.display_names import Sentence, all_of, in_words, joined
 from fabric_fl.ledger.records import RecordCalls
 from fabric_fl.ledger.status import TaskStatus
-from fl_chaincode.decision import current_attestations
-from fl_chaincode.groups import whole
+from fabric_fl.ledger.transport import LedgerRefused
 from fl_chaincode.records import ACTIVE, DISMISS, OPEN, WAITING, WITHDRAWN, Decline, Motion
-from fl_chaincode.series import RENEWED
+from fl_chaincode.training.mask_groups import whole
+from fl_chaincode.training.quorum import current_attestations
+from fl_chaincode.training.repeated_analyses import RENEWED
 
 _LEAST = 10
 """What a schema says that has no `least`."""

@@ -7,9 +7,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
-from fabric_fl.ledger.calls import LedgerRefused
 from fabric_fl.ledger.client import FLLedger
-from fabric_fl.ledger.paying import pay_from
+from fabric_fl.ledger.coin_selection import pay_from
+from fabric_fl.ledger.transport import LedgerRefused
 from fl_chaincode.codec import Record
 from fl_chaincode.records import Offer, Order, Spending, Transfer
 

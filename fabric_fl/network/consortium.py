@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Self
 
-from hlf.machine.ports import free_ports
+from hlf.osutil.ports import free_ports
 
 ORDERER_MSP_ID = "OrdererMSP"
 INVITATION_DAYS = 14

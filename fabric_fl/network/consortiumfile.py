@@ -23,7 +23,7 @@ from fabric_fl.network.consortium import (
 from fabric_fl.network.doctor.policy import unmeetable
 from fabric_fl.network.errors import ConsortiumError
 from hlf import policydsl
-from hlf.machine.strictyaml import Field, load, loads
+from hlf.osutil.strictyaml import Field, load, loads
 
 SCHEMA = 1
 _IMPLICIT = ("majority", "all", "any")

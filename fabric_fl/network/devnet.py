@@ -11,13 +11,13 @@ from types import MappingProxyType
 from typing import Any
 
 from fabric_fl.network.consortium import ORDERER_MSP_ID
+from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import EngineError
 from fabric_fl.network.fabric.package import VERSION, package, rules_digest
-from fabric_fl.network.home import Home
 from fabric_fl.network.plan import Plan
 from fabric_fl.network.program import Program
 from fabric_fl.network.runner import Runner
-from hlf.machine.wholefile import PRIVATE, write_whole
+from hlf.osutil.atomic_write import PRIVATE, write_whole
 
 DEVNET = "devnet"
 _CONFIG = "devnet.json"

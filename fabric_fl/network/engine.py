@@ -9,15 +9,15 @@ from pathlib import Path
 from typing import Protocol
 
 from fabric_fl.network.devnet import DevnetEngine
+from fabric_fl.network.directory import Home
 from fabric_fl.network.docker.client import Docker
 from fabric_fl.network.errors import EngineError
 from fabric_fl.network.fabric.engine import FabricEngine
-from fabric_fl.network.home import Home
 from fabric_fl.network.plan import Plan
 from fabric_fl.network.program import Program
 from fabric_fl.network.runner import Runner
-from hlf.machine import system
-from hlf.machine.wholefile import write_whole
+from hlf.osutil import portability
+from hlf.osutil.atomic_write import write_whole
 
 FABRIC_PROGRAMS = ("peer", "orderer", "configtxgen", "osnadmin", "fabric-ca-server", "fabric-ca-client")
 # What is run once, and not by an image of Fabric's: its images hold the servers alone.
@@ -61,7 +61,7 @@ def choose_engine(
     Raises:
         EngineError: The engine or the runtime that was asked for is not there.
     """
-    if not system.is_posix():
+    if not portability.is_posix():
         raise EngineError(
             "the processes of a network need Linux or macOS",
             remedy="Run it there, or in the Windows Subsystem for Linux; clients connect to it from anywhere.",

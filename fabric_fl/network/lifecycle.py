@@ -11,22 +11,22 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from fabric_fl.network import leftovers, readiness
+from fabric_fl.network import orphans, readiness
 from fabric_fl.network.consortium import CHAINCODE_NAME, HOST_AND_PORT, Address, Consortium, address_rule
 from fabric_fl.network.devnet import DEVNET
+from fabric_fl.network.directory import Home
 from fabric_fl.network.doctor import jobs
 from fabric_fl.network.doctor.certificates import ending
 from fabric_fl.network.doctor.finding import Finding
 from fabric_fl.network.engine import choose_engine, remember_programs
 from fabric_fl.network.errors import ConsortiumError, PortTakenError
-from fabric_fl.network.home import Home
-from fabric_fl.network.newcomers import welcome
+from fabric_fl.network.membership.after_admission import welcome
 from fabric_fl.network.participantfile import write_participant_files
 from fabric_fl.network.plan import ExternalChaincode, Plan, keep, load, settle
 from fabric_fl.network.program import ProcessStatus
 from fabric_fl.network.runner import runner_of
 from fabric_fl.network.supervision import STOP_SECONDS
-from hlf.machine.ports import claim, is_free
+from hlf.osutil.ports import claim, is_free
 
 _READY_SECONDS = 60.0
 
@@ -123,7 +123,7 @@ def up(
         supervisor = runner_of(place, plan.runtime)
         new = set(plan.consortium.addresses().values()) - kept
         if not (running := supervisor.is_running()):
-            leftovers.end(place, grace_s=STOP_SECONDS)
+            orphans.end(place, grace_s=STOP_SECONDS)
         _refuse_taken_ports(
             {
                 what: address
@@ -158,12 +158,12 @@ def down(home: str | Path = ".network", *, wipe: bool = False) -> bool:
     """
     place = Home.at(home)
     if not place.root.exists():  # somebody removed the directory; processes that still run belong to this network
-        ran = bool(leftovers.find(place))
-        leftovers.end(place, grace_s=STOP_SECONDS)
+        ran = bool(orphans.find(place))
+        orphans.end(place, grace_s=STOP_SECONDS)
         return ran
     with place.locked():
         supervisor = runner_of(place)
-        ran = supervisor.is_running() or bool(leftovers.find(place))
+        ran = supervisor.is_running() or bool(orphans.find(place))
         supervisor.shutdown()
         # only what a network wrote is a network's to delete
         if wipe and place.record.exists():
@@ -182,9 +182,7 @@ def status(home: str | Path = ".network") -> NetworkStatus:
     processes = runner_of(place).processes()
     if processes:
         return NetworkStatus(place.root, plan, processes, readiness.probe(place, plan), jobs.problems(place, plan))
-    why = (
-        "supervisord has ended, but its processes are still running" if leftovers.find(place) else "the network is down"
-    )
+    why = "supervisord has ended, but its processes are still running" if orphans.find(place) else "the network is down"
     return NetworkStatus(place.root, plan, [], {organisation.name: why for organisation in plan.organisations})
 
 

@@ -9,11 +9,11 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from fabric_fl.blobs.drivers import driver_of
-from fabric_fl.network.home import Home, shown
+from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.plan import Plan
 from hlf.clientfiles import write_participant_file
-from hlf.machine.textfile import changed
-from hlf.machine.wholefile import write_whole
+from hlf.osutil.atomic_write import write_whole
+from hlf.osutil.textfile import changed
 from hlf.profile import ParticipantFile, ProfileError
 
 _BETWEEN = re.compile(r"[\s:,]*")

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from typing import Any, Self
 
 from fabric_fl.network.consortium import Address, Consortium, Organisation
+from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.errors import NetworkChangedError, NetworkError, NoNetworkError
-from fabric_fl.network.home import Home, shown
-from hlf.machine.wholefile import write_whole
+from hlf.osutil.atomic_write import write_whole
 
 _SCHEMA = 1
 

@@ -8,8 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 from fabric_fl.errors import FabricFLError
 from fabric_fl.network.consortium import Consortium, Organisation
+from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NotReadyError
-from fabric_fl.network.home import Home
 from fabric_fl.network.plan import Plan
 
 _PROBE_SECONDS = 5.0

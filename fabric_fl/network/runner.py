@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
+from fabric_fl.network.directory import Home
 from fabric_fl.network.docker.compose import Compose
-from fabric_fl.network.home import Home
 from fabric_fl.network.program import ProcessStatus, Program
 from fabric_fl.network.supervision import Supervisor
 

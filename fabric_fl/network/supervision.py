@@ -15,9 +15,9 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any
 
-from fabric_fl.network import leftovers
+from fabric_fl.network import orphans
+from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NetworkError, NoNetworkError
-from fabric_fl.network.home import Home
 from fabric_fl.network.program import ProcessStatus, Program, program_environment
 
 STOP_SECONDS = 10  # between SIGTERM and SIGKILL
@@ -113,7 +113,7 @@ class Supervisor:
         while self.is_running() and time.monotonic() < deadline:
             time.sleep(0.05)
         # also what outlived a supervisord that was killed
-        leftovers.end(self._home, grace_s=STOP_SECONDS)
+        orphans.end(self._home, grace_s=STOP_SECONDS)
 
     def log_command(self, name: str | None, lines: int, *, follow: bool) -> list[str]:
         """Return the command that prints what the programs said.
@@ -127,7 +127,7 @@ class Supervisor:
         return ["tail", "-n", str(lines), *(["-F"] if follow else []), *map(str, wanted)]
 
     def _start_supervisord(self) -> None:
-        leftovers.end(self._home, grace_s=STOP_SECONDS)
+        orphans.end(self._home, grace_s=STOP_SECONDS)
         log = self._home.logs / "supervisord.log"
         command, environment = supervisord(self._home)
         with log.open("ab") as output:
@@ -182,7 +182,7 @@ class Supervisor:
 def supervisord(home: Home) -> tuple[list[str], dict[str, str]]:
     """Return the command that starts the supervisor in the network's directory, and its environment."""
     command = [sys.executable, "-m", "supervisor.supervisord", "-c", home.supervisor_config.name]
-    return command, {**program_environment(os.environ), **leftovers.mark(home)}
+    return command, {**program_environment(os.environ), **orphans.mark(home)}
 
 
 def render(home: Home, programs: Sequence[Program]) -> str:

@@ -21,7 +21,7 @@ from pathlib import Path
 
 from fabric_fl.aggregation import AggregationResult, BlobFile, Layout, ModelBlob, RoundInputs, UpdateInput, read_model
 from fabric_fl.aggregation.millionths import millionths
-from fabric_fl.aggregation.rules import combining
+from fabric_fl.aggregation.robust import combining
 from fabric_fl.errors import FabricFLError
 
 MOST = 10

@@ -6,13 +6,13 @@ import contextlib
 from functools import partial
 from typing import Any
 
-from fabric_fl.jobs.spending import SpentFile
+from fabric_fl.jobs.privacy_budget import SpentFile
 from fabric_fl.jobs.stores import NamedStores, own_store
-from fabric_fl.learning.tables import OwnRules
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.creators import SignedCall, signed_call
 from fabric_fl.ledger.mirror import Mirror
-from fabric_fl.ledger.mirror.followed import followed_ledger
+from fabric_fl.ledger.mirror.cached_ledger import followed_ledger
+from fabric_fl.tabular.local_table import OwnRules
 from fl_chaincode.caller import Caller
 from hlf.gateway import connect as connect_gateway
 from hlf.gateway.membership import is_dismissed

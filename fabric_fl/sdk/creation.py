@@ -8,14 +8,14 @@ from functools import partial
 from typing import Any
 
 from fabric_fl.blobs import BlobReader, BlobStore
-from fabric_fl.learning.tff.objects import is_from
+from fabric_fl.learning.tff.unwrap import is_from
 from fabric_fl.ledger import FLLedger, LedgerRefused
-from fabric_fl.question import Question
-from fabric_fl.questions.arguments import draft_of
-from fabric_fl.questions.counting import count_data
-from fabric_fl.questions.creating import checked_draft, create_task
-from fabric_fl.questions.earlier import fetch_model
-from fabric_fl.questions.taskfile import TaskDraft
+from fabric_fl.tabular.counts_creation import count_data
+from fabric_fl.tasks.arguments import draft_of
+from fabric_fl.tasks.create import checked_draft, create_task
+from fabric_fl.tasks.taskfile import TaskDraft
+from fabric_fl.tasks.taskgroup import Question
+from fabric_fl.tasks.warm_start import fetch_model
 from fl_chaincode.records import ACTIVE, Task
 
 

@@ -23,18 +23,18 @@ from typing import Any, Self
 from fabric_fl import network
 from fabric_fl.data.words import folded
 from fabric_fl.errors import FabricFLError
-from fabric_fl.jobs.announcer import Waiting
+from fabric_fl.jobs.wait_notices import Waiting
 from fabric_fl.learning import DataError
-from fabric_fl.learning.tff.data import is_client_data
-from fabric_fl.ledger.names import listed
+from fabric_fl.learning.tff.clients import is_client_data
+from fabric_fl.ledger.display_names import listed
 from fabric_fl.network import Consortium, NetworkError
-from fabric_fl.network.home import Home
+from fabric_fl.network.directory import Home
 from fabric_fl.network.plan import load_asked
 from fabric_fl.notebook import TaskBar, in_cell
 from fabric_fl.participant import Participant
-from fabric_fl.question import Question
 from fabric_fl.sdk.errors import UnknownNameError
 from fabric_fl.sdk.result import Result
+from fabric_fl.tasks.taskgroup import Question
 from fl_chaincode.records import Task
 
 __all__ = ["LocalNetwork", "local_network"]

@@ -8,14 +8,14 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from fabric_fl.data.words import folded
-from fabric_fl.explain.contributions import Contributions, read_contributions
-from fabric_fl.explain.history import history_rows
 from fabric_fl.ledger import FLLedger
-from fabric_fl.ledger.names import listed
+from fabric_fl.ledger.display_names import listed
 from fabric_fl.models import CommittedModel
 from fabric_fl.notebook import plot_contributions
+from fabric_fl.reporting.contributions import Contributions, read_contributions
+from fabric_fl.reporting.history import history_rows
+from fabric_fl.sdk.display import Printed
 from fabric_fl.sdk.errors import UnknownNameError
-from fabric_fl.sdk.tables import Printed
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes

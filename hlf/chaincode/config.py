@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from hlf.chaincode.env import require_setting
 from hlf.chaincode.errors import ConfigError
-from hlf.chaincode.setting import require_setting
 from hlf.chaincode.tls import TLSConfig
 
 CHAINCODE_ID = ("CHAINCODE_ID", "CORE_CHAINCODE_ID_NAME")

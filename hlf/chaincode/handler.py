@@ -9,8 +9,8 @@ import grpc
 from fabric_protos.peer import chaincode_pb2
 from google.protobuf.message import DecodeError
 
-from hlf.chaincode.admission import Admission
 from hlf.chaincode.chaincode import Chaincode, execute
+from hlf.chaincode.concurrency_limit import Admission
 from hlf.chaincode.config import ServerConfig
 from hlf.chaincode.features import PeerFeatures
 from hlf.chaincode.message import ChaincodeMessage, Message, type_name

@@ -10,8 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 import grpc
 from fabric_protos.peer import chaincode_shim_pb2_grpc
 
-from hlf.chaincode.admission import Admission
 from hlf.chaincode.chaincode import Chaincode
+from hlf.chaincode.concurrency_limit import Admission
 from hlf.chaincode.config import ServerConfig
 from hlf.chaincode.errors import ConfigError
 from hlf.chaincode.grpcserver import new_server

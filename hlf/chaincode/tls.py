@@ -9,8 +9,8 @@ import grpc
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 
+from hlf.chaincode.env import read_flag, read_setting
 from hlf.chaincode.errors import ConfigError
-from hlf.chaincode.setting import read_flag, read_setting
 
 # A name of fabric-samples and one of Fabric's documentation each; all take a path, and the text of a PEM file too.
 KEY = ("CHAINCODE_TLS_KEY", "CHAINCODE_TLS_KEY_FILE", "CORE_CHAINCODE_TLS_KEY_FILE")

@@ -25,7 +25,7 @@ from fabric_protos.peer import (
 
 from hlf.chaincode import Chaincode
 from hlf.devnet.handler import ChaincodeError, Handler, Message, TransactionContext
-from hlf.devnet.inside import BATCH, ChaincodeInside
+from hlf.devnet.inprocess_chaincode import BATCH, ChaincodeInside
 from hlf.devnet.transport import CHAINCODE_OPTIONS
 from hlf.ledger.simulator import TxSimulator
 from hlf.protoutil import MalformedMessage, unmarshal

@@ -17,7 +17,7 @@ from hlf.channel.channelconfig import BatchSettings
 from hlf.devnet.chaincode import ChaincodeServer
 from hlf.devnet.orderer import WHEN_IDLE
 from hlf.devnet.packages import InvalidPackage, server_of
-from hlf.machine.strictyaml import Field, loads_json
+from hlf.osutil.strictyaml import Field, loads_json
 
 SCHEMA = 1
 _NAME = re.compile(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?")

@@ -18,9 +18,9 @@ from hlf.channel.lifecycle_tx import (
     sequence_key,
 )
 from hlf.devnet.chaincode import ChaincodeServer, EndorsementInfo
-from hlf.devnet.configured import ConfiguredChaincode
 from hlf.devnet.definitions import Definitions, read_sequence
 from hlf.devnet.handler import ChaincodeError
+from hlf.devnet.initial_chaincodes import ConfiguredChaincode
 from hlf.devnet.packages import ChaincodeStore
 from hlf.ledger.kvledger import KVLedger
 from hlf.ledger.simulator import TxSimulator

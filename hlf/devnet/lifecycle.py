@@ -29,6 +29,7 @@ from hlf.channel.lifecycle_tx import (
 )
 from hlf.devnet.acl import ACL, AccessDenied
 from hlf.devnet.chaincode import TransactionParams
+from hlf.devnet.chaincode_names import naming_problem
 from hlf.devnet.definitions import read_sequence
 from hlf.devnet.deployment import (
     LOCAL_PACKAGE_TYPE,
@@ -37,7 +38,6 @@ from hlf.devnet.deployment import (
     read_source,
 )
 from hlf.devnet.handler import NO_PRIVATE_DATA
-from hlf.devnet.naming import naming_problem
 from hlf.devnet.packages import ChaincodePackage, InvalidPackage
 from hlf.devnet.syscc import error, signed_data, success
 from hlf.ledger.simulator import SimulationError, TxSimulator

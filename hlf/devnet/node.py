@@ -23,20 +23,20 @@ from hlf.channel.channelconfig import ChannelConfig
 from hlf.channel.signaturecache import SignatureCache
 from hlf.channel.txvalidator import TxValidator
 from hlf.devnet.acl import ACL
-from hlf.devnet.admission import admission_block
+from hlf.devnet.add_organisation import admission_block
 from hlf.devnet.ca.fabricca import FabricCA
 from hlf.devnet.ca.server import CAServer
 from hlf.devnet.channel import Channel
 from hlf.devnet.clientfiles import REGISTRAR, Addresses, write_client_files
 from hlf.devnet.committer import Committer
 from hlf.devnet.config import DevnetConfig, InvalidConfig, OrganizationConfig
-from hlf.devnet.configured import configured_chaincodes, define, inside_makers, undefined
 from hlf.devnet.control import ControlServer
 from hlf.devnet.definitions import Definitions
 from hlf.devnet.deliver import orderer_deliver
 from hlf.devnet.faults import Faults
 from hlf.devnet.genesis import AnchorPeers, genesis_block
 from hlf.devnet.identity import Organization
+from hlf.devnet.initial_chaincodes import configured_chaincodes, define, inside_makers, undefined
 from hlf.devnet.orderer import AtomicBroadcastService, Orderer
 from hlf.devnet.peer import Peer
 from hlf.devnet.storage import Storage

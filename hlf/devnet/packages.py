@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from hlf.devnet.chaincode import ChaincodeServer
-from hlf.machine.wholefile import write_whole
+from hlf.osutil.atomic_write import write_whole
 
 _LABEL = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.+-]*")
 _INSIDE = re.compile(r"inside(:(?![0-9]+$).*)?")

@@ -14,12 +14,12 @@ from hlf.channel.signaturecache import SignatureCache
 from hlf.devnet.acl import ACL
 from hlf.devnet.chaincode import ChaincodeSupport
 from hlf.devnet.channel import Channel
-from hlf.devnet.configured import ConfiguredChaincode
 from hlf.devnet.deliver import DeliverService
 from hlf.devnet.deployment import Deployment
 from hlf.devnet.endorser import Endorser, EndorserService
 from hlf.devnet.gateway import GatewayService
 from hlf.devnet.identity import Organization
+from hlf.devnet.initial_chaincodes import ConfiguredChaincode
 from hlf.devnet.lifecycle import LifecycleSCC
 from hlf.devnet.packages import ChaincodeStore
 from hlf.devnet.syscc import CSCC, QSCC

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
 from hlf.errors import FabricError
-from hlf.machine.wholefile import write_whole
+from hlf.osutil.atomic_write import write_whole
 
 if TYPE_CHECKING:
     from hlf.gateway.chaincode_events import ChaincodeEvent

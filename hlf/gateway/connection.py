@@ -18,8 +18,8 @@ from hlf.gateway.gateway import Gateway
 from hlf.gateway.signable import Sign
 from hlf.gateway.timeouts import Timeouts
 from hlf.identity import Identity, InvalidIdentity, SigningIdentity
-from hlf.machine.outside import grpc_options
-from hlf.machine.textfile import read_pem
+from hlf.osutil.http_client import grpc_options
+from hlf.osutil.textfile import read_pem
 from hlf.profile import ConnectionProfile, Endpoint, ProfileError
 
 _log = logging.getLogger(__name__)

@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import IO
 
-from hlf.machine import system
+from hlf.osutil import portability
 
 _SCHEMA_VERSION = 1
 _SCHEMA = """
@@ -168,7 +168,7 @@ def _lock(directory: Path) -> IO[bytes]:
     # The kernel lets go of the lock however the process ends.
     lock_file = (directory / "lock").open("wb")
     try:
-        system.lock(lock_file, wait=False)
+        portability.lock(lock_file, wait=False)
     except OSError as error:
         lock_file.close()
         raise LedgerInUse(f"another process has the ledger in {directory} open") from error
@@ -177,7 +177,7 @@ def _lock(directory: Path) -> IO[bytes]:
 
 def _memory_directory() -> Path:
     temporary = Path(tempfile.gettempdir())
-    if system.is_posix():
+    if portability.is_posix():
         for parent in {_SHARED_MEMORY, temporary}:
             _remove_abandoned(parent)
     has_room = os.access(_SHARED_MEMORY, os.W_OK) and shutil.disk_usage(_SHARED_MEMORY).free >= _ROOM

@@ -12,7 +12,7 @@ from fabric_network import ANY, MAJORITY, TWO
 
 from fabric_fl import network
 from fabric_fl.network import Batch, Consortium
-from fabric_fl.network.fabric import external
+from fabric_fl.network.fabric import external_chaincode
 from hlf.devnet.ca.authority import CertificateAuthority
 from hlf.mspdir import write_msp_dir
 
@@ -33,12 +33,12 @@ def fabric(home):
         stack.callback(network.down, root)
         network.up(consortium, home=root, engine="fabric")
         for name, policy in policies.items():
-            address = stack.enter_context(chaincode(name, home, external.chaincode_id(name)))
+            address = stack.enter_context(chaincode(name, home, external_chaincode.chaincode_id(name)))
             # One process serves all organisations, each on a stream of its own.
             addresses = {
                 organisation.name: address for organisation in consortium.organisations[: 2 if name == TWO else None]
             }
-            external.deploy(name, addresses, home=root, policy=policy)
+            external_chaincode.deploy(name, addresses, home=root, policy=policy)
         authority = load_authority(root / "fabric" / "ca-org1")
         write_late(authority, "Org1MSP", lambda path, signer: write_own(path, authority, signer), root / "org1")
         yield root

@@ -13,7 +13,7 @@ class Mutant(NamedTuple):
 
     Attributes:
         what: what is wrong with it.
-        file: where.
+        file: the module, below `fl_chaincode`.
         right: what stands there, exactly once.
         wrong: what stands there in its place.
     """
@@ -30,43 +30,46 @@ def dropped(what: str, file: str, condition: str) -> Mutant:
 
 
 TOKENS = (
-    Mutant("a payment may be one more than it has", "tokens", "if total < amount:", "if total + 1 < amount:"),
+    Mutant("a payment may be one more than it has", "economy.tokens", "if total < amount:", "if total + 1 < amount:"),
     Mutant(
         "one spent entry stays",
-        "tokens",
+        "economy.tokens",
         "for spent in held:\n        state.d",
         "for spent in held[1:]:\n        state.d",
     ),
-    Mutant("one organisation votes twice for an issue", "tokens", " or caller.msp_id in votes", ""),
+    Mutant("one organisation votes twice for an issue", "economy.tokens", " or caller.msp_id in votes", ""),
     Mutant(
         "a repeated transfer pays again",
-        "tokens",
+        "economy.tokens",
         "stored = state.get(Transfer, caller.msp_id, order.request_id)",
         "stored = None",
     ),
     Mutant(
-        "an allowance is never used up", "allowances", "amount=allowed.amount - order.amount", "amount=allowed.amount"
+        "an allowance is never used up",
+        "economy.allowances",
+        "amount=allowed.amount - order.amount",
+        "amount=allowed.amount",
     ),
     Mutant(
         "an allowance may be one more than it is",
-        "allowances",
+        "economy.allowances",
         "if allowed.amount < order.amount:",
         "if allowed.amount + 1 < order.amount:",
     ),
 )
 MARKET = (
-    dropped("anybody refunds an order", "orders", "caller.msp_id != order.provider"),
+    dropped("anybody refunds an order", "economy.orders", "caller.msp_id != order.provider"),
     Mutant(
         "a taken offer is taken away",
-        "offers",
+        "economy.offers",
         "    _check_status(offer, OPEN)\n    access.check_owner",
         "    access.check_owner",
     ),
-    Mutant("one party alone cancels", "offers", "if len(asked.cancelled_by) == 2:", "if asked.cancelled_by:"),
-    Mutant("what is released stays locked", "locks", "    state.delete(held)\n", ""),
+    Mutant("one party alone cancels", "economy.offers", "if len(asked.cancelled_by) == 2:", "if asked.cancelled_by:"),
+    Mutant("what is released stays locked", "economy.locks", "    state.delete(held)\n", ""),
     Mutant(
         "a dispute is decided by one vote less",
-        "disputes",
+        "economy.disputes",
         "if votes < members.majority:",
         "if votes < members.majority - 1:",
     ),
@@ -79,12 +82,12 @@ MEMBERS = (
     dropped("no certificate needs a role", "access", "role not in caller.roles"),
     Mutant(
         "whoever was suspended by all reinstates himself",
-        "participants",
+        "governance.participants",
         '    if stored.suspended_by == CONSORTIUM:\n        raise FLError("FL-PARTICIPANT-STATUS"',
         '    if False:\n        raise FLError("FL-PARTICIPANT-STATUS"',
     ),
-    Mutant("whom to call is never written", "participants", "return said or None", "return None"),
-    Mutant("a vote that is taken back stays", "motions", "if voter != organisation)", "if voter)"),
+    Mutant("whom to call is never written", "governance.participants", "return said or None", "return None"),
+    Mutant("a vote that is taken back stays", "governance.motions", "if voter != organisation)", "if voter)"),
 )
 DECLARATIONS = (
     Mutant(
@@ -102,128 +105,166 @@ DECLARATIONS = (
     Mutant("a revoked declaration covers the next rounds", "member_records", "not self.revoked and ", ""),
     Mutant(
         "who revoked a declaration trains on in the round",
-        "updates",
+        "training.updates",
         "number)\n        privacy",
         "number) if number < 0 else None\n        privacy",
     ),
     Mutant(
         "a task's purpose is not asked for",
-        "declarations",
+        "governance.declarations",
         "    if task.purpose is None:\n        return\n",
         "    return\n",
     ),
     Mutant(
         "revoking a declaration marks no model",
-        "declarations",
+        "governance.declarations",
         "if (participant, number) in revoked:",
         "if (number, participant) in revoked:",
     ),
-    dropped("declarations may leave numbers out", "declarations", "claim.number != following"),
+    dropped("declarations may leave numbers out", "governance.declarations", "claim.number != following"),
     Mutant(
         "the selected may be without a declaration",
-        "selection",
+        "training.selection",
         "eligible = [participant for participant in eligible if participant in declared]",
         "pass",
     ),
-    dropped("an update may weigh more than was declared", "updates", "weight > most"),
+    dropped("an update may weigh more than was declared", "training.updates", "weight > most"),
 )
 ROUNDS = (
     Mutant(
         "a round takes updates after it is sealed",
-        "updates",
+        "training.updates",
         "if round_.status != OPEN:",
         "if round_.status == ABORTED:",
     ),
-    Mutant("a commitment need not be opened", "updates", " or update.commitment != opens", ""),
+    Mutant("a commitment need not be opened", "training.updates", " or update.commitment != opens", ""),
     Mutant(
-        "one less than a quorum commits", "decision", "if len(winners) >= round_.q:", "if len(winners) >= round_.q - 1:"
+        "one less than a quorum commits",
+        "training.quorum",
+        "if len(winners) >= round_.q:",
+        "if len(winners) >= round_.q - 1:",
     ),
     Mutant(
         "nobody has to prove the sum",
-        "decision",
+        "training.quorum",
         "candidate.result == leader.result and proven(candidate, aggregate)\n",
         "candidate.result == leader.result\n",
     ),
     Mutant(
         "an old attestation comes back",
-        "attestations",
+        "training.attestations",
         "if attestation.version != version:",
         "if attestation.version > version:",
     ),
     Mutant(
         "an aborted round is aborted again",
-        "abort",
+        "training.abort",
         "if stored.status == ABORTED:\n        return stored\n    if",
         "if",
     ),
     Mutant(
         "validators change with one vote less",
-        "elections",
+        "training.elections",
         "if len(same) >= ended.q and",
         "if len(same) >= ended.q - 1 and",
     ),
     Mutant(
         "the suspended are voted in",
-        "elections",
+        "training.elections",
         "participant.status == ACTIVE and participant.msp_id",
         "participant.msp_id",
     ),
     Mutant(
         "who failed keeps the place in the order",
-        "selection",
+        "training.selection",
         "trainer for trainer in ranked if trainer not in moved] + [\n"
         "        trainer for trainer in moved if trainer in eligible\n    ]",
         "trainer for trainer in ranked]",
     ),
-    Mutant("whom a rule left out is moved as if the update were invalid", "selection", " if code not in BLAMELESS", ""),
+    Mutant(
+        "whom a rule left out is moved as if the update were invalid",
+        "training.selection",
+        " if code not in BLAMELESS",
+        "",
+    ),
 )
 ENDS = (
-    Mutant("patience lasts one model longer", "stopping", ">= rule.patience:", "> rule.patience:"),
+    Mutant("patience lasts one model longer", "training.early_stopping", ">= rule.patience:", "> rule.patience:"),
     Mutant(
-        "the target itself does not stop", "stopping", "return value <= rule.target if", "return value < rule.target if"
+        "the target itself does not stop",
+        "training.early_stopping",
+        "return value <= rule.target if",
+        "return value < rule.target if",
     ),
-    Mutant("better is better by less than min_delta", "stopping", "max(1, rule.min_delta)", "1"),
-    Mutant("a stopped task goes on", "succession", " or head.stopped is not None", ""),
-    Mutant("a task commits one model too many", "succession", "head.j == task.rounds or", "head.j > task.rounds or"),
+    Mutant("better is better by less than min_delta", "training.early_stopping", "max(1, rule.min_delta)", "1"),
+    Mutant("a stopped task goes on", "training.next_round", " or head.stopped is not None", ""),
     Mutant(
-        "one validator less cancels", "cancellation", "or len(wanted) >= round_.q", "or len(wanted) >= round_.q - 1"
+        "a task commits one model too many",
+        "training.next_round",
+        "head.j == task.rounds or",
+        "head.j > task.rounds or",
     ),
-    Mutant("a settled round is settled again", "settlement", "    if stored is not None:\n        return stored\n", ""),
-    Mutant("the upper median", "rewards", "(len(values) - 1) // 2]", "len(values) // 2]"),
+    Mutant(
+        "one validator less cancels",
+        "training.cancellation",
+        "or len(wanted) >= round_.q",
+        "or len(wanted) >= round_.q - 1",
+    ),
+    Mutant(
+        "a settled round is settled again",
+        "incentives.settlement",
+        "    if stored is not None:\n        return stored\n",
+        "",
+    ),
+    Mutant("the upper median", "incentives.rewards", "(len(values) - 1) // 2]", "len(values) // 2]"),
     Mutant(
         "one scores oneself",
-        "settlement",
+        "incentives.settlement",
         "if opening.organisation != participant and participant in",
         "if participant in",
     ),
     Mutant(
         "the budget stays in escrow",
-        "settlement",
+        "incentives.settlement",
         "if head.status != RUNNING and not head.unsettled and rest:",
         'if head.status == "finished" and not head.unsettled and rest:',
     ),
 )
 # What several settlements in one commit hand on is held by test_contract_standings.py: the walk rarely comes to it.
 STANDINGS = (
-    Mutant("the lower of the middle marks counts", "standings", "mark = marks[half]", "mark = marks[half - 1]"),
-    Mutant("one marks oneself", "standings", " if scorer not in members)", ")"),
-    Mutant("one voice decides", "standings", "if len(marks) < SCORERS:", "if not marks:"),
-    Mutant("a mark may exceed what the round gained", "standings", "mark = limited(mark, gain)", "pass"),
-    Mutant("a round without gain is no reason to doubt", "standings", "apart += abs(mark)", "pass"),
-    dropped(
-        "a later round is settled first", "settlement", "task.scoring.is_cumulative and number != head.unsettled[0]"
+    Mutant(
+        "the lower of the middle marks counts",
+        "incentives.standing_rule",
+        "mark = marks[half]",
+        "mark = marks[half - 1]",
     ),
-    Mutant("who leaves one out is heard", "standings", "all(unit in scores for unit in units)", "bool(scores)"),
+    Mutant("one marks oneself", "incentives.standing_rule", " if scorer not in members)", ")"),
+    Mutant("one voice decides", "incentives.standing_rule", "if len(marks) < SCORERS:", "if not marks:"),
+    Mutant("a mark may exceed what the round gained", "incentives.standing_rule", "mark = limited(mark, gain)", "pass"),
+    Mutant("a round without gain is no reason to doubt", "incentives.standing_rule", "apart += abs(mark)", "pass"),
+    dropped(
+        "a later round is settled first",
+        "incentives.settlement",
+        "task.scoring.is_cumulative and number != head.unsettled[0]",
+    ),
+    Mutant(
+        "who leaves one out is heard",
+        "incentives.standing_rule",
+        "all(unit in scores for unit in units)",
+        "bool(scores)",
+    ),
     Mutant(
         "who attests late is paid for checking",
-        "settlement",
+        "incentives.settlement",
         "for checker in evidence.model.attested_by:",
         "for checker in openings:",
     ),
-    Mutant("those who trained most come first", "selection", "(often.get(trainer, 0),", "(-often.get(trainer, 0),"),
+    Mutant(
+        "those who trained most come first", "training.selection", "(often.get(trainer, 0),", "(-often.get(trainer, 0),"
+    ),
     Mutant(
         "an aborted round counts for everybody",
-        "selection",
+        "training.selection",
         "before.selected if before.status == COMMITTED else",
         "before.selected if before.status else",
     ),
@@ -231,53 +272,83 @@ STANDINGS = (
 STARTS = (
     Mutant(
         "a task starts before its last trainer",
-        "joining",
+        "training.joining",
         "or any(trainer not in joined",
         "or all(trainer not in joined",
     ),
-    Mutant("who has not joined is selected", "selection", "if participant in present]", "if present]"),
-    dropped("anybody starts a task", "joining", "caller.msp_id != task.sponsor"),
-    Mutant("votes abort a round that waits", "abort", " and round_.status != WAITING", ""),
+    Mutant("who has not joined is selected", "training.selection", "if participant in present]", "if present]"),
+    dropped("anybody starts a task", "training.joining", "caller.msp_id != task.sponsor"),
+    Mutant("votes abort a round that waits", "training.abort", " and round_.status != WAITING", ""),
 )
 MASKING = (
-    Mutant("a group is selected without a member", "selection", "all(trainer in eligible", "any(trainer in eligible"),
+    Mutant(
+        "a group is selected without a member",
+        "training.selection",
+        "all(trainer in eligible",
+        "any(trainer in eligible",
+    ),
 )
 CHECKS = (
-    Mutant("a validation is written anew", "validations", "if stored != validation:", "if stored is None:"),
+    Mutant(
+        "a validation is written anew", "training.model_validations", "if stored != validation:", "if stored is None:"
+    ),
     dropped(
         "validations may leave numbers out",
-        "validations",
+        "training.model_validations",
         "claim.number > 1 and state.get(Validation, task_id, caller.msp_id, claim.number - 1) is None",
     ),
 )
 PRIVACY = (
-    Mutant("a round that runs again is charged again", "privacy", "if paid is None or paid.j < j:", "if True:"),
+    Mutant(
+        "a round that runs again is charged again",
+        "governance.privacy_budgets",
+        "if paid is None or paid.j < j:",
+        "if True:",
+    ),
     Mutant(
         "a budget pays for one update too many",
-        "privacy",
+        "governance.privacy_budgets",
         "if not after.fits:\n        left",
         "if False:\n        left",
     ),
     Mutant(
         "a task may cost more than there is",
-        "privacy",
+        "governance.privacy_budgets",
         "if not after.fits:\n            spent",
         "if False:\n            spent",
     ),
-    Mutant("a larger budget forgets what is spent", "privacy", "stored.spent if stored else _NOTHING", "_NOTHING"),
     Mutant(
-        "a ledger forgets what it was told", "privacy", "recalled=stored.recalled if stored else None", "recalled=None"
+        "a larger budget forgets what is spent",
+        "governance.privacy_budgets",
+        "stored.spent if stored else _NOTHING",
+        "_NOTHING",
     ),
-    Mutant("what a ledger is told is spent twice", "privacy", "max(0, told - known)", "told"),
-    Mutant("who pays again pays twice", "privacy", "paid.again >= number", "paid.again > number"),
-    Mutant("who cannot pay is selected", "selection", "list(privacy.payers(state, task, eligible, j))", "eligible"),
-    Mutant("a task goes on that nobody can pay for", "succession", "task.privacy is not None and not", "False and not"),
+    Mutant(
+        "a ledger forgets what it was told",
+        "governance.privacy_budgets",
+        "recalled=stored.recalled if stored else None",
+        "recalled=None",
+    ),
+    Mutant("what a ledger is told is spent twice", "governance.privacy_budgets", "max(0, told - known)", "told"),
+    Mutant("who pays again pays twice", "governance.privacy_budgets", "paid.again >= number", "paid.again > number"),
+    Mutant(
+        "who cannot pay is selected", "training.selection", "list(privacy.payers(state, task, eligible, j))", "eligible"
+    ),
+    Mutant(
+        "a task goes on that nobody can pay for",
+        "training.next_round",
+        "task.privacy is not None and not",
+        "False and not",
+    ),
 )
 CROSSING = (
     Mutant(
-        "an exchange begins before the last is complete", "exchanges", "    if missing:\n", "    if len(missing) > 1:\n"
+        "an exchange begins before the last is complete",
+        "training.mpc_messages",
+        "    if missing:\n",
+        "    if len(missing) > 1:\n",
     ),
-    dropped("after a lie everybody goes on", "exchanges", "any(other != told[0] for other in told)"),
+    dropped("after a lie everybody goes on", "training.mpc_messages", "any(other != told[0] for other in told)"),
 )
 MUTANTS = (
     *CROSSING,

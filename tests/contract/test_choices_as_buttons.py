@@ -12,11 +12,11 @@ from mirrored import RecordedLedger
 from served_pages import ATTRIBUTES, ServedPages
 
 from fabric_fl.aggregation import write
-from fabric_fl.explain.duties import duty_of
 from fabric_fl.learning import describe_mlp
 from fabric_fl.ledger.status import Action
-from fabric_fl.pages.decisions import DECISIONS
-from fl_chaincode import choices, duties
+from fabric_fl.reporting.actions import duty_of
+from fabric_fl.web.views.actions import DECISIONS
+from fl_chaincode.training import open_votes, pending_actions
 from hlf.devnet.identity import Organization
 
 VOTER = Organization.create("org3", ORG3, client_attributes=ATTRIBUTES)
@@ -90,7 +90,7 @@ def pages(market, tmp_path):
 
 
 def test_everything_that_a_person_may_be_asked_to_decide_has_a_button():
-    for module in (duties, choices):
+    for module in (pending_actions, open_votes):
         functions = re.findall(r'"([a-z]+:[A-Z][A-Za-z]+)"', Path(module.__file__).read_text())
         for function in {*functions, "orders:Vote", "offers:Vote"}:
             about = dict.fromkeys(("absent", "validators", "q", "subject", "request_id", "to", "amount"), "x")

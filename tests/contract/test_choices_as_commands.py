@@ -9,7 +9,7 @@ from market_scenario import Market
 from mirrored import RecordedLedger, copy
 
 from fabric_fl.cli import main
-from fabric_fl.pages import reports
+from fabric_fl.web import queries
 from fl_chaincode.caller import Caller
 
 
@@ -27,7 +27,7 @@ def market():
 def asked(market: RecordedMarket, path, who: str) -> list[tuple[str, str]]:
     """Return what people of an organisation may vote on, and the commands."""
     with copy(market.ledger, path / "copy.sqlite").reading() as reading:
-        duties = reports.duties(reading, Caller(who))
+        duties = queries.duties(reading, Caller(who))
     return [(choice.what, choice.command) for choice in duties if choice.who == "person"]
 
 

@@ -7,8 +7,8 @@ from functions import OK, ROWS, WRITING, row_of
 from fl_chaincode.caller import Caller
 from fl_chaincode.canonical import H
 from fl_chaincode.errors import FLError
-from fl_chaincode.functions import FUNCTIONS
 from fl_chaincode.records import Consortium
+from fl_chaincode.routes import FUNCTIONS
 
 # Org1 to Org3 are the consortium, and validators and trainers of the task; Org4 is registered and neither; NobodyMSP
 # is not registered; Org5 is of the consortium and validates another task. Who passes all checks of access gets OK, or

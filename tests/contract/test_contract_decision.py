@@ -7,9 +7,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fl_chaincode.canonical import H
-from fl_chaincode.decision import decide
 from fl_chaincode.hashes import aggregate_digest, proof
 from fl_chaincode.records import Attestation, Round
+from fl_chaincode.training.quorum import decide
 
 VALIDATORS = (ORG1, ORG2, ORG3, ORG4, ORG5)
 RIGHT = aggregate_digest(b"the sum")

@@ -9,13 +9,13 @@ from contract_scenario import ORG1, ORG2, TASK, Scenario, specification
 from every_call import ask_everything, call_everything
 from market_scenario import Market
 
-from fl_chaincode import FLError, args, probe, reference
+from fl_chaincode import FLError, args, reference, schema_probe
 from fl_chaincode.args import Fields
 from fl_chaincode.canonical import H
 from fl_chaincode.errors import HELP
-from fl_chaincode.functions import FUNCTIONS
-from fl_chaincode.kinds import KINDS
-from fl_chaincode.signatures import Write
+from fl_chaincode.function_spec import Write
+from fl_chaincode.record_types import KINDS
+from fl_chaincode.routes import FUNCTIONS
 
 
 @pytest.fixture(scope="module")
@@ -221,7 +221,7 @@ def test_a_choice_that_leads_to_other_fields_is_described_once_for_each():
             rule = fields.take("rule", args.one_of("none", "median", "trim"))
             return fields.integer("byzantine", 1, 9) if rule == "trim" else None
 
-    content = probe.describe("x", decode)["contentSchema"]
+    content = schema_probe.describe("x", decode)["contentSchema"]
     byzantine = {"type": "integer", "minimum": 1, "maximum": 9}
     assert [choice["properties"] for choice in content["oneOf"]] == [
         {"rule": {"enum": ["none", "median"]}},
@@ -236,7 +236,7 @@ def test_a_decoder_that_looks_at_its_argument_by_itself_cannot_be_described():
         return text
 
     with pytest.raises(FLError):
-        probe.describe("x", decode)
+        schema_probe.describe("x", decode)
 
 
 # The page

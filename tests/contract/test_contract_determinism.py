@@ -12,8 +12,8 @@ import fl_chaincode
 
 HERE = Path(__file__).parent
 PACKAGE = Path(fl_chaincode.__file__).parent
-SHELL = ("__main__.py", "server.py", "memory.py", "caller.py", "reference.py")  # around the rules, not among them
-RULES = sorted(path for path in PACKAGE.glob("*.py") if path.name not in SHELL)
+SHELL = ("__init__.py", "__main__.py", "server.py", "memory.py", "caller.py", "reference.py")  # around the rules
+RULES = sorted(path for path in PACKAGE.rglob("*.py") if path.relative_to(PACKAGE).as_posix() not in SHELL)
 
 PLAY = """
 import hashlib, sys
@@ -65,7 +65,7 @@ def test_two_processes_with_other_hash_seeds_and_time_zones_read_and_write_the_s
 
 
 EXACT = ("from math import isqrt",)  # integers in, integers out
-DECIMAL = "privacy_cost.py"  # computes with `decimal`, whose operations there are rounded correctly everywhere
+DECIMAL = "privacy_accountant.py"  # computes with `decimal`, whose operations there are rounded correctly everywhere
 
 
 def imported(tree: ast.AST) -> set[str]:

@@ -10,7 +10,7 @@ from contract_scenario import argument
 from hostile_arguments import NASTY, answers, busy_ledger, well_formed
 from soaking import times
 
-from fl_chaincode.functions import FUNCTIONS
+from fl_chaincode.routes import FUNCTIONS
 
 SEED = 20
 TOKENS = [*'{}[]":,\\/-.', "\x00", "\n", "\x7f", "\u2028", "\ud800", "\\ud800", "\\u0000", "NaN", "-Infinity", "1e999"]

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fl_chaincode.canonical import H
-from fl_chaincode.functions import FUNCTIONS
+from fl_chaincode.routes import FUNCTIONS
 
 WORDS = st.sampled_from([TASK, "t2", "1", "2", "0", ORG1, ORG2, "close", "abort", H("x")]) | st.sampled_from(NASTY)
 TEXT = st.text(st.characters(), max_size=30) | WORDS

@@ -7,8 +7,8 @@ import pytest
 from contract_scenario import ORG1, ORG2, ORG3, ORG4, ORG5, TASK, Scenario, specification
 
 from fl_chaincode.canonical import H
-from fl_chaincode.groups import deal, deal_alike
 from fl_chaincode.hashes import update_commitment
+from fl_chaincode.training.mask_groups import deal, deal_alike
 
 THREE = [ORG1, ORG2, ORG3]
 SIX = [f"Org{number}MSP" for number in range(1, 7)]

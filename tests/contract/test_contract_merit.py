@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from fabric_fl.aggregation.millionths import NUM_EXAMPLES
 from fl_chaincode.canonical import MAX_INTEGER
 from fl_chaincode.errors import FLError
-from fl_chaincode.merit import Assessment, assess
+from fl_chaincode.incentives.merit_rule import Assessment, assess
 from fl_chaincode.records import Account, Merit, Opening
 
 A, B, C = ORG1, ORG2, ORG3

@@ -27,7 +27,7 @@ def test_all_mutants_are_different_and_fit_the_rules():
     )
     assert len(MUTANTS) >= AT_LEAST[1]
     for mutant in MUTANTS:
-        assert (RULES / f"{mutant.file}.py").read_text().count(mutant.right) == 1, mutant.what
+        assert (RULES / f"{mutant.file.replace('.', '/')}.py").read_text().count(mutant.right) == 1, mutant.what
 
 
 @pytest.mark.timeout(1000)  # it walks for as long as the machine needs

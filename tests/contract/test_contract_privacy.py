@@ -13,7 +13,7 @@ import pytest
 from contract_scenario import ORG1, ORG2, ORG3, ORG4, ORG5, TASK, Scenario, specification
 from test_contract_masking import key_of
 
-from fl_chaincode import privacy_cost
+from fl_chaincode.governance import privacy_accountant
 
 THREE = (ORG1, ORG2, ORG3)
 NOISE = {"batches": 1, "clip": "1", "noise": "8.198"}  # of one epoch: 0.5 of epsilon 3 for five steps
@@ -45,7 +45,7 @@ def epsilon(noise: float, steps: int, delta: float = 1e-5) -> float:
     """The epsilon of so many steps over all records, by the formulas of the papers."""
     return min(
         steps * order / (2 * noise**2) + log(1 - 1 / order) - log(delta * order) / (order - 1)
-        for order in privacy_cost.ORDERS
+        for order in privacy_accountant.ORDERS
     )
 
 
@@ -178,15 +178,15 @@ def test_what_is_no_budget_is_refused(budget):
 
 
 def test_the_arithmetic_is_that_of_the_specification_in_c_and_in_python():
-    spec = importlib.util.find_spec("fl_chaincode.privacy_cost")
+    spec = importlib.util.find_spec("fl_chaincode.governance.privacy_accountant")
     slow = importlib.util.module_from_spec(spec)
     in_c, sys.modules["decimal"] = sys.modules["decimal"], _pydecimal
     try:
         spec.loader.exec_module(slow)
     finally:
         sys.modules["decimal"] = in_c
-    assert slow.Decimal is not privacy_cost.Decimal
-    for module in (privacy_cost, slow):
+    assert slow.Decimal is not privacy_accountant.Decimal
+    for module in (privacy_accountant, slow):
         first, second = module.cost("8.198", 1, 5), module.cost("1.1", 20, 20)
         assert [first[place] for place in (0, 5, 15)] == [74_396_787, 297_587_146, 9_522_788_659]
         assert [second[place] for place in (0, 5, 15)] == [64_156_160, 1_940_484_375, 2_055_552_874_474]

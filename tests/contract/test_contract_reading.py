@@ -11,8 +11,8 @@ from market_scenario import Market
 from test_contract_masking import THREE, key_of, masked
 from test_contract_series import STUDY, model
 
-from fl_chaincode import reading
-from fl_chaincode.kinds import KINDS
+from fl_chaincode import queries
+from fl_chaincode.record_types import KINDS
 
 
 @pytest.fixture(scope="module")
@@ -132,7 +132,7 @@ def test_a_bookmark_leads_nowhere_but_into_its_own_query(market, bookmark):
 
 
 def test_a_page_ends_when_it_has_looked_at_enough(market, monkeypatch):
-    monkeypatch.setattr(reading, "MAX_COMPARED", 2)
+    monkeypatch.setattr(queries, "MAX_COMPARED", 2)
     seen = pages(market, "update", 5, participant=ORG3)
     assert [len(page["records"]) for page in seen] == [0, 1, 1]
 

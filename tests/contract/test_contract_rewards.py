@@ -7,7 +7,7 @@ from contract_scenario import ORG1, ORG2, ORG3, ORG4, ORG5, TASK, examples, scor
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fl_chaincode.rewards import lower_median, payments, round_share
+from fl_chaincode.incentives.rewards import lower_median, payments, round_share
 
 INTEGERS = st.integers(-(2**53) + 1, 2**53 - 1)
 

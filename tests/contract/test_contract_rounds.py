@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from fl_chaincode.canonical import H
 from fl_chaincode.records import Head, Round
-from fl_chaincode.selection import move, order
+from fl_chaincode.training.selection import move, order
 
 
 @pytest.fixture

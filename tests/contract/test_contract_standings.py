@@ -13,9 +13,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fl_chaincode.canonical import MAX_INTEGER
+from fl_chaincode.incentives.rewards import lower_median, payments
+from fl_chaincode.incentives.standing_rule import AVERAGE, assess, grade
 from fl_chaincode.records import Standing
-from fl_chaincode.rewards import lower_median, payments
-from fl_chaincode.standings import AVERAGE, assess, grade
 
 A, B, C = ORG1, ORG2, ORG3
 Marks = dict[str, dict[str, int]]

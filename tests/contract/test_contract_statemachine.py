@@ -19,10 +19,10 @@ from soaking import SOAKING, times
 from walk_calls import Block
 from walk_machine import explore
 
-from fl_chaincode.functions import FUNCTIONS
+from fl_chaincode.function_spec import Write
 from fl_chaincode.memory import MemoryLedger
 from fl_chaincode.records import MOTIONS
-from fl_chaincode.signatures import Write
+from fl_chaincode.routes import FUNCTIONS
 
 ORG1, ORG2 = ORGANISATIONS[:2]
 CALLED = [name for name, entry in FUNCTIONS.items() if isinstance(entry, Write)]

@@ -9,9 +9,9 @@ from every_call import call_everything
 from functions import WRITING, row_of
 from market_scenario import Market
 
-from fl_chaincode.functions import FUNCTIONS
-from fl_chaincode.kinds import KINDS
-from fl_chaincode.signatures import Write
+from fl_chaincode.function_spec import Write
+from fl_chaincode.record_types import KINDS
+from fl_chaincode.routes import FUNCTIONS
 
 
 def expected(function: str) -> set[str]:

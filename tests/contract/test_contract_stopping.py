@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fl_chaincode.records import Head, StopSpec
-from fl_chaincode.stopping import judge
+from fl_chaincode.training.early_stopping import judge
 
 TARGET = {"metric": "loss", "direction": "min", "target": 50}
 PATIENCE = {"metric": "loss", "direction": "min", "patience": 2, "min_delta": 5}

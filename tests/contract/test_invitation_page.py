@@ -13,11 +13,11 @@ from mirrored import RecordedLedger
 from pilot import Pilot
 from served_pages import ATTRIBUTES, ServedPages
 
-from fabric_fl.explain.motions import orderers_first
 from fabric_fl.network import Address, NetworkError, Organisation
-from fabric_fl.network.invitation import Invitation, Request
-from fabric_fl.network.joining import Newcomer
+from fabric_fl.network.membership.invitation import Invitation, Request
+from fabric_fl.network.membership.joining import Newcomer
 from fabric_fl.network.plan import Plan, keep
+from fabric_fl.reporting.motions import orderers_first
 from hlf.devnet.identity import Organization
 
 INVITING = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)

@@ -12,16 +12,16 @@ from test_choices_as_buttons import Visitor
 from test_contract_privacy import Private
 
 from fabric_fl.data import ReadingOptions
-from fabric_fl.desk.approvals import Approvals, Declaring
-from fabric_fl.desk.files import Files
-from fabric_fl.desk.folder import Desk
-from fabric_fl.desk.statement import Basis
-from fabric_fl.explain.departed import SILENT, TELLING, departed, on_days
 from fabric_fl.ledger.mirror import mirrored_ledger
-from fabric_fl.questions.declaring import plain_digest
+from fabric_fl.reporting.disclosure_log import SILENT, TELLING, departed, on_days
+from fabric_fl.tasks.declarations import plain_digest
+from fabric_fl.workspace.approval_text import Basis
+from fabric_fl.workspace.approvals import Approvals, Declaring
+from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.table_store import Files
 from fl_chaincode.caller import Caller
-from fl_chaincode.functions import FUNCTIONS
-from fl_chaincode.signatures import Write
+from fl_chaincode.function_spec import Write
+from fl_chaincode.routes import FUNCTIONS
 from hlf.devnet.identity import Organization
 
 

@@ -18,7 +18,7 @@ from fabric_protos.common import common_pb2
 from fabric_fl.network.engine import find_program
 from fabric_fl.network.fabric.tools import Tools
 from hlf.devnet.identity import Organization
-from hlf.machine.ports import free_ports
+from hlf.osutil.ports import free_ports
 
 PEER = find_program("peer", os.environ)
 JOINS = PEER is not None and Tools({"peer": PEER}).version() >= (3, 0)

@@ -12,12 +12,12 @@ import sys
 from pathlib import Path
 
 from fabric_fl.network.consortiumfile import load_consortium
+from fabric_fl.network.directory import Home
 from fabric_fl.network.engine import FABRIC_PROGRAMS, find_program
 from fabric_fl.network.fabric.genesis import make_genesis
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.tools import Tools
 from fabric_fl.network.fabric.topology import Topology, settle_ports
-from fabric_fl.network.home import Home
 
 consortium = load_consortium(Path(sys.argv[1]))
 document = json.loads(Path(sys.argv[2]).read_text())

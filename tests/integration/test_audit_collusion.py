@@ -15,8 +15,8 @@ from forged_transactions import Transaction, insider, node, rehashed
 
 from fabric_fl.audit import Verification, archive, export, verify
 from fabric_fl.audit.chain import Chain
-from fabric_fl.audit.derived import SnapshotState, derived_ledger
-from fabric_fl.audit.execution import unexplained
+from fabric_fl.audit.rebuilt_state import SnapshotState, derived_ledger
+from fabric_fl.audit.reexecute import unexplained
 from fl_chaincode import canonical, dispatch
 from fl_chaincode.caller import Caller
 from fl_chaincode.records import Entry, Round

@@ -23,8 +23,8 @@ from waiting import wait_for
 
 from fabric_fl.audit import archive, export, verify
 from fabric_fl.audit.chain import Chain
-from fabric_fl.audit.derived import SnapshotState
-from fabric_fl.audit.execution import unexplained
+from fabric_fl.audit.rebuilt_state import SnapshotState
+from fabric_fl.audit.reexecute import unexplained
 from fabric_fl.blobs import BlobReader, BlobStore
 from hlf.gateway import Network
 from hlf.ledger.rwset import TxRWSet

@@ -20,8 +20,8 @@ from forged_transactions import Transaction, insider, node, rehashed, replacing
 from soaking import times
 
 from fabric_fl.audit import archive, export, verify
-from fabric_fl.audit.derived import SnapshotState
-from fabric_fl.audit.execution import unexplained
+from fabric_fl.audit.rebuilt_state import SnapshotState
+from fabric_fl.audit.reexecute import unexplained
 from fabric_fl.blobs import BlobReader, BlobStore
 from hlf.ledger.kvledger import KVLedger
 from hlf.ledger.rwset import RWSetBuilder, RWSetError, TxRWSet

@@ -20,7 +20,7 @@ from organisations import patients
 
 from fabric_fl.aggregation import encode
 from fabric_fl.learning import describe_mlp
-from hlf.machine.ports import free_ports
+from hlf.osutil.ports import free_ports
 
 COMMAND = Path(sys.executable).with_name("fabric-fl")
 TASK = """\

@@ -9,8 +9,8 @@ from node_programs import needs_node, node_environment
 from scenes import consortium
 from served_pages import ATTRIBUTES, ServedPages
 
-from fabric_fl.desk.files import Files
-from fabric_fl.desk.folder import Desk
+from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.table_store import Files
 from hlf.devnet.identity import Organization
 
 pytestmark = needs_chromium

@@ -9,11 +9,11 @@ from organisations import FlippedBit, patients, task_specification
 
 from fabric_fl import Participant
 from fabric_fl.audit import verify
-from fabric_fl.desk.folder import Desk
-from fabric_fl.desk.people import House
 from fabric_fl.learning import NumpyTrainer
-from fabric_fl.pages.tickets import log_in
 from fabric_fl.testing import Network
+from fabric_fl.web.auth.login_client import log_in
+from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.users import House
 from hlf.profile import ConnectionProfile
 
 pytestmark = [needs_chromium, pytest.mark.timeout(900)]

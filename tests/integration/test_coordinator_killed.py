@@ -15,8 +15,8 @@ from waiting import wait_for
 from fabric_fl import Participant
 from fabric_fl.learning import NumpyTrainer
 from fabric_fl.ledger.mirror import Mirror
-from fabric_fl.pages.tickets import log_in
 from fabric_fl.testing import Network
+from fabric_fl.web.auth.login_client import log_in
 from hlf.profile import ConnectionProfile
 
 PAGES = ("/", "/tasks", "/tasks/second", "/tasks/second/rounds/2", "/tasks/second/pay", "/participants", "/tokens")

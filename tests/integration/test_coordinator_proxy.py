@@ -15,12 +15,12 @@ import pytest
 from served_pages import ATTRIBUTES, ServedPages
 from waiting import wait_for
 
-from fabric_fl.desk.files import Files
-from fabric_fl.desk.folder import Desk
-from fabric_fl.pages.door import cookie_name
-from fabric_fl.pages.tickets import log_in
+from fabric_fl.web.auth.login_client import log_in
+from fabric_fl.web.auth.middleware import cookie_name
+from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.table_store import Files
 from hlf.devnet.identity import Organization
-from hlf.machine.ports import free_ports, is_free
+from hlf.osutil.ports import free_ports, is_free
 
 NGINX = shutil.which("nginx", path=f"{os.environ['PATH']}:/usr/sbin")
 ORG1 = Organization.create("org1", "Org1MSP", client_attributes=ATTRIBUTES)

@@ -12,13 +12,13 @@ from fabric_programs import needs_fabric
 
 from fabric_fl import CommittedModel, Participant
 from fabric_fl.audit import replay_task
-from fabric_fl.cli.session import open_session
+from fabric_fl.cli.support.session import open_session
 from fabric_fl.coordinator import create_task, read_task_file
 from fabric_fl.learning import NoData, NumpyTrainer, TrainingTask
-from fabric_fl.learning.kinds import part_of
+from fabric_fl.learning.registry import part_of
 from fabric_fl.network import lifecycle
 from fabric_fl.network.consortium import Consortium
-from fabric_fl.questions.resolving import resolve
+from fabric_fl.tasks.resolve import resolve
 
 PEOPLE = 1100
 

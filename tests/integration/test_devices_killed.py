@@ -12,7 +12,7 @@ from soaking import SOAKING
 
 from fl_device.client import Device, Identity
 from fl_device.data import OwnData
-from hlf.machine.ports import free_ports
+from hlf.osutil.ports import free_ports
 
 PROGRAM = Path(__file__).parents[1] / "support" / "device_service_process.py"
 

@@ -12,13 +12,13 @@ from plants import Fleet
 from soaking import times
 
 from fabric_fl import network
-from fabric_fl.cli.session import open_session
+from fabric_fl.cli.support.session import open_session
 from fabric_fl.devices import Register
 from fabric_fl.devices.enrolment import add_device
 from fabric_fl.network import Consortium
 from fl_device.client import Device, Identity
 from fl_device.data import OwnData
-from hlf.machine.ports import free_ports
+from hlf.osutil.ports import free_ports
 from hlf.profile import ConnectionProfile
 
 COMMAND = Path(sys.executable).with_name("fabric-fl")

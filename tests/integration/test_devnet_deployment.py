@@ -14,7 +14,7 @@ import pytest
 from fabric_fl.network.engine import find_program
 from fabric_fl.testing import Network
 from hlf.gateway import Contract, EndorseError
-from hlf.machine.ports import free_ports
+from hlf.osutil.ports import free_ports
 
 KV = (sys.executable, str(Path(__file__).parents[1] / "conformance" / "kv_contract.py"))
 SCRIPT = Path(__file__).with_name("deploy_ccaas.sh")

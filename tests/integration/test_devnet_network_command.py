@@ -13,7 +13,7 @@ import pytest
 
 from fabric_fl.network import Consortium
 from hlf.gateway import connect
-from hlf.machine.ports import free_ports, is_free
+from hlf.osutil.ports import free_ports, is_free
 
 COMMAND = Path(sys.executable).with_name("fabric-fl")
 CONTRACT = Path(__file__).parents[1] / "conformance" / "kv_contract.py"

@@ -13,7 +13,7 @@ import node_programs
 import pytest
 
 from hlf.gateway import CommitError, Contract, EndorseError, Network, connect
-from hlf.machine.ports import free_ports
+from hlf.osutil.ports import free_ports
 
 FOLDER = Path(__file__).with_name("node_shim")
 WHAT = "a contract on the official Node shim"

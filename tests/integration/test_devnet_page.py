@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from waiting import wait_for
 
-from hlf.machine.ports import free_ports
+from hlf.osutil.ports import free_ports
 
 PAGE = "".join((Path(__file__).parents[2] / name).read_text() for name in ("docs/devnet.md", "hlf/README.md"))
 PYTHON, SHELL = (re.findall(rf"^```{kind}\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL) for kind in ("python", "sh"))

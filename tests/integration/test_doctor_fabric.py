@@ -16,6 +16,7 @@ from fabric_programs import needs_fabric
 
 from fabric_fl import network
 from fabric_fl.network.consortium import Address, Consortium
+from fabric_fl.network.directory import Home
 from fabric_fl.network.doctor import examine
 from fabric_fl.network.doctor.finding import Finding
 from fabric_fl.network.doctor.ledger import heights
@@ -25,7 +26,6 @@ from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.package import package
 from fabric_fl.network.fabric.tools import Tools
 from fabric_fl.network.fabric.topology import Topology, settle_ports
-from fabric_fl.network.home import Home
 from fabric_fl.network.plan import load
 from fabric_fl.network.supervision import Supervisor
 

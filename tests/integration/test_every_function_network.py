@@ -35,7 +35,7 @@ from network_scenario import GatewayScenario, one_block
 from fabric_fl.network import Consortium, lifecycle
 from fabric_fl.network.engine import find_program
 from fabric_fl.testing import Network
-from fl_chaincode.functions import FUNCTIONS
+from fl_chaincode.routes import FUNCTIONS
 from hlf import protoutil
 from hlf.devnet.chaincode import ChaincodeServer
 from hlf.gateway import connect

@@ -13,11 +13,11 @@ import pytest
 from fabric_programs import needs_fabric
 
 from fabric_fl import network
-from fabric_fl.cli.session import open_session
-from fabric_fl.network import Consortium, leftovers
+from fabric_fl.cli.support.session import open_session
+from fabric_fl.network import Consortium, orphans
+from fabric_fl.network.directory import Home
 from fabric_fl.network.engine import find_program
 from fabric_fl.network.fabric import engine as fabric_engine
-from fabric_fl.network.home import Home
 from fabric_fl.network.supervision import Supervisor
 from hlf.ca import CAClient
 from hlf.gateway import connect
@@ -45,7 +45,7 @@ def folder(tmp_path_factory):
     (folder / "network" / "consortium.yaml").write_text(CONSORTIUM)
     yield folder
     network.down(folder / ".network")
-    assert leftovers.find(Home.at(folder / ".network")) == []
+    assert orphans.find(Home.at(folder / ".network")) == []
 
 
 def call(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
@@ -225,7 +225,7 @@ def test_a_transaction_goes_on_at_the_organisations_other_peer_when_its_gateway_
 def test_what_was_committed_is_there_after_down_and_up(folder, up):
     height = chain(folder, "org2")["height"]
     assert call(folder, "network", "down").returncode == 0
-    assert leftovers.find(Home.at(folder / ".network")) == []
+    assert orphans.find(Home.at(folder / ".network")) == []
 
     assert call(folder, "network", "up").returncode == 0
 
@@ -274,5 +274,5 @@ def test_an_interrupted_up_goes_on(tmp_path):
         assert not any(network.status(home).endorses.values())
     finally:
         network.down(home, wipe=True)
-    assert leftovers.find(Home.at(home)) == []
+    assert orphans.find(Home.at(home)) == []
     assert not home.exists()

@@ -21,15 +21,15 @@ from docker_stand_in import UNSHARE
 from fabric_programs import needs_fabric
 
 from fabric_fl import network
-from fabric_fl.cli.session import open_session
+from fabric_fl.cli.support.session import open_session
 from fabric_fl.network import Consortium
 from fabric_fl.network.consortium import Versions
+from fabric_fl.network.directory import Home
 from fabric_fl.network.docker.compose import Compose
 from fabric_fl.network.engine import FABRIC_PROGRAMS, find_program
 from fabric_fl.network.fabric import containers
 from fabric_fl.network.fabric import engine as fabric_engine
 from fabric_fl.network.fabric.tools import Tools
-from fabric_fl.network.home import Home
 
 pytestmark = needs_fabric
 

@@ -19,12 +19,12 @@ from task_processes import Network, finish, running_network
 
 from fabric_fl.blobs import BlobStore
 from fabric_fl.network import Consortium, lifecycle
+from fabric_fl.network.directory import Home
 from fabric_fl.network.doctor.ledger import heights
 from fabric_fl.network.fabric import engine as fabric_engine
 from fabric_fl.network.fabric import ordererconfig, peerconfig
-from fabric_fl.network.home import Home
 from fabric_fl.network.plan import load
-from hlf.machine.ports import free_ports
+from hlf.osutil.ports import free_ports
 
 ROUND_TRIP = 0.3
 ROUNDS = 5

@@ -13,7 +13,7 @@ from devnet_tasks import three_organisations
 from waiting import wait_for
 
 from fabric_fl.ledger.mirror import Mirror
-from fabric_fl.ledger.mirror.followed import followed_ledger
+from fabric_fl.ledger.mirror.cached_ledger import followed_ledger
 from fl_chaincode.caller import Caller
 from hlf.gateway.retry import PersistentContract
 

@@ -16,10 +16,10 @@ from living import HOSPITALS, SCHEMA, fewest
 
 from fabric_fl import Participant
 from fabric_fl.cli import main
-from fabric_fl.cli.session import open_session
+from fabric_fl.cli.support.session import open_session
 from fabric_fl.coordinator import counted, create_task, read_task_file
 from fabric_fl.learning import NumpyTrainer
-from fabric_fl.learning.earlier import Studies
+from fabric_fl.learning.disclosure.differencing_guard import Studies
 from fabric_fl.network import lifecycle
 from fabric_fl.network.consortium import Consortium
 from hlf.profile import ConnectionProfile

@@ -9,7 +9,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from fabric_fl.testing import ALL_ROLES, Network
-from fl_chaincode.functions import FUNCTIONS
+from fl_chaincode.routes import FUNCTIONS
 from hlf.ca import CAClient
 from hlf.devnet.ca.authority import CertificateAuthority, certificate_pem, subject_name
 from hlf.gateway import EndorseError, EvaluateError, connect

@@ -17,7 +17,7 @@ from task_processes import finish
 
 from fabric_fl.ledger import FLLedger
 from hlf.gateway import connect
-from hlf.machine.ports import free_ports
+from hlf.osutil.ports import free_ports
 
 pytestmark = [*needs_fabric, pytest.mark.timeout(1800)]
 

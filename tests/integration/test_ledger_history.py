@@ -14,7 +14,7 @@ from cryptography import x509
 from devnet_tasks import Tasks, three_organisations
 
 from fabric_fl.audit.chain import Chain
-from fabric_fl.audit.derived import derived_ledger
+from fabric_fl.audit.rebuilt_state import derived_ledger
 from fabric_fl.cli import main
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.creators import creator

@@ -13,7 +13,7 @@ from soaking import SOAKING
 from fabric_fl.aggregation import encode, write
 from fabric_fl.blobs import BlobStore
 from fabric_fl.learning import TFFTrainer, TrainingTask
-from fabric_fl.learning.starting_models import describe_image_model
+from fabric_fl.learning.models.defaults import describe_image_model
 from hlf.profile import ConnectionProfile
 
 KERAS = ("keras>=3.9", "jax")

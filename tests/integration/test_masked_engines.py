@@ -24,7 +24,7 @@ from fabric_fl.aggregation import MaskingError
 from fabric_fl.aggregation.masking.keys import MaskingKey
 from fabric_fl.audit import export, replay_task, verify
 from fabric_fl.blobs import BlobReader, BlobStore
-from fabric_fl.cli.session import open_session
+from fabric_fl.cli.support.session import open_session
 from fabric_fl.ledger import LedgerRefused
 from fabric_fl.ledger.budgets import spent_of
 from fabric_fl.network.consortium import Consortium

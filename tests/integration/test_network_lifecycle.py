@@ -15,10 +15,10 @@ import pytest
 from waiting import wait_for
 
 from fabric_fl import network
-from fabric_fl.cli.session import open_session
-from fabric_fl.network import Consortium, leftovers
+from fabric_fl.cli.support.session import open_session
+from fabric_fl.network import Consortium, orphans
+from fabric_fl.network.directory import Home
 from fabric_fl.network.engine import find_program
-from fabric_fl.network.home import Home
 from fabric_fl.network.supervision import Supervisor
 from hlf.ca import CAClient
 from hlf.identity import SigningIdentity
@@ -44,7 +44,7 @@ def folder(tmp_path_factory):
     (folder / "network" / "consortium.yaml").write_text(CONSORTIUM)
     yield folder
     network.down(folder / ".network")
-    assert leftovers.find(Home.at(folder / ".network")) == []
+    assert orphans.find(Home.at(folder / ".network")) == []
 
 
 def call(folder: Path, *arguments: str, **variables: str) -> subprocess.CompletedProcess[str]:
@@ -104,7 +104,7 @@ def test_a_second_up_changes_nothing(folder, up):
 def test_what_was_committed_is_there_after_down_and_up(folder, up):
     assert call(folder, "participant", "register", "Hospital 1", FABRIC_FL_PROFILE=".network/org1").returncode == 0
     assert call(folder, "network", "down").returncode == 0
-    assert leftovers.find(Home.at(folder / ".network")) == []
+    assert orphans.find(Home.at(folder / ".network")) == []
     down = call(folder, "network", "status")
     assert down.returncode == 1
     assert "the network is down" in down.stdout
@@ -155,7 +155,7 @@ def test_the_service_brings_the_network_back_after_a_reboot(folder, up):
     home = Home.at(folder / ".network")
     written = json.loads(call(folder, "network", "service", "--format", "json").stdout)
     unit = dict(line.split("=", 1) for line in Path(written["unit"]).read_text().splitlines() if "=" in line)
-    leftovers.end(home, grace_s=0)  # the machine loses its power
+    orphans.end(home, grace_s=0)  # the machine loses its power
 
     bare = {"PATH": "/usr/local/bin:/usr/bin:/bin"}  # a service knows nothing of the shell that wrote it
     service = subprocess.Popen(shlex.split(unit["ExecStart"]), cwd=unit["WorkingDirectory"], env=bare)
@@ -164,7 +164,7 @@ def test_the_service_brings_the_network_back_after_a_reboot(folder, up):
     finally:
         service.terminate()
         assert service.wait(60) == 0
-    assert leftovers.find(home) == []
+    assert orphans.find(home) == []
 
 
 def test_logs_are_those_of_the_process_asked_for(folder, up):

@@ -19,8 +19,8 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from fabric_programs import needs_fabric
 from task_processes import running_network
 
-from fabric_fl.network import Consortium, leftovers
-from fabric_fl.network.home import Home
+from fabric_fl.network import Consortium, orphans
+from fabric_fl.network.directory import Home
 
 COMMAND = Path(sys.executable).with_name("fabric-fl")
 PEM = re.compile(rb"-----BEGIN (?:EC )?PRIVATE KEY-----\s.*?-----END (?:EC )?PRIVATE KEY-----", re.S)
@@ -67,7 +67,7 @@ class Watch:
 
     def look(self) -> None:
         """Add whatever carries the network's mark, and this process's own children."""
-        for pid in leftovers.find(self._home):
+        for pid in orphans.find(self._home):
             self.seen |= {Path(f"/proc/{pid}/{name}").read_bytes() for name in ("cmdline", "environ")}
 
 

@@ -13,8 +13,8 @@ from fabric_fl import audit
 from fabric_fl import network as networks
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.network import Consortium, devnet
+from fabric_fl.network.directory import Home
 from fabric_fl.network.fabric import engine as fabric
-from fabric_fl.network.home import Home
 from fabric_fl.network.supervision import Supervisor
 from hlf.gateway import connect
 from hlf.profile import ConnectionProfile

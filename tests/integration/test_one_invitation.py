@@ -11,7 +11,7 @@ from task_processes import finish, running_network
 from waiting import wait_for
 
 from fabric_fl.network.consortium import Consortium
-from fabric_fl.network.invitation import Request
+from fabric_fl.network.membership.invitation import Request
 
 LONG = {"rounds": 5000, "horizon_rounds": 5000}
 """The older task ends when its sponsor ends it."""

@@ -17,10 +17,10 @@ from fabric_protos.peer.lifecycle import lifecycle_pb2
 from waiting import wait_for
 
 from fabric_fl import network
-from fabric_fl.cli.session import open_session
-from fabric_fl.network import leftovers
+from fabric_fl.cli.support.session import open_session
+from fabric_fl.network import orphans
+from fabric_fl.network.directory import Home
 from fabric_fl.network.doctor.ledger import heights
-from fabric_fl.network.home import Home
 from fabric_fl.network.plan import load
 from hlf.gateway import connect
 
@@ -47,7 +47,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     register(folder, "before")
     yield folder
     network.down(folder / ".network")
-    assert leftovers.find(Home.at(folder / ".network")) == []
+    assert orphans.find(Home.at(folder / ".network")) == []
 
 
 def shell(folder: Path, script: str) -> None:

@@ -15,12 +15,12 @@ import pytest
 from browser import browser, needs_chromium, unnamed_fields
 from waiting import wait_for
 
-from fabric_fl.cli.session import open_session
+from fabric_fl.cli.support.session import open_session
 from fabric_fl.coordinator import count_data, create_task, read_task_file
-from fabric_fl.desk.folder import Desk
-from fabric_fl.desk.parts import DONE, RUNS, Parts
-from fabric_fl.pages.tickets import log_in
 from fabric_fl.testing import Network
+from fabric_fl.web.auth.login_client import log_in
+from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.job_supervisor import DONE, RUNS, Parts
 from hlf.profile import ConnectionProfile
 
 pytestmark = [needs_chromium, pytest.mark.timeout(1500)]

@@ -7,10 +7,10 @@ from authenticator import chromiums_passkeys
 from browser import browser, needs_chromium
 from served_pages import ATTRIBUTES, ServedPages
 
-from fabric_fl.cli.icon import forwarding_file
-from fabric_fl.desk.approvals import Approvals
-from fabric_fl.desk.folder import Desk
-from fabric_fl.pages.login import invitation_path
+from fabric_fl.cli.support.icon import forwarding_file
+from fabric_fl.web.auth.login import invitation_path
+from fabric_fl.workspace.approvals import Approvals
+from fabric_fl.workspace.folder import Desk
 from hlf.devnet.identity import Organization
 
 ORGANISATION = Organization.create("org1", "Org1MSP", client_attributes=ATTRIBUTES)

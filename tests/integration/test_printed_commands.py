@@ -19,7 +19,7 @@ from click.testing import CliRunner
 from printed_commands import in_messages, on_pages
 
 from fabric_fl.cli import main
-from fabric_fl.cli.session import open_session
+from fabric_fl.cli.support.session import open_session
 
 COMMAND = str(Path(sys.executable).with_name("fabric-fl"))
 NOT_RUN = {

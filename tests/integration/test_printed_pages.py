@@ -11,8 +11,8 @@ from scenes import RecordedScenario
 from served_pages import ATTRIBUTES, ServedPages
 
 from fabric_fl.blobs import BlobStore
-from fabric_fl.desk.approvals import Approvals
-from fabric_fl.desk.folder import Desk
+from fabric_fl.workspace.approvals import Approvals
+from fabric_fl.workspace.folder import Desk
 from hlf.devnet.identity import Organization
 
 pytestmark = needs_chromium

@@ -10,7 +10,7 @@ from contract.contract_scenario import ORG1
 from served_pages import ATTRIBUTES, ServedPages
 
 from fabric_fl.blobs import BlobStore
-from fabric_fl.desk.folder import Desk
+from fabric_fl.workspace.folder import Desk
 from hlf.devnet.identity import Organization
 
 pytestmark = needs_chromium

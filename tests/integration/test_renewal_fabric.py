@@ -12,13 +12,13 @@ from cryptography import x509
 from fabric_programs import needs_fabric
 
 from fabric_fl import network
-from fabric_fl.cli.session import open_session
-from fabric_fl.network import Consortium, leftovers
+from fabric_fl.cli.support.session import open_session
+from fabric_fl.network import Consortium, orphans
+from fabric_fl.network.directory import Home
 from fabric_fl.network.doctor.certificates import ending
 from fabric_fl.network.fabric import caconfig
 from fabric_fl.network.fabric.channelchange import ChannelChange
 from fabric_fl.network.fabric.renewal import renew
-from fabric_fl.network.home import Home
 from hlf.ca import CAClient
 from hlf.profile import ConnectionProfile
 
@@ -74,7 +74,7 @@ def test_a_year_later_everything_is_renewed_and_no_transaction_is_lost(
         if writer.ident:
             writer.join(60)
         network.down(home)
-        assert leftovers.find(Home.at(home)) == []
+        assert orphans.find(Home.at(home)) == []
 
 
 def test_a_revocation_that_was_interrupted_is_completed_when_it_is_repeated(tmp_path: Path) -> None:

@@ -16,13 +16,13 @@ import pytest
 import waiting
 
 import fabric_fl as fl
-from fabric_fl.cli.session import open_session
+from fabric_fl.cli.support.session import open_session
 from fabric_fl.coordinator import create_task, read_task_file
 from fabric_fl.learning import DataError, NumpyTrainer, SavedModel, describe_mlp
 from fabric_fl.learning.errors import OptionError
 from fabric_fl.ledger import LedgerRefused
-from fabric_fl.network import NetworkError, leftovers
-from fabric_fl.network.home import Home
+from fabric_fl.network import NetworkError, orphans
+from fabric_fl.network.directory import Home
 from hlf.profile import ProfileError
 
 NAMES = ["North", "South", "East"]
@@ -223,7 +223,7 @@ def test_a_directory_keeps_the_state_and_a_result_outlives_the_network(tmp_path)
         with pytest.raises(NetworkError, match="is running"):
             fl.local_network(["North"], directory=tmp_path)
     assert result.model.predict(DATA["North"][0]).shape == (150, 1)
-    assert not leftovers.find(Home.at(tmp_path))
+    assert not orphans.find(Home.at(tmp_path))
 
     with fl.local_network(["North"], tokens=50, directory=tmp_path) as network:
         assert (network["North"].result("kept").digest, network["North"].balance()) == (result.digest, 50)
@@ -255,7 +255,7 @@ def test_the_network_ends_with_its_program(number):
             program.kill()
 
     waiting.wait_for(lambda: not folder.exists(), 120)
-    assert not leftovers.find(Home.at(folder))
+    assert not orphans.find(Home.at(folder))
 
 
 def test_a_refusal_of_the_contract_prints_one_traceback(network):

@@ -17,7 +17,7 @@ from task_processes import finish, running_network
 from waiting import wait_for
 
 from fabric_fl.network.consortium import Consortium
-from fabric_fl.network.home import Home
+from fabric_fl.network.directory import Home
 from fabric_fl.network.supervision import Supervisor
 
 _WHY_NOT = why_not()

@@ -5,7 +5,7 @@ import json
 import numpy as np
 import pytest
 
-from fabric_fl.learning.starting_models import describe_image_model, describe_table_model
+from fabric_fl.learning.models.defaults import describe_image_model, describe_table_model
 
 pytestmark = pytest.mark.tff
 

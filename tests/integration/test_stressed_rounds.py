@@ -10,7 +10,7 @@ import pytest
 from organisations import BUDGET, ORGANISATIONS, TASK, Consortium, FlippedBit
 
 from fabric_fl.aggregation import AggregationWorker
-from fabric_fl.jobs import trainer
+from fabric_fl.jobs.roles import trainer
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.participant import NotNamedError
 from fl_chaincode.records import ABORTED, CANCELLED, COMMITTED, FINISHED

@@ -15,12 +15,12 @@ from studies import lifelines
 
 from fabric_fl import Participant
 from fabric_fl.aggregation import ModelBlob, Tensors, digest, encode
+from fabric_fl.analyses.jobs.model_kind import study_of
+from fabric_fl.analyses.jobs.trainer import SumsTrainer
 from fabric_fl.audit import replay_task
-from fabric_fl.cli.session import open_session
+from fabric_fl.cli.support.session import open_session
 from fabric_fl.coordinator import counted, create_task, read_task_file
 from fabric_fl.learning import NumpyTrainer, TrainingTask, training_seed
-from fabric_fl.learning.studies import study_of
-from fabric_fl.learning.sums_trainer import SumsTrainer
 from fabric_fl.network import lifecycle
 from fabric_fl.network.consortium import Consortium
 from fl_chaincode.records import Task

@@ -13,9 +13,9 @@ from fabric_fl.aggregation import (
     write,
 )
 from fabric_fl.learning import TFFTrainer, build_keras_model, describe_keras_model, make_update, training_seed
-from fabric_fl.learning.data import Examples
-from fabric_fl.learning.tff.data import client_dataset, client_seed
-from fabric_fl.learning.tff.interface import Interface
+from fabric_fl.learning.datasets.examples import Examples
+from fabric_fl.learning.tff.clients import client_dataset, client_seed
+from fabric_fl.learning.tff.io_spec import Interface
 from fabric_fl.learning.tff.model import OPTIMIZERS, make_optimizer, model_fn
 from fabric_fl.learning.tff.runtime import libraries
 

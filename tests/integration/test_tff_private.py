@@ -11,8 +11,8 @@ from tff_tasks import FEATURES, data, keras_model, task_of
 
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.learning import ModelError, NumpyTrainer, TFFTrainer, describe_keras_model, describe_mlp
-from fabric_fl.learning.tff.interface import Interface
-from fabric_fl.learning.tff.private import PrivateWork, kernel_layers
+from fabric_fl.learning.tff.dp_sgd import PrivateWork, kernel_layers
+from fabric_fl.learning.tff.io_spec import Interface
 from fabric_fl.learning.tff.runtime import libraries
 from fl_chaincode.records import PrivacySpec
 

@@ -17,7 +17,7 @@ from tff_tasks import run_program
 
 from fabric_fl.aggregation import ModelBlob, StateBlob, Tensors, server_step, write
 from fabric_fl.learning import LearningError, ModelError
-from fabric_fl.learning.program_state import save_program_state
+from fabric_fl.learning.models.tff_checkpoint import save_program_state
 
 pytestmark = pytest.mark.tff
 
@@ -30,7 +30,7 @@ WRITE = """
 import json, os, sys
 from pathlib import Path
 from fabric_fl.aggregation import read_model, read_state
-from fabric_fl.learning.program_state import save_program_state
+from fabric_fl.learning.models.tff_checkpoint import save_program_state
 from fl_chaincode.records import Task
 for task, (model, digest, size), (state, state_digest, state_size), folder in json.load(sys.stdin):
     read = read_model(Path(model), digest, size), read_state(Path(state), state_digest, state_size)

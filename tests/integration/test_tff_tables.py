@@ -11,8 +11,8 @@ from columnkinds import EXAMPLES, OF_MODELS
 
 from fabric_fl.data import Terms, read_schema
 from fabric_fl.learning import TrainingTask, describe_keras_model
-from fabric_fl.learning.prediction import predict
-from fabric_fl.learning.starting_models import describe_model_of
+from fabric_fl.learning.models.defaults import describe_model_of
+from fabric_fl.learning.models.prediction import predict
 
 pytestmark = pytest.mark.tff
 
@@ -39,7 +39,7 @@ assert "fabric_fl" not in sys.modules
 
 def test_a_file_is_trained_on_and_the_exported_model_needs_tensorflow_alone(tmp_path):
     from fabric_fl.learning import TFFTrainer
-    from fabric_fl.learning.export import save_keras
+    from fabric_fl.learning.models.export import save_keras
     from fabric_fl.learning.tff.runtime import libraries
 
     tf = libraries().tf
@@ -92,7 +92,7 @@ def test_a_file_is_trained_on_and_the_exported_model_needs_tensorflow_alone(tmp_
 
 @pytest.mark.parametrize(("target", "answer"), [("sick", "yes"), ("sex", "male"), ("age", "age")])
 def test_a_network_of_numpy_is_exported_as_keras_layers_that_say_the_same(tmp_path, target, answer):
-    from fabric_fl.learning.export import to_keras
+    from fabric_fl.learning.models.export import to_keras
     from fabric_fl.learning.tff.runtime import libraries
 
     (tmp_path / "schema.yaml").write_text(SCHEMA.replace("target: sick", f"target: {target}"))
@@ -114,8 +114,8 @@ def test_a_network_of_numpy_is_exported_as_keras_layers_that_say_the_same(tmp_pa
 
 @pytest.mark.parametrize("kind", OF_MODELS, ids=lambda kind: kind.kind)
 def test_an_exported_model_reads_each_kind_of_column_as_the_task_does(tmp_path, kind):
-    from fabric_fl.learning.named_inputs import with_named_inputs
     from fabric_fl.learning.tff.runtime import libraries
+    from fabric_fl.tabular.keras_preprocessing import with_named_inputs
 
     tf, example = libraries().tf, EXAMPLES[kind]
     (tmp_path / "schema.yaml").write_text(

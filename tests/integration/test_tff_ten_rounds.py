@@ -24,13 +24,13 @@ from tff_tasks import data
 
 from fabric_fl.aggregation import FedAdagrad, FedAdam, FedAvgM, server_step
 from fabric_fl.learning import build_keras_model
-from fabric_fl.learning.export import learning_process, learning_process_state, to_keras
+from fabric_fl.learning.models.export import learning_process, learning_process_state, to_keras
 from fl_chaincode.records import Task
 
 pytestmark = pytest.mark.tff
 
 PAGE = (Path(__file__).parents[2] / "docs" / "tff.md").read_text()
-(PROGRAM,) = re.findall(r"^```python\n(from fabric_fl.learning.export.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
+(PROGRAM,) = re.findall(r"^```python\n(from fabric_fl.learning.models.export.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 
 ROUNDS = times(2, 10)
 TEST = data(2000, 99)

@@ -24,10 +24,10 @@ from fabric_fl.learning import (
     describe_keras_model,
     describe_mlp,
 )
-from fabric_fl.learning.alone import train_alone, trainer_alone
-from fabric_fl.learning.comparison import compare
+from fabric_fl.learning.tff.client_update import descend
 from fabric_fl.learning.tff.runtime import WORKER, libraries
-from fabric_fl.learning.tff.update import descend
+from fabric_fl.tabular.benefit.comparison import compare
+from fabric_fl.tabular.benefit.local_baseline import train_alone, trainer_alone
 
 pytestmark = pytest.mark.tff
 
@@ -303,7 +303,7 @@ class Recorded:
 
 
 def test_memory_is_kept_while_a_task_is_trained_in_process_and_only_then(description, monkeypatch):
-    monkeypatch.setattr("fabric_fl.learning.tff.work.KeptMemory", Recorded)
+    monkeypatch.setattr("fabric_fl.learning.tff.in_process.KeptMemory", Recorded)
     said: dict[str, list[str]] = {}
     for path in ("in-process", "executor"):
         said[path] = Recorded.said = []

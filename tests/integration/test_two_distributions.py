@@ -36,9 +36,10 @@ def test_the_kit_is_the_same_in_every_wheel(wheels):
 
     assert len(kit) > 100
     assert all(name.startswith("hlf/") for name in kit)
-    assert {name: text for name, text in wheels["."].items() if name.startswith("hlf/")} == kit
+    assert {name: text for name, text in wheels["."].items() if name.startswith("hlf/") and name[-4:] != ".pyi"} == kit
     part = {name: text for name, text in wheels["chaincode"].items() if name.startswith("hlf/")}
-    assert part == {name: text for name, text in kit.items() if name.startswith(("hlf/__init__.py", "hlf/chaincode/"))}
+    needed = ("hlf/__init__.py", "hlf/_moved.py", "hlf/import_aliases.py", "hlf/chaincode/")
+    assert part == {name: text for name, text in kit.items() if name.startswith(needed)}
 
 
 def test_a_checkout_reads_the_kit_from_its_own_folder():
@@ -78,6 +79,9 @@ def test_type_checkers_find_the_earlier_path_of_every_module(wheels, tmp_path):
         "from fabric_fl.fabric.profile import ConnectionProfile\n"
         "from fabric_fl.gateway import connect\n"
         "from fabric_fl.task_status import TaskStatus\n"
+        "from fabric_fl.explain.marks import Worth\n"
+        "from fl_chaincode.kinds import KINDS\n"
+        "from hlf.machine.strictyaml import Field\n"
         "from fabric_ccaas import Response\n"
         "reveal_type(ConnectionProfile.load)\n"
         "with connect(3) as gateway:\n"

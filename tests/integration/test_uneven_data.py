@@ -12,7 +12,7 @@ from fabric_fl.aggregation import Tensors
 from fabric_fl.cli import main
 from fabric_fl.learning import ModelError, NumpyTrainer, TrainerError, TrainingTask, TrainResult, describe_mlp
 from fabric_fl.ledger import LedgerRefused
-from fabric_fl.questions.taskfile import TaskFileError
+from fabric_fl.tasks.taskfile import TaskFileError
 
 NAMES = ["North", "South", "East"]
 LINE = describe_mlp([2, 1], "mean_squared_error")

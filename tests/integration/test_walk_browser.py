@@ -18,11 +18,11 @@ from browser import browser, needs_chromium, tab_to, unnamed_fields
 from coordinator_command import serving
 from studies import lifelines
 
-from fabric_fl.desk.folder import Desk
-from fabric_fl.desk.parts import Parts
 from fabric_fl.network import lifecycle
 from fabric_fl.network.consortium import Consortium
-from fabric_fl.pages.tickets import log_in
+from fabric_fl.web.auth.login_client import log_in
+from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.job_supervisor import Parts
 from hlf.profile import ConnectionProfile
 
 pytestmark = [needs_chromium, pytest.mark.timeout(1800)]

@@ -32,12 +32,12 @@ from fabric_fl.learning import (
     make_update,
     training_seed,
 )
-from fabric_fl.learning.data import Examples
-from fabric_fl.learning.tff.data import client_dataset, client_seed
-from fabric_fl.learning.tff.interface import Interface
+from fabric_fl.learning.datasets.examples import Examples
+from fabric_fl.learning.tff.clients import client_dataset, client_seed
+from fabric_fl.learning.tff.io_spec import Interface
 from fabric_fl.learning.tff.runtime import libraries
-from fl_chaincode import selection
 from fl_chaincode.records import Task
+from fl_chaincode.training import selection
 
 F = 24
 ADAPTIVE = {"epsilon": "0.001", "initial_preconditioner_value": "0.01"}

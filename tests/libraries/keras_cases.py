@@ -20,9 +20,9 @@ from fabric_fl.learning import (
     describe_keras_model,
     describe_mlp,
 )
-from fabric_fl.learning.export import save_keras
-from fabric_fl.learning.keras.answers import require_same_answers
+from fabric_fl.learning.keras.fingerprint import require_same_answers
 from fabric_fl.learning.keras.model import build_keras_3_model
+from fabric_fl.learning.models.export import save_keras
 from fl_chaincode.records import PrivacySpec
 
 LOSS = "sparse_categorical_crossentropy_from_logits"

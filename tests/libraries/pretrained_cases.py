@@ -15,7 +15,7 @@ from fabric_fl import Participant
 from fabric_fl.aggregation import decode_model
 from fabric_fl.coordinator import create_task, read_task_file
 from fabric_fl.learning import ModelError, TorchTrainer, TrainingTask
-from fabric_fl.learning.allowed import allowing
+from fabric_fl.learning.import_allowlist import allowing
 
 PACKAGE = '''
 """What our hospitals train."""

@@ -37,7 +37,7 @@ from fabric_fl.learning import (
     describe_mlp,
     training_seed,
 )
-from fabric_fl.learning.allowed import allowing
+from fabric_fl.learning.import_allowlist import allowing
 from fabric_fl.learning.torch.data import TorchData
 from fabric_fl.learning.torch.export import save_onnx, save_state
 from fabric_fl.learning.torch.model import describe_torch_model

@@ -57,12 +57,16 @@ def documented(root: Path) -> Iterator[tuple[str, str]]:
 
 def listed() -> Iterator[tuple[str, str]]:
     """Yield what each module lists in ``__all__``, where the library that the module is for is installed."""
+    for name in modules():
+        yield from ((name, exported) for exported in getattr(imported(name), "__all__", ()))
+
+
+def modules() -> Iterator[str]:
+    """Yield the path of every module that can be imported."""
     for package in map(importlib.import_module, PACKAGES):
-        modules = [package.__name__]
-        modules += [module.name for module in pkgutil.walk_packages(package.__path__, package.__name__ + ".")]
-        for name in modules:
-            if not name.endswith("__main__"):
-                yield from ((name, exported) for exported in getattr(imported(name), "__all__", ()))
+        yield package.__name__
+        walked = pkgutil.walk_packages(package.__path__, package.__name__ + ".")
+        yield from (module.name for module in walked if not module.name.endswith("__main__"))
 
 
 def imported(name: str) -> ModuleType | None:
@@ -174,7 +178,9 @@ def inventory(root: Path) -> dict[str, dict]:
     return {"python": python(root), "commands": commands(), "contract": contract()}
 
 
-if __name__ == "__main__":
+if __name__ == "__main__" and sys.argv[1:] == ["--modules"]:
+    print(*sorted(modules()), sep="\n")
+elif __name__ == "__main__":
     released = inventory(Path(sys.argv[1]) if len(sys.argv) > 1 else Path(__file__).parents[2])
     parts = (
         f'"{part}": {{\n'

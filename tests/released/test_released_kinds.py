@@ -11,9 +11,9 @@ import pytest
 from leave_kinds import facts
 
 from fabric_fl import Participant, audit
-from fabric_fl.cli.session import open_session
+from fabric_fl.cli.support.session import open_session
 from fabric_fl.learning import NoData
-from fabric_fl.learning.kinds import CROSSED, KINDS
+from fabric_fl.learning.registry import CROSSED, KINDS
 from fabric_fl.testing import Network
 
 RELEASED = {path.parent: json.loads(path.read_text()) for path in sorted(Path(__file__).parent.glob("*/kinds.json"))}

@@ -1,17 +1,22 @@
 """Module paths of earlier versions import the same objects."""
 
 import importlib
+import importlib.util
 import json
 import pickle
-import re
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 from versions import VERSIONS
 
-from fabric_fl._moved import MOVED
-from hlf.machine.moved import MovedModules
+import fabric_ccaas  # noqa: F401 -- installs its earlier paths
+import fabric_fl._moved
+import fl_chaincode._moved
+import hlf._moved
+
+MOVED = fabric_fl._moved.MOVED | fl_chaincode._moved.MOVED | hlf._moved.MOVED
 
 
 def released_modules():
@@ -19,26 +24,56 @@ def released_modules():
     inventories = [json.loads((version / "inventory.json").read_text())["python"] for version in VERSIONS]
     things = [thing for inventory in inventories for thing in inventory]
     bases = [base for inventory in inventories for thing in inventory.values() for base in thing.get("bases", ())]
-    return sorted({path.partition(":")[0] for path in (*things, *bases)})
+    listed = [name for version in VERSIONS for file in version.glob("modules.txt") for name in file.read_text().split()]
+    return sorted({path.partition(":")[0] for path in (*things, *bases, *listed)})
 
 
-def present(old):
-    """Return where a module is now."""
-    (finder,) = (finder for finder in sys.meta_path if isinstance(finder, MovedModules))
-    return finder.present(old) or re.sub(r"^fabric_ccaas\.", "hlf.chaincode.", old)
+def test_every_released_path_is_found():
+    """Finding a module does not import it, so this also covers those that need PyTorch."""
+    modules = released_modules()
+
+    assert len(modules) > 890
+    assert [name for name in modules if importlib.util.find_spec(name) is None] == []
 
 
-@pytest.mark.parametrize("old", released_modules())
-def test_a_released_path_is_the_module_that_took_its_place(old):
-    module = importlib.import_module(present(old))
+@pytest.mark.parametrize("old", ["fabric_ccaas.admission", "fabric_fl.roles.trainer", "fabric_fl.machine.wholefile"])
+def test_a_module_that_moved_twice_is_loaded_once(old):
+    module = importlib.import_module(old)
 
-    assert importlib.import_module(old) is module
-    assert module.__name__ == module.__spec__.name == present(old)  # so it can be reloaded and pickled from
+    assert module.__name__ == module.__spec__.name != old  # so it can be reloaded and pickled from
+    assert importlib.import_module(module.__name__) is module
 
 
-@pytest.mark.parametrize(("old", "new"), MOVED.items())
-def test_each_line_of_the_table_leads_to_a_module(old, new):
-    assert importlib.import_module(old).__name__ == new
+def test_each_line_of_the_table_leads_to_a_module():
+    assert {old: importlib.util.find_spec(old).origin for old in MOVED} == {
+        old: importlib.util.find_spec(new).origin for old, new in MOVED.items()
+    }
+    assert not MOVED.keys() & set(MOVED.values())
+
+
+def test_no_line_of_the_table_hides_a_module():
+    def is_file(name):
+        package, _, leaf = name.rpartition(".")
+        folder = Path(importlib.util.find_spec(package).origin).parent
+        return (folder / f"{leaf}.py").exists() or (folder / leaf / "__init__.py").exists()
+
+    assert [old for old in MOVED if is_file(old)] == []
+
+
+def test_a_renamed_module_of_a_renamed_package_is_imported_from_it():
+    from fabric_fl.explain import marks
+    from fabric_fl.reporting import round_scores
+
+    assert marks is round_scores
+
+
+@pytest.mark.parametrize("old", ["fabric_fl.network.service", "fabric_fl.devnet"])
+def test_a_path_in_a_stored_configuration_still_runs(old, tmp_path):
+    done = subprocess.run(
+        [sys.executable, "-m", old, "--help"], cwd=tmp_path, capture_output=True, text=True, check=False
+    )
+
+    assert "usage:" in done.stdout or "NoNetworkError" in done.stderr, done.stderr
 
 
 def test_an_old_path_works_first_and_leaves_the_new_one_as_it_is():

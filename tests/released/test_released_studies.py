@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 from studies import lifelines, run, settled, tables_of
 
-from fabric_fl.analyses.studies import read_study
+from fabric_fl.analyses.registry import read_study
 from fabric_fl.cli.results import printed
 from fabric_fl.data import Terms
 

@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 from leave_unfinished import APPROVED, HALF_DONE, STOPPED_IN, data_of, outcome, train
 
-from fabric_fl.cli.session import open_session
-from fabric_fl.desk.asking import Part, Permission
-from fabric_fl.desk.folder import Desk
-from fabric_fl.question import Question
+from fabric_fl.cli.support.session import open_session
+from fabric_fl.tasks.taskgroup import Question
 from fabric_fl.testing import Network
+from fabric_fl.workspace.approval_requests import Part, Permission
+from fabric_fl.workspace.folder import Desk
 from hlf.profile import ConnectionProfile
 
 VERSION = Path(__file__).with_name("de7777f2")

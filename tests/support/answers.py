@@ -12,11 +12,11 @@ from scenes import Consortium
 from specifications import specification
 from studies import counted, run, schema, tables_of, told_in_threes
 
-from fabric_fl.analyses.studies import new_study
+from fabric_fl.analyses.registry import new_study
 from fabric_fl.data import Terms
-from fabric_fl.data.plan import BEFORE_RANDOMISATION, COMPETING_EVENTS, FIRST_DAY, Plan
+from fabric_fl.data.analysis_plan import BEFORE_RANDOMISATION, COMPETING_EVENTS, FIRST_DAY, Plan
 from fabric_fl.data.population import Population
-from fabric_fl.learning.counting import counting_spec, describe_counts
+from fabric_fl.tabular.counts_task import counting_spec, describe_counts
 from fl_chaincode.canonical import H
 from fl_chaincode.records import Cancellation
 

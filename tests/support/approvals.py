@@ -1,8 +1,8 @@
 """A page that waits for an approval."""
 
-from fabric_fl.desk.approvals import Approvals, Asked
-from fabric_fl.desk.folder import Desk
-from fabric_fl.desk.statement import Basis, Statement
+from fabric_fl.workspace.approval_text import Basis, Statement
+from fabric_fl.workspace.approvals import Approvals, Asked
+from fabric_fl.workspace.folder import Desk
 
 STATEMENT = Statement(
     title="May Clinique Est take part in “heart”?",

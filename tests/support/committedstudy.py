@@ -13,9 +13,9 @@ from specifications import specification
 from studies import counted, run, schema, tables_of, told_in_threes
 
 from fabric_fl.aggregation import ModelBlob, Tensors, encode
-from fabric_fl.analyses.studies import new_study
+from fabric_fl.analyses.registry import new_study
 from fabric_fl.blobs import BlobStore
-from fabric_fl.data.plan import Plan
+from fabric_fl.data.analysis_plan import Plan
 from fl_chaincode.caller import ROLES, ROLES_ATTRIBUTE, Caller
 from fl_chaincode.memory import MemoryLedger
 from fl_chaincode.records import FINISHED, Head, Model, Task
@@ -55,7 +55,7 @@ def study(
     terms = counted(tables) if first or kind == "trees" else told_in_threes(tables)
     terms = replace(terms, plan=Plan("What differs?", about=about)) if about else terms
     if first:
-        from fabric_fl.analyses.studies import study_class
+        from fabric_fl.analyses.registry import study_class
 
         made: Any = study_class(kind, first=True)(kind, {"organisations": 3, **fields}, terms)
     else:

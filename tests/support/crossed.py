@@ -10,8 +10,8 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.aggregation.masking.keys import MaskingKey
-from fabric_fl.analyses.linked.moves import Exchange, Received, writers
-from fabric_fl.analyses.linked.seat import Brought, Outcome, Plan, Seat, Seating
+from fabric_fl.analyses.linked.mpc import Exchange, Received, writers
+from fabric_fl.analyses.linked.party import Brought, Outcome, Plan, Seat, Seating
 
 OPENED = "5e" * 32
 NAMES = ("OrgA", "OrgB", "OrgC", "OrgD")

@@ -18,7 +18,7 @@ from fabric_fl.blobs import BlobStore
 from fabric_fl.coordinator import create_task, read_task_file
 from fabric_fl.learning import NoData, NumpyTrainer
 from fabric_fl.ledger.memory import MemoryLedger
-from fabric_fl.questions.resolving import resolve
+from fabric_fl.tasks.resolve import resolve
 
 NAMES = {"Org1MSP": "Bank", "Org2MSP": "Insurer", "Org3MSP": "Telecom", "Org4MSP": "University"}
 TASK = "joint"

@@ -24,8 +24,8 @@ from fabric_fl.aggregation import (
     read_model,
     write,
 )
+from fabric_fl.jobs.context import Participation
 from fabric_fl.jobs.journal import Journal, UpdateEntry
-from fabric_fl.jobs.participation import Participation
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fl_chaincode import hashes
 

@@ -13,9 +13,9 @@ from typing import Any
 from specifications import ORGANISATIONS, TASK, specification
 
 from fl_chaincode.canonical import H
-from fl_chaincode.functions import FUNCTIONS
+from fl_chaincode.function_spec import Write
 from fl_chaincode.records import Model, Update
-from fl_chaincode.signatures import Write
+from fl_chaincode.routes import FUNCTIONS
 
 OK = "accepted"
 ORG1, ORG2, _, ORG4, _ = ORGANISATIONS

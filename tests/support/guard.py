@@ -37,7 +37,7 @@ def guarded() -> Iterator[str]:
 
 def main() -> None:
     if sys.stdin.buffer.read() != b"done":  # the run's end of the pipe was closed for it
-        from fabric_fl.network.leftovers import end_marked
+        from fabric_fl.network.orphans import end_marked
 
         end_marked(VARIABLE, sys.argv[1], _GRACE_S)
 

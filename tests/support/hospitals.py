@@ -8,13 +8,13 @@ from living import LivingStudy
 from organisations import ORGANISATIONS
 
 from fabric_fl import Participant
+from fabric_fl.analyses.jobs.model_kind import study_results
 from fabric_fl.blobs import BlobReader
 from fabric_fl.coordinator import count_data, create_task, read_task_file
 from fabric_fl.data import ReadingOptions
 from fabric_fl.learning import NumpyTrainer, TrainingTask
-from fabric_fl.learning.studies import study_results
-from fabric_fl.question import Question
-from fabric_fl.questions.hidden import require_hidden
+from fabric_fl.tasks.masking_check import require_hidden
+from fabric_fl.tasks.taskgroup import Question
 
 
 def made_up(count, seed, *numbers):

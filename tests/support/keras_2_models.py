@@ -7,7 +7,7 @@ import numpy as np
 
 from fabric_fl.aggregation import encode
 from fabric_fl.learning import describe_keras_model
-from fabric_fl.learning.export import write_for_both
+from fabric_fl.learning.models.export import write_for_both
 from fabric_fl.learning.tff.runtime import tensorflow
 
 UNLIKE = "one side masked"

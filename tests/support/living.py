@@ -16,9 +16,9 @@ from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.coordinator import count_data, create_task, read_task_file
 from fabric_fl.learning import NumpyTrainer
 from fabric_fl.models import CommittedModels
-from fabric_fl.question import Question
-from fabric_fl.questions.hidden import require_hidden
-from fabric_fl.questions.successor import next_task
+from fabric_fl.tasks.continuation import next_task
+from fabric_fl.tasks.masking_check import require_hidden
+from fabric_fl.tasks.taskgroup import Question
 from fl_chaincode.records import Task
 
 HOSPITALS = {

@@ -12,8 +12,8 @@ import numpy as np
 from fabric_fl.aggregation import Blob, BlobFile, ModelBlob, RoundInputs, Tensors, UpdateHeader, UpdateInput, encode
 from fabric_fl.aggregation.masking.keys import ROUND, MaskingKey
 from fabric_fl.aggregation.masking.keystream import PairMask
-from fabric_fl.aggregation.masking.weighing import Weighing, masked_blob
-from fl_chaincode import groups
+from fabric_fl.aggregation.masking.weighting import Weighing, masked_blob
+from fl_chaincode.training import mask_groups as groups
 
 F = 20
 

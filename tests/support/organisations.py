@@ -19,7 +19,7 @@ from fabric_fl.aggregation import AggregationResult, AggregationWorker, RoundInp
 from fabric_fl.aggregation.codec import ModelBlob
 from fabric_fl.aggregation.tensors import Tensors
 from fabric_fl.blobs import BlobStore
-from fabric_fl.jobs.spending import SpentFile
+from fabric_fl.jobs.privacy_budget import SpentFile
 from fabric_fl.learning import NumpyTrainer, describe_mlp
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.memory import MemoryLedger

@@ -9,11 +9,11 @@ import pandas as pd
 from studies import schema
 
 from fabric_fl.aggregation import ModelBlob, Tensors
-from fabric_fl.analyses.studies import new_study
+from fabric_fl.analyses.jobs.trainer import SumsTrainer
+from fabric_fl.analyses.registry import new_study
 from fabric_fl.data import ReadingOptions, Terms
 from fabric_fl.learning import NumpyTrainer, TrainingTask
-from fabric_fl.learning.sums_trainer import SumsTrainer
-from fabric_fl.learning.tables import OwnRules
+from fabric_fl.tabular.local_table import OwnRules
 
 
 class Organisation:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from fabric_fl.data import ReadingOptions, SchemaError, examine, read_table
 from fabric_fl.data.schemafile import schema_of
-from hlf.machine.strictyaml import loads
+from hlf.osutil.strictyaml import loads
 
 
 def schema_with(*columns: str, more: str = ""):

@@ -10,8 +10,8 @@ import pytest
 
 from fabric_fl.ledger import FLLedger
 from fabric_fl.network import Consortium, lifecycle
-from fabric_fl.network.admitting import Members
-from fabric_fl.network.home import Home
+from fabric_fl.network.directory import Home
+from fabric_fl.network.membership.members import Members
 from fabric_fl.network.plan import Plan, keep
 from hlf.devnet.identity import Organization
 

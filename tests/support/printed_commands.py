@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from fabric_fl.ledger.calls import remedy_of
+from fabric_fl.ledger.transport import remedy_of
 from fl_chaincode.errors import HELP
 
 ROOT = Path(__file__).parents[2]

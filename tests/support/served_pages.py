@@ -11,19 +11,19 @@ from pathlib import Path
 from mirrored import RecordedLedger, copy
 
 from fabric_fl.blobs import BlobReader, BlobStore
-from fabric_fl.cli.organisation import ConnectedOrganisation
-from fabric_fl.cli.session import Session
-from fabric_fl.desk.folder import Desk
-from fabric_fl.desk.people import House
+from fabric_fl.cli.support.session import Session
+from fabric_fl.cli.support.web_backend import ConnectedOrganisation
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.mirror import Following
-from fabric_fl.pages.app import create_app
-from fabric_fl.pages.door import cookie_name
-from fabric_fl.pages.part import Participating
-from fabric_fl.pages.people import People
-from fabric_fl.pages.server import server, settle
-from fabric_fl.pages.service import Service
-from fabric_fl.pages.tickets import log_in
+from fabric_fl.web.app import create_app
+from fabric_fl.web.auth.login_client import log_in
+from fabric_fl.web.auth.middleware import cookie_name
+from fabric_fl.web.auth.sessions import People
+from fabric_fl.web.server import server, settle
+from fabric_fl.web.state import Service
+from fabric_fl.web.views.participate import Participating
+from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.users import House
 from fl_chaincode.caller import ROLES, ROLES_ATTRIBUTE, Caller
 from fl_chaincode.errors import FLError
 from fl_chaincode.memory import MemoryContract

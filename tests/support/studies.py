@@ -11,11 +11,11 @@ import pandas as pd
 
 from fabric_fl.data import ReadingOptions, SchemaError, Table, Terms, read_table
 from fabric_fl.data.counts import Counts, count, count_in_threes
+from fabric_fl.data.random_rounding import chance_of
 from fabric_fl.data.schema import Schema
 from fabric_fl.data.schemafile import schema_of
-from fabric_fl.data.threes import chance_of
-from fabric_fl.examples.trades import TRADES
-from hlf.machine.strictyaml import loads
+from fabric_fl.examples.datasets import TRADES
+from hlf.osutil.strictyaml import loads
 
 
 class Late:

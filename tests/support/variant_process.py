@@ -14,7 +14,7 @@ from collections import Counter
 from pathlib import Path
 from typing import Any
 
-from fabric_fl.aggregation import aggregate, passes, pipeline
+from fabric_fl.aggregation import aggregate, block_reader, pipeline
 from fabric_fl.aggregation.worker import messages
 
 
@@ -29,7 +29,7 @@ def main() -> None:
             choose.shuffle(round_["updates"])
             for update in round_["updates"]:
                 update["copy"] = choose.choice([None, f"{folder}/{update['digest']}"])
-            passes.BLOCK = passes.SMALL_BLOCK = choose.choice([16, 17, 100, 1000, 4096, 1 << 15])
+            block_reader.BLOCK = block_reader.SMALL_BLOCK = choose.choice([16, 17, 100, 1000, 4096, 1 << 15])
             threads = choose.choice([1, 1, 2, 3, 5])
             pipeline.cores = lambda threads=threads: threads
             result = aggregate(messages.inputs_from_json(round_), Path(folder))

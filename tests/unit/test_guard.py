@@ -9,7 +9,7 @@ from pathlib import Path
 from guard import VARIABLE
 from waiting import wait_for
 
-from fabric_fl.network.leftovers import find_marked
+from fabric_fl.network.orphans import find_marked
 
 SUPPORT = Path(__file__).parents[1] / "support"
 RUN = """

@@ -100,7 +100,7 @@ def test_no_modules_import_each_other_in_a_circle() -> None:
         graph[module] -= KNOWN_CIRCLE
 
     TopologicalSorter(graph).prepare()  # raises an error that lists the modules of a circle
-    assert "fabric_fl.jobs.loop" in graph["fabric_fl.jobs.sequence"]
+    assert "fabric_fl.jobs.runner" in graph["fabric_fl.jobs.workflow"]
 
 
 @pytest.mark.text
@@ -179,8 +179,8 @@ def test_only_the_coordinators_own_command_loads_what_its_pages_need() -> None:
 
     loaded = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout.split()
 
-    assert "fabric_fl.questions.creating" in loaded
-    extra = ("fastapi", "pydantic", "jinja2", "prometheus_client", "fabric_fl.pages")
+    assert "fabric_fl.tasks.create" in loaded
+    extra = ("fastapi", "pydantic", "jinja2", "prometheus_client", "fabric_fl.web")
     assert [name for name in loaded if name.startswith(extra)] == []
 
 

@@ -14,12 +14,15 @@ TABLE = (TESTS / "privacy_sentences.md").read_text()
 CELLS = [[cell.strip() for cell in line.strip("| ").split(" | ")] for line in TABLE.splitlines() if line[:2] == "| "]
 ROWS = [cells for cells in CELLS[1:] if len(cells) == 3]
 LINK = re.compile(r"\[([^]]+)\]\(([^)#]+)[^)]*\)")
-PAGES = [TESTS.parent / "fabric_fl/pages/templates" / f"{name}.html" for name in ("preview", "purpose")]
+PAGES = [TESTS.parent / "fabric_fl/web/templates" / f"{name}.html" for name in ("preview", "purpose")]
 SAID = [
-    TESTS.parent / "fabric_fl" / "explain" / f"{name}.py"
-    for name in ("reading", "crossed", "leaving", "proven", "departed")
+    TESTS.parent / "fabric_fl" / f"{name}.py"
+    for name in (
+        *(f"reporting/{name}" for name in ("visibility", "withdrawal_text", "caveat", "disclosure_log")),
+        "analyses/text/linked_notice",
+        "workspace/approval_text",
+    )
 ]
-SAID.append(TESTS.parent / "fabric_fl" / "desk" / "statement.py")
 
 
 def plain(text):

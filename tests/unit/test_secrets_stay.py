@@ -20,15 +20,15 @@ from cryptography.hazmat.primitives import serialization
 import fabric_fl
 import hlf
 from fabric_fl.aggregation.masking.keys import MaskingKey
-from fabric_fl.analyses.linked import linking, moves
+from fabric_fl.analyses.linked import mpc, record_linkage
 from fabric_fl.blobs import BlobStore
-from fabric_fl.data.threes import chance_of
-from fabric_fl.desk.approvals import Asked
-from fabric_fl.desk.statement import Basis
-from fabric_fl.devices.register import Register
-from fabric_fl.pages.people import People
-from fabric_fl.pages.server import load_tls
-from fabric_fl.pages.tickets import Login
+from fabric_fl.data.random_rounding import chance_of
+from fabric_fl.devices.registry import Register
+from fabric_fl.web.auth.login_client import Login
+from fabric_fl.web.auth.sessions import People
+from fabric_fl.web.server import load_tls
+from fabric_fl.workspace.approval_text import Basis
+from fabric_fl.workspace.approvals import Asked
 from hlf import clientfiles, profile
 from hlf.ca import CAClient
 from hlf.chaincode import TLSConfig
@@ -107,9 +107,9 @@ def wallet(secret, folder):
 
 CALLS = {
     "chance_of": [lambda secret, _: chance_of(secret)],
-    "names": [lambda secret, _: linking.names([], secret, secret, "opened", "names.1")],
-    "places": [lambda secret, _: linking.places(secret, 2)],
-    "stream": [lambda secret, _: moves.stream(secret, "label", (2,))],
+    "names": [lambda secret, _: record_linkage.names([], secret, secret, "opened", "names.1")],
+    "places": [lambda secret, _: record_linkage.places(secret, 2)],
+    "stream": [lambda secret, _: mpc.stream(secret, "label", (2,))],
     "MaskingKey": [lambda secret, _: MaskingKey(secret)],
     "FabricCA.add_registrar": [lambda secret, _: ca(secret.decode())],
     "Registry.put_identity": [lambda secret, _: ca(secret.decode())],

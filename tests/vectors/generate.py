@@ -33,12 +33,13 @@ from fabric_fl.aggregation import (
     robust_rule,
     write,
 )
-from fabric_fl.aggregation.masking import vectors
+from fabric_fl.aggregation.masking import self_test
 from fabric_fl.aggregation.masking.keys import ROUND
 from fabric_fl.aggregation.masking.keystream import PairMask
 from fabric_fl.aggregation.masking.sums import Group
-from fabric_fl.aggregation.masking.weighing import Weighing, masked_blob
-from fl_chaincode import groups, hashes, selection
+from fabric_fl.aggregation.masking.weighting import Weighing, masked_blob
+from fl_chaincode import hashes
+from fl_chaincode.training import mask_groups, selection
 
 HERE = Path(__file__).parent
 SHAPES = (("dense/kernel", (3, 2)), ("dense/bias", (2,)), ("scale", ()), ("unused", (0, 4)))
@@ -62,7 +63,9 @@ RULES: tuple[dict[str, str | int], ...] = (
 
 
 def main() -> None:
-    logging.getLogger("fabric_fl.aggregation.ring").setLevel(logging.ERROR)  # some deltas are there to be clipped
+    logging.getLogger("fabric_fl.aggregation.quantisation").setLevel(
+        logging.ERROR
+    )  # some deltas are there to be clipped
     files = {
         "blobs": blobs,
         "quantisation": quantisation,
@@ -117,21 +120,21 @@ def masking() -> dict[str, Any]:
     """Groups, keys, secrets and keystreams; then two rounds of three members, from their updates to the mean."""
     trainers = [f"Org{number}MSP" for number in range(1, 8)]
     dealt = [
-        {"task": task, "trainers": trainers, "count": count, "groups": groups.deal(task, trainers, count)}
+        {"task": task, "trainers": trainers, "count": count, "groups": mask_groups.deal(task, trainers, count)}
         for task, count in ((TASK, 1), (TASK, 2), ("a", 2))
     ]
     dealt += [
-        {"trainers": trainers[:many], "count": count, "groups": groups.deal_alike(trainers[:many], count)}
+        {"trainers": trainers[:many], "count": count, "groups": mask_groups.deal_alike(trainers[:many], count)}
         for many, count in ((7, 2), (6, 2))
     ]
-    keys = {member: vectors.sample_key(member) for member in vectors.MEMBERS}
+    keys = {member: self_test.sample_key(member) for member in self_test.MEMBERS}
     examples = (1, 120, 9007199254740)
     return {
         "groups": dealt,
         "keys": [
             {"member": member, "private": key.private.hex(), "public": key.public} for member, key in keys.items()
         ],
-        "self_test": {"size": vectors.SIZE, "masks": vectors.MASKS},
+        "self_test": {"size": self_test.SIZE, "masks": self_test.MASKS},
         "rounds": [
             _masked_round(1, (7, 120, 30), 1000),
             _masked_round(2, examples, 1 << 17),
@@ -142,7 +145,7 @@ def masking() -> dict[str, Any]:
 
 def _masked_round(number: int, examples: tuple[int, ...], bound: int, opened: str = "") -> dict[str, Any]:
     generator = np.random.default_rng(number)
-    keys = {member: vectors.sample_key(member) for member in vectors.MEMBERS}
+    keys = {member: self_test.sample_key(member) for member in self_test.MEMBERS}
     total = np.zeros(6, np.int32)
     members, rows = [], []
     for (member, key), weight in zip(keys.items(), examples, strict=True):

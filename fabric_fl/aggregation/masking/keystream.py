@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.ciphers.modes import CTR
 
 from fabric_fl.aggregation import pipeline
 from fabric_fl.aggregation.pipeline import Step
-from fabric_fl.aggregation.ring import BLOCK, Int32
+from fabric_fl.aggregation.quantisation import BLOCK, Int32
 
 UInt32 = npt.NDArray[np.uint32]
 

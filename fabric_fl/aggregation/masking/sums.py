@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from fabric_fl.aggregation import ring
-from fabric_fl.aggregation.ring import Int32
+from fabric_fl.aggregation import quantisation
+from fabric_fl.aggregation.quantisation import Int32
 
 _SUM_BITS = 30
 """How many bits the magnitude of a group's sum may have. int32 has one more, for what rounding adds."""
@@ -43,7 +43,7 @@ class Group:
         np.copyto(update, rows[0])
         for row in rows[1:]:
             np.add(update, row, out=update)  # wraps: modulo 2^32 the masks are gone
-        if ring.largest(update) > self._most:
+        if quantisation.largest(update) > self._most:
             return False
         mean = update.astype(np.float64)
         np.divide(mean, np.float64(self.num_examples) * np.float64(2.0**-self._shift), out=mean)

@@ -18,7 +18,7 @@ from typing import Any, Self
 
 from fabric_fl.aggregation.errors import WorkerError
 from fabric_fl.aggregation.files import BlobFile
-from fabric_fl.aggregation.rounds import AggregationResult, RoundInputs
+from fabric_fl.aggregation.inputs import AggregationResult, RoundInputs
 from fabric_fl.aggregation.worker import messages
 
 ENVIRONMENT = {

@@ -19,10 +19,10 @@ from typing import TextIO
 
 from fabric_fl.aggregation.aggregator import aggregate, leave_one_out_models
 from fabric_fl.aggregation.errors import WorkerError
-from fabric_fl.aggregation.floats import require_subnormals
+from fabric_fl.aggregation.float_check import require_subnormals
 from fabric_fl.aggregation.worker import messages
 from fabric_fl.errors import FabricFLError
-from hlf.machine import system
+from hlf.osutil import portability
 
 
 def serve(requests: TextIO, answers: TextIO) -> None:
@@ -65,7 +65,7 @@ def main() -> None:
     # Ctrl-C reaches the whole process group; our end is when standard input closes.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     # All updates of a round are open at once, and a round may have as many participants as the usual limit of files.
-    system.allow_most_files()
+    portability.allow_most_files()
     # Answers go to a descriptor of our own, so that nothing printed by a library gets between them.
     with os.fdopen(os.dup(sys.stdout.fileno()), "w") as answers:
         os.dup2(sys.stderr.fileno(), sys.stdout.fileno())

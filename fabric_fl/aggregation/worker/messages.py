@@ -9,7 +9,7 @@ from typing import Any
 
 from fabric_fl.aggregation.errors import AggregationError, BlobError, WorkerError
 from fabric_fl.aggregation.files import BlobFile, Fingerprint
-from fabric_fl.aggregation.rounds import AggregationResult, RoundInputs, UpdateInput
+from fabric_fl.aggregation.inputs import AggregationResult, RoundInputs, UpdateInput
 from fabric_fl.errors import FabricFLError
 
 Json = dict[str, Any]

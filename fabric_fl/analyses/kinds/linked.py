@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from fabric_fl._words import in_words, listed
-from fabric_fl.analyses.analysis import Context, Headline
+from fabric_fl._text import in_words, listed
 from fabric_fl.analyses.kinds.regressions import Linear, Logistic, Regression
 from fabric_fl.analyses.kinds.sentences import COUNTED_TWICE
+from fabric_fl.analyses.presentation import Context, Headline
 from fabric_fl.analyses.report import Report
-from fabric_fl.data.spoken import spoken
+from fabric_fl.data.labels import spoken
 
 
 class _Linked(Regression):

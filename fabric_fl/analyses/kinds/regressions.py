@@ -7,24 +7,24 @@ from dataclasses import replace
 from functools import cached_property
 from typing import Any, ClassVar
 
-from fabric_fl._words import capitalised, listed
-from fabric_fl.analyses import families
-from fabric_fl.analyses.analysis import Context, Headline, Picture
+from fabric_fl._text import capitalised, listed
 from fabric_fl.analyses.calculator import Calculator, calculator_of
+from fabric_fl.analyses.computation import Model, Study
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.findings import Findings
-from fabric_fl.analyses.first import regression as first
-from fabric_fl.analyses.kinds.comparing import Comparing, design_question
-from fabric_fl.analyses.kinds.pooled import is_pooled, pooled_risks, pooled_warning
+from fabric_fl.analyses.kinds.comparative import Comparing, design_question
+from fabric_fl.analyses.kinds.legacy_findings import findings_in
+from fabric_fl.analyses.kinds.legacy_survival import is_pooled, pooled_risks, pooled_warning
 from fabric_fl.analyses.kinds.sentences import duration, names
-from fabric_fl.analyses.kinds.table import findings_in
+from fabric_fl.analyses.legacy import regression as first
+from fabric_fl.analyses.presentation import Context, Headline, Picture
+from fabric_fl.analyses.regression import families
 from fabric_fl.analyses.report import Report, counted
-from fabric_fl.analyses.study import Model, Study
-from fabric_fl.data.plan import SAME_LENGTH
-from fabric_fl.data.question import Question
+from fabric_fl.data.analysis_plan import SAME_LENGTH
+from fabric_fl.data.clarifications import Question
+from fabric_fl.data.labels import spoken
 from fabric_fl.data.schema import Number
-from fabric_fl.data.spoken import spoken
-from fabric_fl.data.terms import Terms
+from fabric_fl.data.spec import Terms
 from fabric_fl.data.words import heading
 
 SAME_LENGTH_QUESTION = design_question(

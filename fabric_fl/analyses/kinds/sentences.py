@@ -7,10 +7,10 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Self
 
-from fabric_fl._words import capitalised, in_words, listed
+from fabric_fl._text import capitalised, in_words, listed
 from fabric_fl.analyses.findings import Comparison, Estimate, Group, Time
+from fabric_fl.data.labels import spoken
 from fabric_fl.data.schema import Column, Number, YesNo
-from fabric_fl.data.spoken import spoken
 
 COUNTED_TWICE = "A person who is in the records of two organisations is counted twice."
 _BASES = (100, 1_000, 10_000, 100_000)

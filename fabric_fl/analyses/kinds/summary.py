@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from fabric_fl._words import listed
-from fabric_fl.analyses.analysis import Analysis, Context, Headline, Picture
-from fabric_fl.analyses.describe import Description
-from fabric_fl.analyses.first import summary as first
-from fabric_fl.analyses.groups import Groups
+from fabric_fl._text import listed
+from fabric_fl.analyses.computation import Study
+from fabric_fl.analyses.descriptive.by_group import Groups
+from fabric_fl.analyses.descriptive.summary import Description
 from fabric_fl.analyses.kinds.sentences import COUNTED_TWICE, names
+from fabric_fl.analyses.legacy import summary as first
+from fabric_fl.analyses.presentation import Analysis, Context, Headline, Picture
 from fabric_fl.analyses.report import Report, measured
-from fabric_fl.analyses.study import Study
+from fabric_fl.data.labels import spoken
 from fabric_fl.data.schema import Category, Column, Number
-from fabric_fl.data.spoken import spoken
-from fabric_fl.data.terms import Terms
+from fabric_fl.data.spec import Terms
 
 
 class Summary(Analysis):

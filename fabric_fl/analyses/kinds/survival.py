@@ -6,19 +6,19 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from fabric_fl._words import capitalised
-from fabric_fl.analyses import lifetable, weighted
-from fabric_fl.analyses.analysis import Context, Headline, Picture
-from fabric_fl.analyses.curves import Curves
+from fabric_fl._text import capitalised
+from fabric_fl.analyses.computation import Study
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.findings import ColumnFindings, Findings
-from fabric_fl.analyses.first import survival as first
-from fabric_fl.analyses.kinds.comparing import Comparing
-from fabric_fl.analyses.kinds.pooled import is_pooled, pooled_risks, pooled_warning
+from fabric_fl.analyses.kinds.comparative import Comparing
+from fabric_fl.analyses.kinds.legacy_survival import is_pooled, pooled_risks, pooled_warning
+from fabric_fl.analyses.legacy import survival as first
+from fabric_fl.analyses.presentation import Context, Headline, Picture
 from fabric_fl.analyses.report import Report
-from fabric_fl.analyses.study import Study
-from fabric_fl.data.spoken import spoken
-from fabric_fl.data.terms import Terms
+from fabric_fl.analyses.survival import lifetable, weighted_km
+from fabric_fl.analyses.survival.pooled_km import Curves
+from fabric_fl.data.labels import spoken
+from fabric_fl.data.spec import Terms
 
 
 class Survival(Comparing):
@@ -31,14 +31,14 @@ class Survival(Comparing):
     def computed_by(cls, fields: Mapping[str, Any] | None) -> type[Study]:
         if fields is not None and fields.get("v") is None:
             return first.Survival
-        versions = {lifetable.VERSION: lifetable.LifeTable, weighted.VERSION: weighted.WeightedCurves}
+        versions = {lifetable.VERSION: lifetable.LifeTable, weighted_km.VERSION: weighted_km.WeightedCurves}
         return versions.get(fields["v"], Curves) if fields else Curves
 
     @classmethod
     def new_study(cls, kind: str, fields: Mapping[str, Any], terms: Terms) -> Study:
         if fields.get("v") is None and fields.get("step") is None:
-            return weighted.WeightedCurves(kind, {**fields, "v": weighted.VERSION}, terms)
-        if fields.get("v") in (lifetable.VERSION, weighted.VERSION):
+            return weighted_km.WeightedCurves(kind, {**fields, "v": weighted_km.VERSION}, terms)
+        if fields.get("v") in (lifetable.VERSION, weighted_km.VERSION):
             return cls.computed_by(fields)(kind, fields, terms)
         if terms.schema.start is not None:
             raise StudyError(

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, ClassVar
 
-from fabric_fl.analyses.analysis import Analysis, Context, Headline, Picture
+from fabric_fl.analyses.boosting.trees import Trees
 from fabric_fl.analyses.calculator import Calculator, calculator_of
+from fabric_fl.analyses.computation import Model, Study
 from fabric_fl.analyses.kinds.sentences import COUNTED_TWICE, names, no_cause
+from fabric_fl.analyses.presentation import Analysis, Context, Headline, Picture
 from fabric_fl.analyses.report import Report, counted
-from fabric_fl.analyses.study import Model, Study
-from fabric_fl.analyses.trees import Trees
-from fabric_fl.data.spoken import spoken
+from fabric_fl.data.labels import spoken
 
 
 class BoostedTrees(Analysis):

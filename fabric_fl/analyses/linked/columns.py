@@ -10,17 +10,17 @@ from typing import Any
 
 import numpy as np
 
-from fabric_fl.analyses.columns import Float64, Predictors, complete, in_units, predictors
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.linked.errors import CrossingError
-from fabric_fl.analyses.linked.linking import Key, alike
+from fabric_fl.analyses.linked.party import Brought, Plan
+from fabric_fl.analyses.linked.record_linkage import Key, alike
 from fabric_fl.analyses.linked.regressions import apart, singles_out
-from fabric_fl.analyses.linked.seat import Brought, Plan
 from fabric_fl.analyses.options import Options
-from fabric_fl.data.block import Integers, missing_in
+from fabric_fl.analyses.regression.design_matrix import Float64, Predictors, complete, in_units, predictors
+from fabric_fl.data.parsing.chunk import Integers, missing_in
 from fabric_fl.data.schema import Number, YesNo
+from fabric_fl.data.spec import Terms
 from fabric_fl.data.table import Table
-from fabric_fl.data.terms import Terms
 
 LINEAR, LOGISTIC = "linear", "logistic"
 _BITS = {LINEAR: 16, LOGISTIC: 13}

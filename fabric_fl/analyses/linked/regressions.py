@@ -13,11 +13,11 @@ from typing import NamedTuple
 import numpy as np
 import numpy.typing as npt
 
-from fabric_fl.analyses.columns import Float64
-from fabric_fl.analyses.linked.curve import logarithm
 from fabric_fl.analyses.linked.errors import CrossingError
-from fabric_fl.analyses.linked.moves import UInt64
-from fabric_fl.analyses.sweep import sweep
+from fabric_fl.analyses.linked.mpc import UInt64
+from fabric_fl.analyses.linked.sigmoid import logarithm
+from fabric_fl.analyses.regression.design_matrix import Float64
+from fabric_fl.analyses.stats.sweep import sweep
 
 Int64 = npt.NDArray[np.int64]
 

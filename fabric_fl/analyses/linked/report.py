@@ -10,13 +10,13 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
-from fabric_fl.analyses.columns import Factor, Float64
-from fabric_fl.analyses.distributions import f_p, normal_p, quantile, t_p
-from fabric_fl.analyses.formula import cell, exponential
 from fabric_fl.analyses.linked.columns import LOGISTIC, Joint
 from fabric_fl.analyses.linked.regressions import Int64, Products, slope_at, weighed_at
+from fabric_fl.analyses.regression.design_matrix import Factor, Float64
+from fabric_fl.analyses.regression.formula import cell, exponential
 from fabric_fl.analyses.report import Report, counted, equals_p, measured, p_value, ratio
-from fabric_fl.analyses.sweep import FOLLOWS, sweep
+from fabric_fl.analyses.stats.distributions import f_p, normal_p, quantile, t_p
+from fabric_fl.analyses.stats.sweep import FOLLOWS, sweep
 from fabric_fl.data.schema import Number
 
 BYTES = 8

@@ -9,12 +9,12 @@ from functools import lru_cache
 
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.linked.columns import Joint
-from fabric_fl.analyses.linked.linking import records_in
-from fabric_fl.analyses.linked.moves import SEATS
+from fabric_fl.analyses.linked.mpc import SEATS
+from fabric_fl.analyses.linked.record_linkage import records_in
 from fabric_fl.analyses.linked.report import Layout
-from fabric_fl.data.terms import Terms
-from fl_chaincode.exchanges import seats
+from fabric_fl.data.spec import Terms
 from fl_chaincode.records import Round, Task
+from fl_chaincode.training.mpc_messages import seats
 
 KIND = "crossed-"
 """How the kind of such a model begins: `crossed-linear` and `crossed-logistic`."""

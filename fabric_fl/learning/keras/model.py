@@ -12,10 +12,10 @@ from importlib.metadata import PackageNotFoundError, version
 from typing import Any
 
 from fabric_fl.aggregation import ModelBlob
-from fabric_fl.learning.architecture import LAYERS, check_architecture
 from fabric_fl.learning.errors import LearningUnavailableError, ModelError
-from fabric_fl.learning.keras.versions import HANDS_MASKS_ON, HARD_SIGMOID, as_keras_3
-from hlf.machine.installing import package_command
+from fabric_fl.learning.keras.convert import HANDS_MASKS_ON, HARD_SIGMOID, as_keras_3
+from fabric_fl.learning.models.layer_allowlist import LAYERS, check_architecture
+from hlf.osutil.pip_hint import package_command
 
 _building = threading.Lock()
 

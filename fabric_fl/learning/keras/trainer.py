@@ -15,16 +15,16 @@ import numpy as np
 
 from fabric_fl.aggregation import Layout, ModelBlob, Tensors
 from fabric_fl.data import ReadingOptions
-from fabric_fl.learning.arrays import Array
+from fabric_fl.learning.base_trainer import Holding
+from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import DataError, ModelError, TrainingError
-from fabric_fl.learning.holding import Holding
-from fabric_fl.learning.keras.answers import require_same_answers
+from fabric_fl.learning.keras.dp_sgd import PrivateSteps, require_noise
+from fabric_fl.learning.keras.fingerprint import require_same_answers
 from fabric_fl.learning.keras.model import build_keras_3_model, keras_3, require_keras_3
-from fabric_fl.learning.keras.private import PrivateSteps, require_noise
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.optimizers import settings_of
-from fabric_fl.learning.tff.data import Clients, client_seed
-from fabric_fl.learning.tff.interface import Interface, mask_of
+from fabric_fl.learning.tff.clients import Clients, client_seed
+from fabric_fl.learning.tff.io_spec import Interface, mask_of
 from fabric_fl.learning.tff.model import KIND, LOSS_CLASSES, require_loss
 from fabric_fl.learning.tff.stateful import without_state
 from fabric_fl.learning.tff.trainer import weighted_mean

@@ -12,14 +12,14 @@ from typing import Any
 
 import numpy as np
 
-from fabric_fl.data.arrayfile import ArrayFile, ArrayWriter
-from fabric_fl.learning.arrays import Array
-from fabric_fl.learning.data import Examples
+from fabric_fl.data.formats.arrayfile import ArrayFile, ArrayWriter
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.datasets.examples import Examples
 from fabric_fl.learning.errors import DataError
+from fabric_fl.learning.scratch_dir import TrainingFolder
 from fabric_fl.learning.tff.reseeding import DatasetGraph
 from fabric_fl.learning.tff.runtime import tensorflow
-from fabric_fl.learning.trainingfolder import TrainingFolder
-from hlf.machine.system import memory
+from hlf.osutil.portability import memory
 
 logger = logging.getLogger(__name__)
 

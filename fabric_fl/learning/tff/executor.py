@@ -16,13 +16,13 @@ from typing import Any
 
 import numpy as np
 
-from fabric_fl.learning.arrays import Array
-from fabric_fl.learning.tff import service as tff_service
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.scratch_dir import TrainingFolder
+from fabric_fl.learning.tff import executor_process as tff_service
+from fabric_fl.learning.tff.client_update import Batches, ClientUpdate, hyper_parameters
+from fabric_fl.learning.tff.in_process import Client
 from fabric_fl.learning.tff.runtime import as_written, compiled, federated, tensorflow
-from fabric_fl.learning.tff.update import Batches, ClientUpdate, hyper_parameters
-from fabric_fl.learning.tff.work import Client
 from fabric_fl.learning.trainer import TrainingTask
-from fabric_fl.learning.trainingfolder import TrainingFolder
 
 
 class Executor:

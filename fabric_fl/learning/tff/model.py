@@ -11,17 +11,17 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.aggregation import BlobError, ModelBlob, Tensors
-from fabric_fl.learning.architecture import check_architecture
 from fabric_fl.learning.errors import ModelError
-from fabric_fl.learning.keras.answers import answers_in, distance_between, with_answers
+from fabric_fl.learning.fingerprint import APART
+from fabric_fl.learning.keras.convert import as_keras_2, is_of_keras_3
+from fabric_fl.learning.keras.fingerprint import answers_in, distance_between, with_answers
 from fabric_fl.learning.keras.model import build_keras_3_model
-from fabric_fl.learning.keras.versions import as_keras_2, is_of_keras_3
 from fabric_fl.learning.metrics import warn_of_logits
-from fabric_fl.learning.model import ModelDescription
+from fabric_fl.learning.models.description import ModelDescription
+from fabric_fl.learning.models.layer_allowlist import check_architecture
 from fabric_fl.learning.optimizers import DEFAULTS, settings_of
-from fabric_fl.learning.probe import APART
-from fabric_fl.learning.tff.objects import unwrapped
 from fabric_fl.learning.tff.runtime import federated, quiet, tensorflow
+from fabric_fl.learning.tff.unwrap import unwrapped
 
 logger = logging.getLogger(__name__)
 

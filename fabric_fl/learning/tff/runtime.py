@@ -20,7 +20,7 @@ from typing import Any, NamedTuple
 
 from fabric_fl.extras import install_command
 from fabric_fl.learning.errors import LearningUnavailableError
-from fabric_fl.learning.tff.postponed import called_later, postpone
+from fabric_fl.learning.tff.lazy_import import called_later, postpone
 
 WORKER = "worker_binary"
 

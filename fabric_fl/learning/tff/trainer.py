@@ -13,25 +13,25 @@ import numpy as np
 
 from fabric_fl.aggregation import Layout, ModelBlob, Tensors
 from fabric_fl.data import ReadingOptions
-from fabric_fl.learning.arrays import Array
-from fabric_fl.learning.data import Examples
+from fabric_fl.learning.base_trainer import Holding
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.datasets.examples import Examples
 from fabric_fl.learning.errors import DataError, TrainingError
-from fabric_fl.learning.holding import Holding
-from fabric_fl.learning.keras.answers import require_same_answers
+from fabric_fl.learning.keras.fingerprint import require_same_answers
 from fabric_fl.learning.metrics import measure
-from fabric_fl.learning.tff import service as tff_service
-from fabric_fl.learning.tff.data import Clients, about, client_seed
+from fabric_fl.learning.scratch_dir import clear_left_behind
+from fabric_fl.learning.tff import executor_process as tff_service
+from fabric_fl.learning.tff.clients import Clients, about, client_seed
+from fabric_fl.learning.tff.dp_sgd import PrivateWork
 from fabric_fl.learning.tff.executor import Executor
-from fabric_fl.learning.tff.interface import Interface, Streamed, mask_of
+from fabric_fl.learning.tff.in_process import Client, InProcess, Work
+from fabric_fl.learning.tff.io_spec import Interface, Streamed, mask_of
 from fabric_fl.learning.tff.model import KIND, build_keras_model
-from fabric_fl.learning.tff.private import PrivateWork
 from fabric_fl.learning.tff.runtime import require_installed, tensorflow
 from fabric_fl.learning.tff.stateful import require_batch_size, whole_batches, without_state
-from fabric_fl.learning.tff.work import Client, InProcess, Work
 from fabric_fl.learning.trainer import TrainingTask, TrainResult, require_kind
-from fabric_fl.learning.trainingfolder import clear_left_behind
 from fl_chaincode.specification import SCAFFOLD
-from hlf.machine.system import memory
+from hlf.osutil.portability import memory
 
 logger = logging.getLogger(__name__)
 

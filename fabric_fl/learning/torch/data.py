@@ -9,10 +9,10 @@ from typing import Any
 
 import numpy as np
 
-from fabric_fl.learning.arrays import Array
-from fabric_fl.learning.data import Examples
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.datasets.examples import Examples
+from fabric_fl.learning.datasets.holdout import Share
 from fabric_fl.learning.errors import DataError
-from fabric_fl.learning.holdout import Share
 from fabric_fl.learning.torch.runtime import pytorch
 from fabric_fl.learning.torch.sampling import sampled
 

@@ -12,7 +12,7 @@ from typing import Any
 from fabric_fl.aggregation import ModelBlob, StateBlob
 from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.torch.model import module_of, outputs_of
-from fabric_fl.learning.torch.recipe import Recipe
+from fabric_fl.learning.torch.module_spec import Recipe
 from fabric_fl.learning.torch.runtime import pytorch, require_package
 from fl_chaincode.records import Task
 

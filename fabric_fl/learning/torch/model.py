@@ -19,18 +19,18 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.aggregation import BlobError, Layout, ModelBlob, Tensors
-from fabric_fl.learning.arrays import Array
+from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.fingerprint import Probe, fixed_numbers
 from fabric_fl.learning.metrics import warn_of_logits
-from fabric_fl.learning.model import ModelDescription, ModelRequest
-from fabric_fl.learning.probe import Probe, fixed_numbers
-from fabric_fl.learning.starting_models import MOST_UNITS
+from fabric_fl.learning.models.defaults import MOST_UNITS
+from fabric_fl.learning.models.description import ModelDescription, ModelRequest
 from fabric_fl.learning.torch.losses import LOSSES
-from fabric_fl.learning.torch.recipe import FACTORY, KIND, OWN, Recipe, require_alike, versions_of
+from fabric_fl.learning.torch.module_spec import FACTORY, KIND, OWN, Recipe, require_alike, versions_of
 from fabric_fl.learning.torch.runtime import adapters, pytorch
 from fabric_fl.learning.trainer import TrainingTask
 from fl_chaincode.records import Task
-from hlf.machine.strictyaml import Field
+from hlf.osutil.strictyaml import Field
 
 logger = logging.getLogger(__name__)
 

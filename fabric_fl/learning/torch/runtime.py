@@ -8,7 +8,7 @@ from functools import cache
 from typing import Any
 
 from fabric_fl.learning.errors import LearningUnavailableError
-from hlf.machine.installing import package_command
+from hlf.osutil.pip_hint import package_command
 
 
 def require_torch() -> None:

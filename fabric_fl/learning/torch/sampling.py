@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from fabric_fl.learning.arrays import Array
+from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.torch.runtime import pytorch
 
 

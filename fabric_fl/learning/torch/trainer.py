@@ -16,19 +16,19 @@ import numpy as np
 
 from fabric_fl.aggregation import Layout, ModelBlob, Tensors
 from fabric_fl.data import ReadingOptions
-from fabric_fl.learning.arrays import Array
-from fabric_fl.learning.data import class_weights, require_number
+from fabric_fl.learning.base_trainer import Holding
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.datasets.examples import class_weights, require_number
 from fabric_fl.learning.errors import DataError, ModelError, OptionError, TrainerError, TrainingError
-from fabric_fl.learning.holding import Holding
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.optimizers import settings_of
+from fabric_fl.learning.torch.custom_loop import Job, OwnLoop
 from fabric_fl.learning.torch.data import TorchData, moved
+from fabric_fl.learning.torch.distributed import Team, team_for
+from fabric_fl.learning.torch.dp_sgd import learn_with_noise, require_without_statistics
 from fabric_fl.learning.torch.losses import IGNORED, LOSSES
 from fabric_fl.learning.torch.model import TaskModule, made_module, with_merged_adapters
-from fabric_fl.learning.torch.ownloop import Job, OwnLoop
-from fabric_fl.learning.torch.private import learn_with_noise, require_without_statistics
-from fabric_fl.learning.torch.ranks import Team, team_for
-from fabric_fl.learning.torch.recipe import KIND, OWN, Recipe
+from fabric_fl.learning.torch.module_spec import KIND, OWN, Recipe
 from fabric_fl.learning.torch.runtime import pytorch, require_torch
 from fabric_fl.learning.trainer import TrainingTask, TrainResult, require_kind
 

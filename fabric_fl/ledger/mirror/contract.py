@@ -11,7 +11,7 @@ from fabric_fl.ledger.status import ScoreBoard
 from fl_chaincode import dispatch
 from fl_chaincode.caller import Caller
 from fl_chaincode.errors import FLError
-from fl_chaincode.kinds import KINDS
+from fl_chaincode.record_types import KINDS
 from fl_chaincode.records import Head, Task
 from fl_chaincode.state import Entries, Modifications
 

@@ -9,14 +9,14 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
+from fabric_fl.network.directory import Home
 from fabric_fl.network.docker.client import Docker
 from fabric_fl.network.docker.composefile import project, render
 from fabric_fl.network.errors import DockerError, NoNetworkError
-from fabric_fl.network.home import Home
 from fabric_fl.network.program import ProcessStatus, Program
 from fabric_fl.network.supervision import STOP_SECONDS
-from hlf.machine.wholefile import PRIVATE, write_whole
 from hlf.mspdir import make_private
+from hlf.osutil.atomic_write import PRIVATE, write_whole
 
 _IMAGE_SECONDS = 900.0  # an image comes over the network
 _UP_SECONDS = 120.0

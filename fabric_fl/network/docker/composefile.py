@@ -14,7 +14,7 @@ from typing import Any
 
 import yaml
 
-from fabric_fl.network.home import Home
+from fabric_fl.network.directory import Home
 from fabric_fl.network.program import Container, Program
 from fabric_fl.network.supervision import LOG_FILES, LOG_MEGABYTES, STOP_SECONDS
 

@@ -6,8 +6,8 @@ import shutil
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
+from fabric_fl.network.directory import shown
 from fabric_fl.network.doctor.finding import Finding
-from fabric_fl.network.home import shown
 
 _FULL = 90
 """Per cent from which on a disk is worth a warning."""

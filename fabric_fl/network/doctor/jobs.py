@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from fabric_fl.errors import FabricFLError
+from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.doctor.finding import Finding
-from fabric_fl.network.home import Home, shown
 from fabric_fl.network.plan import Plan
 
 if TYPE_CHECKING:
@@ -43,11 +43,11 @@ def problems_of(ledger: FLLedger, msp_id: str, folder: Path, private: Path) -> I
         folder: Its folder, for `--profile`.
         private: Its private folder. A job that has never run from this folder is not reported.
     """
-    from fabric_fl.commandline import command_line
-    from fabric_fl.jobs.job import runs
-    from fabric_fl.jobs.lastword import said
+    from fabric_fl._command_text import command_line
+    from fabric_fl.jobs.exit_status import said
+    from fabric_fl.jobs.lock import runs
     from fabric_fl.ledger.waiting import declined, stopped, who_left
-    from fabric_fl.question import follows_result, name_of
+    from fabric_fl.tasks.taskgroup import follows_result, name_of
     from fl_chaincode.records import RUNNING, Head
 
     if msp_id in who_left(ledger):

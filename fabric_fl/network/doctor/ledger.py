@@ -17,16 +17,16 @@ from fabric_protos.common import ledger_pb2
 
 from fabric_fl.errors import FabricFLError
 from fabric_fl.network.consortium import Organisation
+from fabric_fl.network.directory import Home
 from fabric_fl.network.doctor.finding import Finding
 from fabric_fl.network.doctor.stores import NO_BLOB
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.metrics import channel_metrics
 from fabric_fl.network.fabric.topology import settled
-from fabric_fl.network.home import Home
 from fabric_fl.network.plan import Plan
 from fabric_fl.network.readiness import committed_definition
 from hlf.gateway.peer import ask
-from hlf.machine import outside
+from hlf.osutil import http_client
 from hlf.profile import ConnectionProfile
 
 _SKEW_SECONDS = 60.0  # Fabric itself refuses proposals from 15 minutes on
@@ -195,7 +195,7 @@ def _lead(url: str, context: ssl.SSLContext | None) -> datetime.timedelta | None
     """Return how far a web server's clock is ahead of this machine's; None if the server does not report its time."""
     try:
         try:
-            answer = outside.open_url(urllib.request.Request(url), 5, context)  # noqa: S310 -- http or https
+            answer = http_client.open_url(urllib.request.Request(url), 5, context)  # noqa: S310 -- http or https
         except urllib.error.HTTPError as error:  # an error page has a date, too
             answer = error
         with answer:

@@ -7,11 +7,11 @@ import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from fabric_fl.network.directory import Home
 from fabric_fl.network.docker.client import Docker
 from fabric_fl.network.doctor.finding import Finding
 from fabric_fl.network.engine import FABRIC_PROGRAMS, GET_FABRIC, find_program
 from fabric_fl.network.errors import DockerError
-from fabric_fl.network.home import Home
 
 _VERSION_ARGUMENT = {"configtxgen": "-version", "osnadmin": None}
 _SECONDS = 10.0

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from fabric_fl.blobs import BlobMissingError, BlobStore, BlobStoreError
 from fabric_fl.jobs.stores import store_of
+from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.doctor.finding import Finding
-from fabric_fl.network.home import Home, shown
 from hlf.profile import ParticipantFile
 
 NO_BLOB = "0" * 64

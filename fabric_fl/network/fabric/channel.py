@@ -12,11 +12,11 @@ from pathlib import Path
 
 from fabric_protos.common import common_pb2
 
+from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NotReadyError
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.tools import ToolError, Tools, until_it_works
 from fabric_fl.network.fabric.topology import Orderer, Peer, Topology
-from fabric_fl.network.home import Home
 
 _STALLED_SECONDS = 90.0  # longer than a peer waits for private data that a block names and nobody has any more
 _SECONDS_PER_BLOCK = 1.0  # generous: a peer on a busy machine fetched 15 blocks a second

@@ -8,12 +8,12 @@ from pathlib import Path
 from fabric_protos.common import configtx_pb2
 
 from fabric_fl.network.errors import NetworkError
-from fabric_fl.network.fabric import configupdate, exchange
+from fabric_fl.network.fabric import bootstrap_bundle, configupdate
 from fabric_fl.network.fabric.channel import admin_environment
 from fabric_fl.network.fabric.configupdate import config_of, update
 from fabric_fl.network.fabric.enrolment import Enrolment, authority_of, enrol_all
-from fabric_fl.network.fabric.existing import open_network
 from fabric_fl.network.fabric.genesis import make_genesis
+from fabric_fl.network.fabric.open_network import open_network
 from fabric_fl.network.fabric.topology import names_of
 from hlf.ca import CAClient
 
@@ -63,7 +63,7 @@ class ChannelChange:
         Raises:
             NetworkError: It is not known here yet.
         """
-        if organisation in exchange.lacking(self._topology, self._layout):
+        if organisation in bootstrap_bundle.lacking(self._topology, self._layout):
             raise NetworkError(
                 f"the file that {organisation} shares has not been imported yet",
                 remedy="`fabric-fl network import FILE` takes it.",

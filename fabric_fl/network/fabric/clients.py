@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from fabric_fl.network.consortium import Consortium
+from fabric_fl.network.directory import Home
 from fabric_fl.network.fabric.caconfig import REGISTRAR
 from fabric_fl.network.fabric.enrolment import secret_of
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.topology import Topology
-from fabric_fl.network.home import Home
 from hlf.clientfiles import Authority, Member, Server, write_client_files
 
 

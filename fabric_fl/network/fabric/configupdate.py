@@ -18,8 +18,8 @@ from fabric_protos.orderer import configuration_pb2 as orderer_pb2
 from fabric_protos.orderer.etcdraft import configuration_pb2
 from google.protobuf.message import DecodeError
 
-from fabric_fl.explain.motions import orderers_first
 from fabric_fl.network.errors import NetworkError
+from fabric_fl.reporting.motions import orderers_first
 from hlf.channel.configdelta import compute_update
 
 Change = Callable[[configtx_pb2.Config], None]

@@ -15,12 +15,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from fabric_fl.network.directory import Home
 from fabric_fl.network.fabric.channel import admin_environment, through
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.package import VERSION, Package
 from fabric_fl.network.fabric.tools import ToolError, Tools, until_it_works
 from fabric_fl.network.fabric.topology import Peer, Topology
-from fabric_fl.network.home import Home
 
 # Whatever the lifecycle itself refuses, for whichever reason, begins so; who cannot reach a peer reads other things.
 _REFUSED = "failed to invoke backing implementation"

@@ -9,8 +9,9 @@ from functools import partial
 from pathlib import Path
 
 from fabric_fl.network.chaincode import chaincode_programs
+from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import EngineError, NotReadyError, OthersAwaitedError
-from fabric_fl.network.fabric import clients, connections, containers, exchange, programs
+from fabric_fl.network.fabric import bootstrap_bundle, clients, connections, containers, programs
 from fabric_fl.network.fabric.channel import Admission
 from fabric_fl.network.fabric.deployment import Deployment
 from fabric_fl.network.fabric.enrolment import (
@@ -26,7 +27,6 @@ from fabric_fl.network.fabric.metrics import channel_metrics
 from fabric_fl.network.fabric.package import Package, package, rules_digest
 from fabric_fl.network.fabric.tools import Tools, nodes_version
 from fabric_fl.network.fabric.topology import Authority, Peer, Topology, names_of, settled
-from fabric_fl.network.home import Home
 from fabric_fl.network.plan import Plan
 from fabric_fl.network.program import Program
 from fabric_fl.network.runner import Runner
@@ -104,7 +104,7 @@ class FabricEngine:
             plan.consortium, topology, home, [organisation.name for organisation in plan.organisations]
         )
         _write_connections(plan, layout)
-        if exchange.founds(plan):
+        if bootstrap_bundle.founds(plan):
             write_genesis(self._tools, plan.consortium, topology, layout)
         packages = _packages(plan)
         for name in sorted({chaincode.name for chaincode in plan.chaincodes}):
@@ -170,13 +170,13 @@ def _own(plan: Plan, topology: Topology) -> Topology:
 
 def _refuse_gaps(plan: Plan, topology: Topology, layout: Layout) -> None:
     here = ", ".join(plan.here)
-    if missing := exchange.lacking(topology, layout):
+    if missing := bootstrap_bundle.lacking(topology, layout):
         raise OthersAwaitedError(
             f"{here} is prepared; the files of {', '.join(missing)} have not been imported yet",
             remedy="`fabric-fl network share FILE` writes your file for them, and `fabric-fl network import FILE` "
             "reads theirs. Then run this command again.",
         )
-    if not exchange.founds(plan) and not layout.genesis.exists():
+    if not bootstrap_bundle.founds(plan) and not layout.genesis.exists():
         founder = plan.consortium.organisations[0].name
         raise OthersAwaitedError(
             f"{here} is prepared; the channel's first block, which {founder} creates, has not been imported yet",

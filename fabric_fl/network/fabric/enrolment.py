@@ -14,15 +14,15 @@ from pathlib import Path
 
 from cryptography.hazmat.primitives import serialization
 
+from fabric_fl.network.directory import Home
 from fabric_fl.network.fabric.caconfig import REGISTRAR
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.topology import ORDERER_ORGANISATION, Authority, Topology, names_of
-from fabric_fl.network.home import Home
 from hlf import profile
 from hlf.ca import CAClient, CAError
 from hlf.identity import SigningIdentity
-from hlf.machine.wholefile import PRIVATE, write_whole
 from hlf.mspdir import make_private, write_msp_dir, write_private
+from hlf.osutil.atomic_write import PRIVATE, write_whole
 
 ALL_ROLES = "trainer,validator,coordinator,auditor,admin"
 _ALREADY_REGISTERED = 74

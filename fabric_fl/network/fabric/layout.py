@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
-from fabric_fl.network.home import Home
+from fabric_fl.network.directory import Home
 
 
 @dataclass(frozen=True)

@@ -7,7 +7,7 @@ import re
 import urllib.request
 
 from fabric_fl.network.consortium import Address
-from hlf.machine import outside
+from hlf.osutil import http_client
 
 _SECONDS = 5.0
 
@@ -20,7 +20,7 @@ def channel_metrics(operations: Address, channel: str) -> dict[str, float]:
         channel: The channel's name.
     """
     try:
-        with outside.open_url(urllib.request.Request(f"http://{operations}/metrics"), _SECONDS) as answer:
+        with http_client.open_url(urllib.request.Request(f"http://{operations}/metrics"), _SECONDS) as answer:
             text = answer.read().decode(errors="replace")
     except (OSError, http.client.HTTPException):
         return {}

@@ -20,18 +20,18 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from fabric_fl.network import readiness
+from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NetworkError, NotReadyError
 from fabric_fl.network.fabric import connections, programs
 from fabric_fl.network.fabric.channel import Admission
 from fabric_fl.network.fabric.enrolment import Enrolment, authority_of, chaincode_enrolments, enrolments, secret_of
-from fabric_fl.network.fabric.existing import ExistingNetwork, open_network
+from fabric_fl.network.fabric.open_network import ExistingNetwork, open_network
 from fabric_fl.network.fabric.tools import nodes_version
 from fabric_fl.network.fabric.topology import Authority, Topology, names_of
-from fabric_fl.network.home import Home
 from fabric_fl.network.plan import load
 from fabric_fl.network.runner import Runner, runner_of
 from hlf.ca import CAClient, CAUnavailable
-from hlf.machine.wholefile import write_whole
+from hlf.osutil.atomic_write import write_whole
 
 SOON = datetime.timedelta(days=30)
 _SECONDS = 120.0  # for one node to serve again

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
-from fabric_fl.network.fabric import exchange
-from fabric_fl.network.fabric.existing import open_network
+from fabric_fl.network.fabric import bootstrap_bundle
 from fabric_fl.network.fabric.genesis import write_genesis
+from fabric_fl.network.fabric.open_network import open_network
 
 
 @dataclass(frozen=True)
@@ -34,7 +34,7 @@ def share(home: str | Path = ".network") -> bytes:
         ExchangeError: Its part is not made yet.
     """
     network = open_network(home)
-    return exchange.pack(network.plan, network.topology, network.layout)
+    return bootstrap_bundle.pack(network.plan, network.topology, network.layout)
 
 
 def receive(content: bytes, home: str | Path = ".network") -> Received:
@@ -48,9 +48,9 @@ def receive(content: bytes, home: str | Path = ".network") -> Received:
     network = open_network(home, "configtxgen", "peer")
     plan, layout, topology, tools = network.plan, network.layout, network.topology, network.tools
     with network.home.locked():
-        organisations = exchange.unpack(content, plan, topology, layout, tools)
-        lacking = exchange.lacking(topology, layout)
-        founded = exchange.founds(plan) and not lacking
+        organisations = bootstrap_bundle.unpack(content, plan, topology, layout, tools)
+        lacking = bootstrap_bundle.lacking(topology, layout)
+        founded = bootstrap_bundle.founds(plan) and not lacking
         if founded:
             write_genesis(tools, plan.consortium, topology, layout)
     return Received(tuple(organisations), tuple(lacking), founded)

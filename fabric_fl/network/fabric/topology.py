@@ -9,9 +9,9 @@ from typing import Self
 
 from fabric_fl.network.consortium import ORDERER_MSP_ID, Address, Consortium
 from fabric_fl.network.fabric.layout import Layout
-from hlf.machine.ports import free_ports
-from hlf.machine.wholefile import write_whole
 from hlf.mspdir import make_private
+from hlf.osutil.atomic_write import write_whole
+from hlf.osutil.ports import free_ports
 
 ORDERER_ORGANISATION = "orderer"
 _ENDS = ("operations", "admin")  # what an orderer serves this machine alone

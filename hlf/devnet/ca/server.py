@@ -13,7 +13,7 @@ import uvicorn
 
 from hlf.devnet.ca.app import create_app
 from hlf.devnet.ca.fabricca import FabricCA
-from hlf.machine import webserver
+from hlf.osutil import webserver
 
 _log = logging.getLogger(__name__)
 _MAX_CONNECTIONS = 500

@@ -13,7 +13,7 @@ from hlf.channel.channelconfig import BatchSettings
 from hlf.devnet.__main__ import _chaincodes
 from hlf.devnet.chaincode import ChaincodeServer
 from hlf.devnet.config import ChaincodeConfig, DevnetConfig, InvalidConfig
-from hlf.devnet.configured import configured_chaincodes, inside_makers
+from hlf.devnet.initial_chaincodes import configured_chaincodes, inside_makers
 
 MINIMAL = {
     "schema": 1,

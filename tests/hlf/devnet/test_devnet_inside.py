@@ -15,8 +15,8 @@ from fabric_protos.peer.proposal_response_pb2 import Response as Answer
 from hlf.chaincode import RefusedError, Response, Stub
 from hlf.channel.lifecycle_tx import ChaincodeDefinition
 from hlf.devnet.chaincode import ChaincodeServer
-from hlf.devnet.configured import ConfiguredChaincode
 from hlf.devnet.deployment import Deployment
+from hlf.devnet.initial_chaincodes import ConfiguredChaincode
 from hlf.ledger.rwset import TxRWSet
 
 INSIDE = ChaincodeServer.inside_devnet("assets:Assets")

@@ -20,10 +20,10 @@ from fabric_protos.peer.lifecycle import lifecycle_pb2
 
 from hlf.channel.lifecycle_tx import ChaincodeDefinition
 from hlf.devnet.chaincode import ChaincodeServer
-from hlf.devnet.configured import ConfiguredChaincode
 from hlf.devnet.definitions import Definitions
 from hlf.devnet.deployment import Deployment
 from hlf.devnet.handler import ChaincodeError
+from hlf.devnet.initial_chaincodes import ConfiguredChaincode
 from hlf.devnet.lifecycle import LifecycleSCC
 from hlf.devnet.packages import ChaincodePackage, ChaincodeStore, InvalidPackage
 from hlf.ledger.simulator import TxSimulator

@@ -21,10 +21,10 @@ from fabric_fl.aggregation import (
     StateBlob,
     Tensors,
     aggregate,
+    block_reader,
     decode_update,
     leave_one_out_models,
     model_size,
-    passes,
     read_model,
     read_state,
     state_size,
@@ -107,8 +107,8 @@ def test_the_second_round_starts_from_the_state_and_not_from_the_rounded_model(t
 def test_every_order_and_block_size_gives_one_digest(tmp_path, monkeypatch, block):
     inputs = make_round(tmp_path, count=4)
     expected = aggregate(inputs, tmp_path)
-    monkeypatch.setattr("fabric_fl.aggregation.passes.BLOCK", block)
-    monkeypatch.setattr("fabric_fl.aggregation.passes.SMALL_BLOCK", block)
+    monkeypatch.setattr("fabric_fl.aggregation.block_reader.BLOCK", block)
+    monkeypatch.setattr("fabric_fl.aggregation.block_reader.SMALL_BLOCK", block)
     for order in itertools.islice(itertools.permutations(inputs.updates), 0, 24, 3):
         assert aggregate(replace(inputs, updates=order), tmp_path) == expected
 
@@ -343,7 +343,7 @@ def test_a_full_disk_is_named_and_leaves_nothing_half_written(tmp_path, monkeypa
     def full(*_):
         raise OSError(28, "No space left on device")
 
-    monkeypatch.setattr("fabric_fl.aggregation.output.write_all", full)
+    monkeypatch.setattr("fabric_fl.aggregation.blob_writer.write_all", full)
     with pytest.raises(AggregationError, match=r"FL-AGGREGATE-STORAGE.*No space left"):
         aggregate(inputs, tmp_path)
     assert not list(tmp_path.glob("*.safetensors"))
@@ -404,17 +404,17 @@ def test_leaving_out_needs_the_updates_as_they_were(tmp_path):
 
 
 def test_a_block_is_small_beside_any_model_whose_memory_matters():
-    assert passes.BLOCK * 8 <= 1 << 20
+    assert block_reader.BLOCK * 8 <= 1 << 20
 
 
 @pytest.mark.parametrize("threads", [1, 2, 3])
 @pytest.mark.parametrize("size", [65, 640, 641, 1000])
 def test_every_thread_has_as_many_blocks_as_the_others(tmp_path, monkeypatch, size, threads):
-    monkeypatch.setattr("fabric_fl.aggregation.passes.BLOCK", 64)
-    monkeypatch.setattr("fabric_fl.aggregation.passes.SMALL_BLOCK", 64)
+    monkeypatch.setattr("fabric_fl.aggregation.block_reader.BLOCK", 64)
+    monkeypatch.setattr("fabric_fl.aggregation.block_reader.SMALL_BLOCK", 64)
     monkeypatch.setattr("fabric_fl.aggregation.pipeline.cores", lambda: threads)
     inputs = make_round(tmp_path, shapes=((size,),))
-    with passes.Pass(inputs, inputs.updates) as reading:
+    with block_reader.Pass(inputs, inputs.updates) as reading:
         starts, lengths = zip(*reading.blocks, strict=True)
         assert reading.threads == threads
         assert len(lengths) % threads == 0
@@ -428,14 +428,14 @@ def test_blocks_are_free_as_soon_as_a_round_is_summed(tmp_path, monkeypatch, thr
     """What waits for the garbage collector is not in the cache any more when the next round needs blocks."""
     opened = []
 
-    class Noted(passes.Pass):
+    class Noted(block_reader.Pass):
         def __init__(self, *given):
             super().__init__(*given)
             opened.append(weakref.ref(self))
 
     monkeypatch.setattr("fabric_fl.aggregation.aggregator.Pass", Noted)
-    monkeypatch.setattr("fabric_fl.aggregation.passes.BLOCK", 64)
-    monkeypatch.setattr("fabric_fl.aggregation.passes.SMALL_BLOCK", 64)
+    monkeypatch.setattr("fabric_fl.aggregation.block_reader.BLOCK", 64)
+    monkeypatch.setattr("fabric_fl.aggregation.block_reader.SMALL_BLOCK", 64)
     monkeypatch.setattr("fabric_fl.aggregation.pipeline.cores", lambda: threads)
     inputs = replace(make_round(tmp_path, shapes=((30, 20),)), rule={"rule": "multi-krum", "byzantine": 1})
     gc.disable()

@@ -19,7 +19,7 @@ from fabric_fl.aggregation import (
     read_state,
     write,
 )
-from fabric_fl.aggregation.rules import robust_rule
+from fabric_fl.aggregation.robust import robust_rule
 
 RULES = [
     {"rule": "none"},

@@ -26,10 +26,10 @@ from fabric_fl.aggregation import (
     leave_one_out_models,
     pipeline,
 )
-from fabric_fl.aggregation.masking import vectors
+from fabric_fl.aggregation.masking import self_test
 from fabric_fl.aggregation.masking.keys import ROUND, MaskingKey
 from fabric_fl.aggregation.masking.keystream import BLOCK, pair_mask
-from fabric_fl.aggregation.masking.weighing import exchange_mask, masked_blob
+from fabric_fl.aggregation.masking.weighting import exchange_mask, masked_blob
 from fl_chaincode.canonical import H
 
 ELEMENTS = 6
@@ -226,13 +226,13 @@ def test_an_update_that_was_masked_for_one_round_is_masked_anew_for_another():
 
 
 def test_a_process_that_masks_otherwise_says_so(monkeypatch):
-    vectors.require_masks.cache_clear()
-    vectors.require_masks()
-    vectors.require_masks.cache_clear()
-    monkeypatch.setattr(vectors, "pair_mask", lambda me, secrets, size: 2 * pair_mask(me, secrets, size))
+    self_test.require_masks.cache_clear()
+    self_test.require_masks()
+    self_test.require_masks.cache_clear()
+    monkeypatch.setattr(self_test, "pair_mask", lambda me, secrets, size: 2 * pair_mask(me, secrets, size))
     with pytest.raises(MaskingError, match="FL-MASK-SELFTEST"):
-        vectors.require_masks()
-    vectors.require_masks.cache_clear()
+        self_test.require_masks()
+    self_test.require_masks.cache_clear()
 
 
 def test_a_point_of_low_order_is_no_key():

@@ -7,11 +7,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fabric_fl.aggregation import adder, pipeline
-from fabric_fl.aggregation.adder import Adder
+from fabric_fl.aggregation import pipeline, weighted_sum
 from fabric_fl.aggregation.errors import AggregationError
 from fabric_fl.aggregation.pipeline import Step
-from fabric_fl.aggregation.ring import largest
+from fabric_fl.aggregation.quantisation import largest
+from fabric_fl.aggregation.weighted_sum import Adder
 
 MAX = 2**31 - 1
 
@@ -150,7 +150,7 @@ def test_sums_are_those_of_pythons_integers_in_every_way(data, count, length, mo
     assert total.tolist() == [sum(w * int(x) for w, x in zip(weights, column, strict=True)) for column in q.T]
 
 
-@pytest.mark.parametrize("length", [adder.SLICE - 1, adder.SLICE, 3 * adder.SLICE + 5])
+@pytest.mark.parametrize("length", [weighted_sum.SLICE - 1, weighted_sum.SLICE, 3 * weighted_sum.SLICE + 5])
 def test_sums_at_the_edge_of_what_float64_holds_are_exact(length):
     """Weights times bound below 2^51 and at it, one below 2^53 and at it: each way at its edge."""
     q = np.full((3, length), MAX, np.int32)
@@ -166,11 +166,11 @@ def test_sums_at_the_edge_of_what_float64_holds_are_exact(length):
 @pytest.mark.parametrize("sign", [1, -1])
 def test_sums_at_the_edge_of_what_int32_holds_are_exact(sign):
     """On both sides of 2^31, below which sums are int32; and zeros, whose weights are above int32."""
-    q = np.full((2, adder.SLICE), sign * 7, np.int32)
+    q = np.full((2, weighted_sum.SLICE), sign * 7, np.int32)
     for weights in ([306_783_377, 1], [306_783_378, 1], [1, 2**28]):
-        total = np.empty(adder.SLICE, np.int64)
+        total = np.empty(weighted_sum.SLICE, np.int64)
         Adder(2).add(q, weights, total, 7)
         assert set(total.tolist()) == {sign * 7 * sum(weights)}
-    total = np.empty(adder.SLICE, np.int64)
+    total = np.empty(weighted_sum.SLICE, np.int64)
     Adder(2).add(0 * q, [2**40, 2**31], total, 0)
     assert not total.any()

@@ -22,7 +22,7 @@ ONE_PATIENT = 100 / 114
 
 @pytest.fixture(autouse=True)
 def quiet() -> Iterator[None]:
-    logger = logging.getLogger("fabric_fl.aggregation.ring")
+    logger = logging.getLogger("fabric_fl.aggregation.quantisation")
     before, logger.level = logger.level, logging.ERROR  # clipping is what is measured
     yield
     logger.setLevel(before)

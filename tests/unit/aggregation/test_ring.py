@@ -7,8 +7,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from fabric_fl.aggregation import AggregationError, NotFiniteError, Tensors, quantise
-from fabric_fl.aggregation.adder import Adder
-from fabric_fl.aggregation.ring import check_capacity, dequantise, largest
+from fabric_fl.aggregation.quantisation import check_capacity, dequantise, largest
+from fabric_fl.aggregation.weighted_sum import Adder
 
 
 def tensors_of(values, dtype=np.float32):

@@ -11,9 +11,9 @@ from hypothesis.extra import numpy as hnp
 from rounds_on_disk import make_round, write_update
 
 from fabric_fl.aggregation import AggregationError, Tensors, aggregate, quantise, read_model, read_state
-from fabric_fl.aggregation import products as products_module
-from fabric_fl.aggregation.products import Products
-from fabric_fl.aggregation.rules import Krum, NormBound, Rule, Trim, robust_rule
+from fabric_fl.aggregation import inner_products as products_module
+from fabric_fl.aggregation.inner_products import Products
+from fabric_fl.aggregation.robust import Krum, NormBound, Rule, Trim, robust_rule
 from fl_chaincode.specification import RULES
 
 MAX = 2**31 - 1

@@ -10,8 +10,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.extra import numpy as hnp
 
-from fabric_fl.aggregation import Tensors, UpdateBlob, UpdateHeader, decode_update, encode, quantise, ring
-from fabric_fl.aggregation.adder import Adder
+from fabric_fl.aggregation import Tensors, UpdateBlob, UpdateHeader, decode_update, encode, quantisation, quantise
+from fabric_fl.aggregation.weighted_sum import Adder
 
 EXAMPLES = 5000 if os.environ.get("SOAK") else 150
 MAX = 2**31 - 1
@@ -54,7 +54,7 @@ def test_any_change_becomes_an_update_that_comes_back_and_keeps_its_bounds(delta
     assert (q.names, q.shapes, q.dtype) == (delta.names, delta.shapes, np.int32)
     expected = [max(-bound, min(bound, round(Fraction(float(value)) * 2**f))) for value in delta.flat()]
     assert q.flat().tolist() == expected
-    assert all(ring.largest(array) <= bound for array in q.arrays())
+    assert all(quantisation.largest(array) <= bound for array in q.arrays())
     header = UpdateHeader("t1", 1, "Org1MSP", "ab" * 32, 7, f)
     data = encode(UpdateBlob(header, q))
     update = decode_update(data)
@@ -69,10 +69,10 @@ def test_the_largest_weights_that_the_capacity_allows_do_not_wrap_the_sum(delta,
     """All with the same sign is the worst; `opposed` gives every second update the other one."""
     allowed = max(1, (2**63 - 1) // (bound * len(weights)))
     weights = [min(weight, allowed) for weight in weights]
-    ring.check_capacity(sum(weights), bound)
+    quantisation.check_capacity(sum(weights), bound)
     q = quantise(delta, 24, bound).flat()
     rows = np.stack([-q if opposed and index % 2 else q for index in range(len(weights))])
     total = np.empty(q.size, np.int64)
-    Adder(len(weights)).add(rows, weights, total, ring.largest(rows))
+    Adder(len(weights)).add(rows, weights, total, quantisation.largest(rows))
     exact = [sum(w * int(x) for w, x in zip(weights, column, strict=True)) for column in rows.T]
     assert total.tolist() == exact

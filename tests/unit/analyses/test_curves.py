@@ -7,10 +7,10 @@ import pandas as pd
 import pytest
 from studies import lifelines, run, schema, tables_of, told_in_threes
 
-from fabric_fl.analyses.curves import Curves
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.first.survival import Survival
-from fabric_fl.analyses.studies import new_study, read_study
+from fabric_fl.analyses.legacy.survival import Survival
+from fabric_fl.analyses.registry import new_study, read_study
+from fabric_fl.analyses.survival.pooled_km import Curves
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # of the program that is compared with
 

@@ -7,7 +7,7 @@ import pandas as pd
 import pytest
 from studies import run, schema, tables_of, told_in_threes
 
-from fabric_fl.analyses.describe import Description
+from fabric_fl.analyses.descriptive.summary import Description
 
 PATIENTS = """
 columns:

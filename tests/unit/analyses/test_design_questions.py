@@ -6,13 +6,13 @@ import pytest
 from studies import schema, tables_of
 from studytask import Study
 
-from fabric_fl.analyses.studies import analysis_of, new_study
+from fabric_fl.analyses.registry import analysis_of, new_study
+from fabric_fl.analyses.text.headline import headline
+from fabric_fl.analyses.text.plan_text import planned
 from fabric_fl.data import TableError, Terms
+from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.errors import OpenQuestionError
-from fabric_fl.data.plan import Plan
-from fabric_fl.explain.headline import headline
-from fabric_fl.explain.planned import planned
-from fabric_fl.questions.taskfile import TaskFileError, read_task_file
+from fabric_fl.tasks.taskfile import TaskFileError, read_task_file
 
 SCHEMA = """columns:
 - {name: transplant, kind: yes-no}

@@ -7,9 +7,9 @@ from scipy import stats
 from studies import run, statsmodels
 from test_rounds import WARDS, apart, last, study_of, wards
 
-from fabric_fl.analyses.fitted import fit_of
-from fabric_fl.analyses.holds import area, calibration, time_tests
-from fabric_fl.analyses.likelihood import over_time
+from fabric_fl.analyses.regression.diagnostics import area, calibration, time_tests
+from fabric_fl.analyses.regression.fit import fit_of
+from fabric_fl.analyses.regression.likelihood import over_time
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # of the programs that are compared with
 

@@ -7,13 +7,13 @@ import pandas as pd
 import pytest
 from studies import run, schema, tables_of, told_in_threes
 
-from fabric_fl.analyses.flow import MISSING, NOT_RECORDED, PROTECTED, Exclusion, Flow, OwnFlow
+from fabric_fl.analyses.jobs.model_kind import requested_study
+from fabric_fl.analyses.participant_flow import MISSING, NOT_RECORDED, PROTECTED, Exclusion, Flow, OwnFlow
+from fabric_fl.analyses.registry import new_study
 from fabric_fl.analyses.report import Report
-from fabric_fl.analyses.studies import new_study
 from fabric_fl.cli.results import as_json
-from fabric_fl.data.threes import chance_of
-from fabric_fl.learning.studies import requested_study
-from fabric_fl.pages import tables
+from fabric_fl.data.random_rounding import chance_of
+from fabric_fl.web import tables
 
 SCHEMA = """
 columns:

@@ -9,8 +9,8 @@ from scipy import stats
 from studies import run, schema, tables_of, told_in_threes
 
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.studies import new_study
-from fabric_fl.data.plan import Plan
+from fabric_fl.analyses.registry import new_study
+from fabric_fl.data.analysis_plan import Plan
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # of scipy
 

@@ -12,14 +12,14 @@ from committedstudy import SCHEMA, study
 from studies import lifelines
 from studytask import Study
 
-from fabric_fl.analyses.analysis import Analysis, Context, Picture, Undescribed
-from fabric_fl.analyses.studies import LINKED, STUDIES, analysis_class, analysis_of, study_class
+from fabric_fl.analyses.presentation import Analysis, Context, Picture, Undescribed
+from fabric_fl.analyses.registry import LINKED, STUDIES, analysis_class, analysis_of, study_class
+from fabric_fl.analyses.text.plan_text import planned
 from fabric_fl.blobs import BlobReader, BlobStore
-from fabric_fl.explain.planned import planned
-from fabric_fl.learning import kinds
+from fabric_fl.learning import registry
 from fabric_fl.models import CommittedModels
-from fabric_fl.pages.closing import closing_report
-from fabric_fl.pages.paper import paper_of
+from fabric_fl.web.paper import paper_of
+from fabric_fl.web.views.final_report import closing_report
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # of lifelines
 
@@ -105,7 +105,9 @@ def welch(monkeypatch):
     exec((ROOT / "examples/fl-welch/fl_welch.py").read_text(), module.__dict__)
     monkeypatch.setitem(sys.modules, "fl_welch", module)
     monkeypatch.setitem(STUDIES, "welch", "fl_welch:Welch")
-    monkeypatch.setitem(kinds.KINDS._known, "welch", None)  # which it does for each line of STUDIES when it is imported
+    monkeypatch.setitem(
+        registry.KINDS._known, "welch", None
+    )  # which it does for each line of STUDIES when it is imported
     return module.Welch
 
 
@@ -129,8 +131,8 @@ def test_a_new_kind_appears_in_plan_report_and_paper_without_another_file(welch,
 
 
 def test_a_study_that_is_no_analysis_says_what_its_report_says(welch, monkeypatch):
-    from fabric_fl.analyses import studies
-    from fabric_fl.analyses.added import AddedKind
+    from fabric_fl.analyses import registry as studies
+    from fabric_fl.learning.plugins import AddedKind
 
     *_, analysis, report = example("summary")
     monkeypatch.setattr(studies, "added_kind", lambda kind: AddedKind("fl-mine", study_class("summary")))

@@ -8,9 +8,9 @@ from hypothesis import strategies as st
 from studies import lifelines, run, schema, tables_of, told_in_threes
 
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.lifetable import LifeTable, headings, steps_of
-from fabric_fl.analyses.studies import new_study, read_study
-from fabric_fl.data.threes import chance_of, running
+from fabric_fl.analyses.registry import new_study, read_study
+from fabric_fl.analyses.survival.lifetable import LifeTable, headings, steps_of
+from fabric_fl.data.random_rounding import chance_of, running
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # of the programs that are compared with
 

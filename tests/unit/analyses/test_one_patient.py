@@ -12,10 +12,10 @@ import pandas as pd
 import pytest
 from studies import run, schema, tables_of, told_in_threes
 
-from fabric_fl.analyses.apart import Told
-from fabric_fl.analyses.studies import new_study
-from fabric_fl.data.plan import Plan
-from fabric_fl.data.threes import chance_of
+from fabric_fl.analyses.registry import new_study
+from fabric_fl.analyses.stats.min_cell_size import Told
+from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.data.random_rounding import chance_of
 
 SCHEMA = """\
 columns:

@@ -12,12 +12,12 @@ from scipy.stats import ttest_ind
 from studies import lifelines
 from studytask import Study
 
-from fabric_fl.analyses.added import AddedKindError, added_kind
-from fabric_fl.analyses.studies import OTHERS, STUDIES
+from fabric_fl.analyses.registry import OTHERS, STUDIES
 from fabric_fl.audit import replay_task
 from fabric_fl.blobs import BlobReader
 from fabric_fl.coordinator import TaskFileError, read_task_file
-from fabric_fl.learning.kinds import CROSSED, KINDS, Kind, kind_of, part_of
+from fabric_fl.learning.plugins import AddedKindError, added_kind
+from fabric_fl.learning.registry import CROSSED, KINDS, Kind, kind_of, part_of
 
 PAGE = (Path(__file__).parents[3] / "docs" / "own-studies.md").read_text()
 EXAMPLE = Path(__file__).parents[3] / "examples" / "fl-welch"

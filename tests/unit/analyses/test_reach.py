@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from studies import statsmodels
 
-from fabric_fl.analyses.reach import SEEN, smallest
+from fabric_fl.analyses.stats.power import SEEN, smallest
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # of the programs that are compared with
 

@@ -11,7 +11,7 @@ from committedstudy import SCHEMA, study
 
 import fabric_fl
 from fabric_fl.aggregation import ModelBlob, Tensors, encode
-from fabric_fl.analyses.recomputing import GIVEN, solvable
+from fabric_fl.analyses.browser_data import GIVEN, solvable
 
 SCRIPT = Path(fabric_fl.__file__).parent / "pages/static/recompute.js"
 NUMBER = SCHEMA.replace("target: diabetes", "target: days")

@@ -5,13 +5,13 @@ import pandas as pd
 import pytest
 from studies import counted, example, lifelines, pooled, raw, schema, settled, statsmodels, tables_of
 
-from fabric_fl.analyses.columns import Factor
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.first.regression import Regression
-from fabric_fl.analyses.studies import read_study
+from fabric_fl.analyses.legacy.regression import Regression
+from fabric_fl.analyses.registry import read_study
+from fabric_fl.analyses.regression.design_matrix import Factor
 from fabric_fl.data.schema import Number
+from fabric_fl.examples.datasets import TRADES
 from fabric_fl.examples.pooled import pooled_hazards
-from fabric_fl.examples.trades import TRADES
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # of the programs that are compared with
 

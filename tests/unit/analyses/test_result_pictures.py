@@ -8,13 +8,13 @@ pytest.importorskip("jinja2", reason="the extra web is not installed")
 
 from scenes import SCHEMA
 
-from fabric_fl.analyses.analysis import Headline, Undescribed
+from fabric_fl.analyses.presentation import Headline, Undescribed
 from fabric_fl.analyses.report import Report
 from fabric_fl.cli.results import printed
 from fabric_fl.data import Terms
-from fabric_fl.pages.pictures import pictures
-from fabric_fl.pages.rendering import environment
-from fabric_fl.pages.reports.results import WIDTH, shown
+from fabric_fl.web.charts.analysis_charts import pictures
+from fabric_fl.web.queries.results import WIDTH, shown
+from fabric_fl.web.rendering import environment
 
 NAMES = ("term", "per", "coefficient", "standard_error", "ratio", "low", "high", "p", "label", "why")
 

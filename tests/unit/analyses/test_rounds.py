@@ -10,12 +10,12 @@ import pytest
 from studies import run, schema, settled, statsmodels, tables_of, told_in_threes
 
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.first.regression import Regression
-from fabric_fl.analyses.fitted import fit_of
-from fabric_fl.analyses.home import added_up
-from fabric_fl.analyses.rounds import Rounds
-from fabric_fl.analyses.studies import read_study
-from fabric_fl.data.threes import chance_of
+from fabric_fl.analyses.legacy.regression import Regression
+from fabric_fl.analyses.registry import read_study
+from fabric_fl.analyses.regression.client import Rounds
+from fabric_fl.analyses.regression.fit import fit_of
+from fabric_fl.analyses.regression.local_sums import added_up
+from fabric_fl.data.random_rounding import chance_of
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # of the programs that are compared with
 

@@ -7,10 +7,10 @@ import pandas as pd
 import pytest
 from studies import lifelines, run, schema, statsmodels, tables_of, told_in_threes
 
-from fabric_fl.analyses.analysis import Context
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.studies import analysis_of, new_study
-from fabric_fl.data.plan import Plan
+from fabric_fl.analyses.presentation import Context
+from fabric_fl.analyses.registry import analysis_of, new_study
+from fabric_fl.data.analysis_plan import Plan
 
 SCHEMA = """\
 columns:

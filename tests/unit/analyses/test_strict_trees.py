@@ -9,12 +9,12 @@ import pytest
 from ownstudies import Organisation
 from studies import committed, counted, schema, tables_of
 
-from fabric_fl.analyses.grouping import groups_of
-from fabric_fl.analyses.studies import analysis_of
-from fabric_fl.analyses.trees import Trees
+from fabric_fl.analyses.boosting.microaggregation import groups_of
+from fabric_fl.analyses.boosting.trees import Trees
+from fabric_fl.analyses.jobs.model_kind import describe_study
+from fabric_fl.analyses.registry import analysis_of
 from fabric_fl.data import Terms
-from fabric_fl.learning.model import ModelRequest
-from fabric_fl.learning.studies import describe_study
+from fabric_fl.learning.models.description import ModelRequest
 
 LEAST = 4
 SCHEMA = f"""

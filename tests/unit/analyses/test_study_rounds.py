@@ -8,18 +8,18 @@ from studies import lifelines, pooled, settled, statsmodels
 from studytask import ARRESTS, Study
 
 from fabric_fl.aggregation import encode
-from fabric_fl.analyses.fitted import fit_of
-from fabric_fl.analyses.rounds import Rounds
+from fabric_fl.analyses.jobs.model_kind import study_of
+from fabric_fl.analyses.jobs.trainer import SumsTrainer
+from fabric_fl.analyses.questions.site_column_check import NamedError, require_unnamed
+from fabric_fl.analyses.regression.client import Rounds
+from fabric_fl.analyses.regression.fit import fit_of
 from fabric_fl.audit import replay
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.coordinator import TaskFileError, counted, read_task_file
 from fabric_fl.data import Terms, read_table
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning import DataError, ModelError, TrainingTask
-from fabric_fl.learning.counting import counting_spec, describe_counts
-from fabric_fl.learning.studies import study_of
-from fabric_fl.learning.sums_trainer import SumsTrainer
-from fabric_fl.questions.naming import NamedError, require_unnamed
+from fabric_fl.tabular.counts_task import counting_spec, describe_counts
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # of the programs that are compared with
 

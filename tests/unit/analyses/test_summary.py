@@ -5,8 +5,8 @@ import pandas as pd
 import pytest
 from studies import example, pooled, run
 
-from fabric_fl.analyses.columns import in_units
-from fabric_fl.analyses.first.summary import Summary
+from fabric_fl.analyses.legacy.summary import Summary
+from fabric_fl.analyses.regression.design_matrix import in_units
 
 
 def test_a_summary_is_that_of_the_pooled_table():

@@ -6,8 +6,8 @@ import pytest
 from studies import counted, lifelines, run, schema, tables_of
 
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.first.survival import Survival
-from fabric_fl.analyses.kaplanmeier import log_rank
+from fabric_fl.analyses.legacy.survival import Survival
+from fabric_fl.analyses.survival.kaplanmeier import log_rank
 
 pytestmark = pytest.mark.filterwarnings("ignore")
 

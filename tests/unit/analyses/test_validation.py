@@ -5,7 +5,7 @@ import pytest
 from studies import lifelines
 
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.validation import checked, ranked, ranked_in_time
+from fabric_fl.analyses.stats.discrimination import checked, ranked, ranked_in_time
 
 
 def slowly(scores, yes, time):

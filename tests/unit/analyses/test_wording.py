@@ -9,7 +9,6 @@ from hypothesis import strategies as st
 from scipy.stats import norm
 from studies import schema
 
-from fabric_fl.analyses.analysis import Context
 from fabric_fl.analyses.findings import (
     ColumnFindings,
     Comparison,
@@ -22,12 +21,13 @@ from fabric_fl.analyses.findings import (
     Subgroups,
     Time,
 )
-from fabric_fl.analyses.flow import MISSING, Exclusion, Flow
-from fabric_fl.analyses.looks import pocock
+from fabric_fl.analyses.participant_flow import MISSING, Exclusion, Flow
+from fabric_fl.analyses.presentation import Context
+from fabric_fl.analyses.registry import analysis_of
 from fabric_fl.analyses.report import Report
-from fabric_fl.analyses.studies import analysis_of
+from fabric_fl.analyses.stats.sequential_testing import pocock
 from fabric_fl.data import Terms
-from fabric_fl.data.plan import Plan
+from fabric_fl.data.analysis_plan import Plan
 
 SCHEMA = """columns:
 - {name: died, kind: yes-no}

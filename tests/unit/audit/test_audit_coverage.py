@@ -13,8 +13,8 @@ import pytest
 from organisations import ORGANISATIONS, TASK, Consortium
 
 from fabric_fl.aggregation import AggregationResult, BlobFile, RoundInputs
-from fabric_fl.audit.collecting import Blobs, collect
 from fabric_fl.audit.coverage import Recomputed, recompute
+from fabric_fl.audit.export_blobs import Blobs, collect
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.ledger import FLLedger
 from fl_chaincode import hashes

@@ -16,7 +16,8 @@ from fabric_fl.audit import RoundReplay, replay
 from fabric_fl.audit.replay import Replay
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.ledger import FLLedger, LedgerRefused
-from fl_chaincode import hashes, settlement
+from fl_chaincode import hashes
+from fl_chaincode.incentives import settlement
 from fl_chaincode.records import COMMITTED, Model, Round, Settlement
 
 ZEROS, ONES = "0" * 64, "1" * 64

@@ -21,7 +21,7 @@ from fabric_fl.blobs import (
     BlobUnreachableError,
     StoreDriverError,
     StoreWaitError,
-    objects,
+    object_stores,
 )
 from fabric_fl.jobs.stores import other_stores, own_store
 from hlf.profile import ParticipantFile
@@ -68,7 +68,7 @@ def test_each_step_of_a_blob_is_one_request(store, server, tmp_path):
 
 
 def test_a_blob_is_read_in_parts_that_fit_into_memory(store, server, monkeypatch, tmp_path):
-    monkeypatch.setattr(objects, "_PART", 3)
+    monkeypatch.setattr(object_stores, "_PART", 3)
     store.put(BLOB)
     server.asked.clear()
     assert store.read(DIGEST, len(BLOB)) == BLOB
@@ -185,7 +185,7 @@ def test_each_drivers_errors_mean_the_same(error, expected, tmp_path, monkeypatc
     def fail(*_args, **_options):
         raise RuntimeError("the driver failed") from error
 
-    bucket = objects.Bucket("s3://bucket", tmp_path, None, {})
+    bucket = object_stores.Bucket("s3://bucket", tmp_path, None, {})
     vars(bucket)["_place"] = (type("FileSystem", (), {"pipe_file": fail})(), "bucket")
     with pytest.raises(BlobStoreError) as refused:
         bucket.write(DIGEST, BLOB)
@@ -204,7 +204,7 @@ def test_only_azure_tells_a_missing_blob_from_one_that_may_not_be_read(url, mean
     def refuse(*_args, **_options):
         raise HttpError(status_code=403)
 
-    bucket = objects.Bucket(url, tmp_path, None, {})
+    bucket = object_stores.Bucket(url, tmp_path, None, {})
     vars(bucket)["_place"] = (type("FileSystem", (), {"cat_file": refuse, "rm_file": refuse})(), "fl")
     with pytest.raises(meaning):
         bucket.path(DIGEST, len(BLOB))

@@ -11,9 +11,9 @@ import pytest
 from organisations import ORGANISATIONS, TASK, Consortium, FlippedBit
 
 from fabric_fl import aggregation
-from fabric_fl.audit import exclusion
-from fabric_fl.explain.proven import NOT_PROVEN
+from fabric_fl.audit import leave_out
 from fabric_fl.ledger.memory import MemoryLedger
+from fabric_fl.reporting.caveat import NOT_PROVEN
 
 HOLDS = f"Verdict: {TASK} holds: its one round was recomputed and gives the same model, to the last bit. {NOT_PROVEN}\n"
 
@@ -130,7 +130,7 @@ def test_a_folder_that_is_missing_is_told_before_anything_is_rebuilt(
     call: Any, consortium: Consortium, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     finish(consortium, tmp_path)
-    monkeypatch.setattr(exclusion, "without", lambda *_: pytest.fail("the work was done first"))
+    monkeypatch.setattr(leave_out, "without", lambda *_: pytest.fail("the work was done first"))
     done = call("audit", "replay", TASK, "--without", "Org2MSP", "--output", tmp_path / "no" / "such" / "file")
     assert done.exit_code == 1
     assert done.stderr.startswith("error FL-OUTPUT-FILE: cannot write ")

@@ -13,8 +13,8 @@ from fabric_fl import audit
 from fabric_fl.audit import Finding, RoundReplay, UncommittedRound, Verification
 from fabric_fl.audit.coverage import UncheckedRound
 from fabric_fl.audit.export import Exported
-from fabric_fl.cli.verified import verified_rows, verified_value
-from fabric_fl.explain.proven import NOT_PROVEN
+from fabric_fl.cli.support.verify_output import verified_rows, verified_value
+from fabric_fl.reporting.caveat import NOT_PROVEN
 
 ROOT = "ab" * 32
 ABOUT = {"missing": [], "withheld": []}

@@ -4,7 +4,7 @@ import shlex
 
 import pytest
 
-from fabric_fl.cli.icon import forwarding_file, remember_address, started, write_icon
+from fabric_fl.cli.support.icon import forwarding_file, remember_address, started, write_icon
 from fabric_fl.errors import FabricFLError
 
 

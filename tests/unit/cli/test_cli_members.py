@@ -11,7 +11,7 @@ from specifications import specification
 from fabric_fl import aggregation
 from fabric_fl.coordinator import TaskFileError, read_task_file
 from fabric_fl.jobs.journal import Journal, MaskingEntry, tasks_with_keys
-from fl_chaincode.privacy_cost import cost
+from fl_chaincode.governance.privacy_accountant import cost
 
 SPEC = specification(id="task-1", model__kind="numpy-mlp")
 

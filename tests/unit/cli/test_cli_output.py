@@ -5,9 +5,9 @@ import os
 
 import pytest
 
-from fabric_fl.cli import livelines
-from fabric_fl.cli.livelines import LiveLines
-from fabric_fl.cli.output import aligned, with_decimals
+from fabric_fl.cli.support import live_output
+from fabric_fl.cli.support.live_output import LiveLines
+from fabric_fl.cli.support.output import aligned, with_decimals
 
 ROWS = [("TASK", "WHAT"), ("heart", "nobody reads an update, only the sum of all three"), ("lungs", None)]
 
@@ -70,7 +70,7 @@ class Terminal(io.StringIO):
 
 
 def test_each_round_has_one_line_on_a_terminal(monkeypatch):
-    monkeypatch.setattr(livelines.shutil, "get_terminal_size", lambda **_: os.terminal_size((20, 4)))
+    monkeypatch.setattr(live_output.shutil, "get_terminal_size", lambda **_: os.terminal_size((20, 4)))
     terminal = Terminal()
     lines = LiveLines(terminal)
     for name, text in ((1, "1: open"), (1, "1: sealed"), (2, "2: open"), (1, "1: committed"), (2, "2: sealed")):
@@ -84,7 +84,7 @@ def test_each_round_has_one_line_on_a_terminal(monkeypatch):
 
 
 def test_what_is_said_between_rounds_stays_whole(monkeypatch):
-    monkeypatch.setattr(livelines.shutil, "get_terminal_size", lambda **_: os.terminal_size((20, 4)))
+    monkeypatch.setattr(live_output.shutil, "get_terminal_size", lambda **_: os.terminal_size((20, 4)))
     terminal = Terminal()
     lines = LiveLines(terminal)
     lines.show(1, "1: trained")

@@ -2,8 +2,8 @@
 
 import pytest
 
-from fabric_fl.cli.lazy import told
-from fabric_fl.cli.remedies import _COMMANDS
+from fabric_fl.cli.support.lazy import told
+from fabric_fl.cli.support.remedies import _COMMANDS
 from hlf.ca import CAUnavailable
 from hlf.gateway import CommitError, EndorseError, EvaluateError, GatewayError
 from hlf.profilefile import ProfileError

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from fabric_fl.audit import Finding, RoundReplay, TaskReplay, UncommittedRound
-from fabric_fl.cli import replayed
-from fabric_fl.explain.proven import NOT_PROVEN
+from fabric_fl.cli.support import replay_output
+from fabric_fl.reporting.caveat import NOT_PROVEN
 
 LOST = Finding("blob", None, "a blob has expired")
 WRONG = Finding("proof", "Org2MSP", "has not proven the sum")
@@ -59,16 +59,16 @@ def test_status_and_sentences_tell_what_differs_from_what_is_not_known(
     said: list[str],
 ) -> None:
     replay = TaskReplay("t", rounds, uncommitted, findings)
-    assert (replayed.status(replay), list(replayed.sentences(replay))) == (status, said)
+    assert (replay_output.status(replay), list(replay_output.sentences(replay))) == (status, said)
     whole = status == 0 and PAST not in rounds
-    assert replayed.value(replay)["identical"] is (None if not rounds and status == 3 else whole)
+    assert replay_output.value(replay)["identical"] is (None if not rounds and status == 3 else whole)
 
 
 def test_rows_are_in_the_order_of_the_rounds_with_what_was_said_in_each() -> None:
     dissent = Finding("dissent", "Org3MSP", "has attested another model", "round 1, attempt 1, version 1")
     outvoted = RoundReplay(1, 1, "a" * 64, "a" * 64, (), (dissent,))
     replay = TaskReplay("t", (outvoted, DIFFERENT), (ABORTED,), (ACCOUNT,))
-    assert [(row[0], str(row[-1])) for row in replayed.rows(replay)] == [
+    assert [(row[0], str(row[-1])) for row in replay_output.rows(replay)] == [
         (1, "identical"),
         (1, "dissent: round 1, attempt 1, version 1: Org3MSP: has attested another model"),
         (2, "aborted: Org3MSP: stands there"),
@@ -94,4 +94,4 @@ def test_rows_are_in_the_order_of_the_rounds_with_what_was_said_in_each() -> Non
     ],
 )
 def test_the_verdict_is_one_sentence(rounds: tuple[RoundReplay, ...], expected: str) -> None:
-    assert replayed.verdict(TaskReplay("t", rounds, (), ())) == f"Verdict: {expected}"
+    assert replay_output.verdict(TaskReplay("t", rounds, (), ())) == f"Verdict: {expected}"

@@ -9,13 +9,13 @@ from organisations import task_specification
 from served_pages import ATTRIBUTES, ServedPages
 
 from fabric_fl.blobs import BlobStore
-from fabric_fl.explain.following import next_name
-from fabric_fl.jobs import announcer
-from fabric_fl.jobs.announcer import Announcer
+from fabric_fl.jobs import wait_notices
+from fabric_fl.jobs.wait_notices import Announcer
 from fabric_fl.ledger.memory import MemoryLedger
 from fabric_fl.ledger.waiting import NewPatients, stopped, waits
 from fabric_fl.network.doctor import jobs
-from fabric_fl.pages.reports import Finding
+from fabric_fl.reporting.series_names import next_name
+from fabric_fl.web.queries import Finding
 from hlf.devnet.identity import Organization
 
 FOUR = ("Org1MSP", "Org2MSP", "Org3MSP", "Org4MSP")
@@ -65,8 +65,8 @@ def ledger(clients, create):
 
 
 def test_the_job_task_show_and_doctor_say_that_it_has_stopped(ledger, call, tmp_path, monkeypatch):
-    monkeypatch.setattr(announcer, "_SOON_S", 0)
-    monkeypatch.setattr(announcer, "_CHECK_S", 0)
+    monkeypatch.setattr(wait_notices, "_SOON_S", 0)
+    monkeypatch.setattr(wait_notices, "_CHECK_S", 0)
     told = []
     job = Announcer(ledger, "Org1MSP", told.append)
     for _ in range(3):

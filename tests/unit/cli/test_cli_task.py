@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from fabric_fl.cli.counting import await_counts
+from fabric_fl.cli.support.wait_for_counts import await_counts
 
 SCHEMA = """\
 columns:

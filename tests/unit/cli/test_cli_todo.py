@@ -7,7 +7,7 @@ import pytest
 from specifications import specification
 
 from fabric_fl.cli import todo
-from fabric_fl.cli.owndata import OwnData
+from fabric_fl.cli.support.saved_data_args import OwnData
 from fabric_fl.data import ReadingOptions
 
 

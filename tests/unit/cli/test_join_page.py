@@ -14,13 +14,13 @@ from specifications import specification
 from waiting import wait_for
 
 from fabric_fl.aggregation import ModelBlob, Tensors
-from fabric_fl.cli.joinpage import FolderJoining
-from fabric_fl.learning.savedmodel import SavedModel
+from fabric_fl.cli.support.joinpage import FolderJoining
+from fabric_fl.learning.models.model_file import SavedModel
 from fabric_fl.ledger.memory import MemoryLedger
-from fabric_fl.network.invitation import Invitation, Request
-from fabric_fl.network.joining import Newcomer
-from fabric_fl.pages.newcomer import create_join_app
-from fabric_fl.pages.server import server, settle
+from fabric_fl.network.membership.invitation import Invitation, Request
+from fabric_fl.network.membership.joining import Newcomer
+from fabric_fl.web.server import server, settle
+from fabric_fl.web.views.onboarding import create_join_app
 from fl_chaincode.records import Task
 from hlf.devnet.identity import Organization
 

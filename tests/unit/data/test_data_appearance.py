@@ -9,8 +9,8 @@ from owntables import column_of, number, open_questions, schema_with, with_outco
 from workbooks import write_ods, write_xlsx
 
 from fabric_fl.data import ReadingOptions, TableError, examine, read_table
-from fabric_fl.data.appearance import unit_of_format
-from fabric_fl.data.drafting import draft_schema
+from fabric_fl.data.formats.workbook_styles import unit_of_format
+from fabric_fl.data.mapping.infer_schema import draft_schema
 
 ARM = "name: arm, kind: category, levels: [drug, placebo]"
 SHOWN = schema_with(ARM, number("share", 'unit: "%"', 100))

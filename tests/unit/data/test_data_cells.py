@@ -9,8 +9,8 @@ import pytest
 from owntables import column_of, number, open_questions, schema_with, with_outcome, write_csv
 
 from fabric_fl.data import ReadingOptions, TableError, examine, read_table
-from fabric_fl.data.drafting import draft_schema, headers_of
-from fabric_fl.data.question import without_options
+from fabric_fl.data.clarifications import without_options
+from fabric_fl.data.mapping.infer_schema import draft_schema, headers_of
 
 DAYS = number("time", "unit: days", 9000)
 SINCE = schema_with(number("time", 'unit: days, since: [seen], until: "2024-12-31"', 40_000))

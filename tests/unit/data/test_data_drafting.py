@@ -7,7 +7,7 @@ from click.testing import CliRunner
 
 from fabric_fl.cli import main
 from fabric_fl.data import ReadingOptions, SchemaError, TableError, examine, read_schema, read_table
-from fabric_fl.data.drafting import count_records, draft_schema, headers_of
+from fabric_fl.data.mapping.infer_schema import count_records, draft_schema, headers_of
 
 ROWS = 60
 HEADER = "Ward 7;;;;;;;;;;\nPat.-Nr.;Name;Alter;Kreatinin;Weight (lb);Glukose;Severity;Raucher;Remark;Admitted;died\n"

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from fabric_fl.data import ReadingOptions, SchemaError, TableError, Terms, read_schema, read_table
-from fabric_fl.data.packing import pack_table
+from fabric_fl.data.formats.packing import pack_table
 
 SCHEMA = """
 columns:

@@ -16,7 +16,8 @@ from hypothesis import strategies as st
 from soaking import fuzz
 from workbooks import write_ods, write_workbook, write_xlsx
 
-from fabric_fl.data import ReadingOptions, TableError, Terms, examine, filekinds, read_schema, read_table, textfile
+from fabric_fl.data import ReadingOptions, TableError, Terms, examine, read_schema, read_table
+from fabric_fl.data.formats import delimited, sniff
 
 SCHEMA = """
 columns:
@@ -382,7 +383,7 @@ def test_what_is_too_large_is_refused_at_once(tmp_path, schema):
         file.write(PLAIN.encode())
         file.truncate(10 << 30)
     endless = tmp_path / "endless.csv"
-    endless.write_text(PLAIN + "1" * (textfile.MAX_LINE + 1))
+    endless.write_text(PLAIN + "1" * (delimited.MAX_LINE + 1))
     sparse = tmp_path / "sparse.xlsx"
     write_xlsx(sparse, '<row r="1"><c r="A1"><v>1</v></c></row><row r="1048576"><c r="XFD1048576"><v>2</v></c></row>')
     repeated = tmp_path / "repeated.ods"
@@ -542,7 +543,7 @@ def test_a_column_without_any_value_is_named(tmp_path, schema):
         (b"$FL2@(#) SPSS DATA FILE", "an SPSS file", "Save as, CSV"),
         (b"HEADER RECORD*******LIBRARY HEADER RECORD!!!!!!!", "a SAS file", "proc export"),
         (b"HEADER RECORD*******LIBRARY HEADER RECORD!!!!!!!", "a SAS file", "read_sas('table.csv', encoding='utf-8')"),
-        (filekinds._SAS + bytes(100), "a SAS file", "read_sas('table.csv', encoding='infer')"),  # text, not b'text'
+        (sniff._SAS + bytes(100), "a SAS file", "read_sas('table.csv', encoding='infer')"),  # text, not b'text'
         (b"% Heart\n%\n@RELATION heart\n@ATTRIBUTE age NUMERIC\n", "an ARFF file", "Weka"),
         (b"<html><table><tr><td>age</td></tr></table></html>", "a web page", "save it as"),
         (b'[{"age": 64}]', "a JSON file", "read_json"),
@@ -591,8 +592,8 @@ def test_tables_as_their_people_save_them_are_read_right(tmp_path, expected, kin
 
 def resaved(path, schema, target):
     """Save the table again as a spreadsheet would: plain numbers and dates in cells of their own kind."""
-    from fabric_fl.data.header import HeaderFinder
-    from fabric_fl.data.reading import _best, layouts_of
+    from fabric_fl.data.parsing.header import HeaderFinder
+    from fabric_fl.data.reader import _best, layouts_of
 
     options = ReadingOptions()
     layout, *_ = _best(layouts_of(path, options), HeaderFinder(schema, options), len(schema.columns))

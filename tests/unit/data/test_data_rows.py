@@ -7,7 +7,7 @@ import pytest
 from owntables import column_of, number, open_questions, schema_with, with_outcome, write_csv
 
 from fabric_fl.data import ReadingOptions, TableError, examine, read_table
-from fabric_fl.data.drafting import count_records, draft_schema
+from fabric_fl.data.mapping.infer_schema import count_records, draft_schema
 
 AGE = schema_with(number("age"))
 STAY = schema_with(number("age"), number("stay"), more="group: {name: patient_id}")

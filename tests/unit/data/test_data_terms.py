@@ -11,7 +11,7 @@ from fabric_fl.data import SchemaError, TableError, Terms, read_schema, read_tab
 from fabric_fl.data.counts import count, join, split
 from fabric_fl.data.schema import CELLS
 from fabric_fl.learning import DataError, NumpyTrainer, TrainingTask, describe_mlp
-from fabric_fl.learning.counting import CountingTrainer, describe_counts
+from fabric_fl.tabular.counts_task import CountingTrainer, describe_counts
 
 SCHEMA = """
 columns:

@@ -3,8 +3,8 @@
 import pytest
 
 from fabric_fl.data import ReadingOptions, SchemaError, TableError, Terms, examine, read_schema, read_table
-from fabric_fl.data.packing import pack_table
-from fabric_fl.data.reading import read_new_records
+from fabric_fl.data.formats.packing import pack_table
+from fabric_fl.data.reader import read_new_records
 
 SCHEMA = """
 columns:

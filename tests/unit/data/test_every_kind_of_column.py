@@ -8,17 +8,17 @@ import numpy as np
 import pytest
 from columnkinds import EXAMPLES, OF_MODELS
 
-from fabric_fl.analyses.columns import predictors
+from fabric_fl.analyses.regression.design_matrix import predictors
 from fabric_fl.data import ReadingOptions, SchemaError, Terms, read_table
 from fabric_fl.data.counts import count, count_in_threes, join, split
+from fabric_fl.data.random_rounding import chance_of
 from fabric_fl.data.schemafile import schema_of
-from fabric_fl.data.threes import chance_of
 from fabric_fl.devices.columns import columns_of
 from fabric_fl.devices.counting import table_of
-from fabric_fl.learning.savedmodel import example_record
-from fabric_fl.pages.reports.counted import counted_columns
+from fabric_fl.learning.models.model_file import example_record
+from fabric_fl.web.queries.column_counts import counted_columns
 from fl_device.table import Table as DeviceTable
-from hlf.machine.strictyaml import loads
+from hlf.osutil.strictyaml import loads
 
 
 class Site:

@@ -7,12 +7,12 @@ import zipfile
 import pytest
 
 from fabric_fl.data import ReadingOptions, TableError
-from fabric_fl.data.looking import Known, look
-from fabric_fl.data.replies import replied, replied_to
+from fabric_fl.data.mapping.build_preview import Known, look
+from fabric_fl.data.mapping.replies import replied, replied_to
 from fabric_fl.data.schema import Category, Level, Number, Schema, YesNo
-from fabric_fl.desk.apart import apart
-from fabric_fl.desk.choices import Choices
-from fabric_fl.desk.folder import Desk
+from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.isolated import apart
+from fabric_fl.workspace.saved_mappings import Choices
 
 SCHEMA = Schema(
     (

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from fabric_fl.data.layout import Layout
-from fabric_fl.data.matching import matches, own_columns
+from fabric_fl.data.formats.source import Layout
+from fabric_fl.data.mapping.matching import matches, own_columns
 from fabric_fl.data.schema import Category, Level, Number, YesNo
 
 AGE = Number("age", low="0", high="120", unit="years", usual=("45", "70"))

@@ -2,7 +2,7 @@
 
 import pytest
 
-from fabric_fl.data.spoken import event_of, had_none, spoken
+from fabric_fl.data.labels import event_of, had_none, spoken
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from decimal import Decimal
 
 import python_calamine as calamine
 
-from fabric_fl.data.spreadsheet import csv_with_decimal_commas, formula_with_decimal_commas, write_workbook
+from fabric_fl.data.formats.export import csv_with_decimal_commas, formula_with_decimal_commas, write_workbook
 
 
 def test_a_workbook_has_numbers_as_numbers_and_users_text_as_text(tmp_path):

@@ -6,7 +6,7 @@ import pytest
 from studies import schema, tables_of
 
 from fabric_fl.data.counts import count_in_threes
-from fabric_fl.data.threes import chance_of, in_threes, nobody_or_three
+from fabric_fl.data.random_rounding import chance_of, in_threes, nobody_or_three
 
 
 @pytest.mark.parametrize("size", [0, 1, 2, 3, 7, 20])

@@ -3,8 +3,8 @@
 import pytest
 from specifications import specification
 
-from fabric_fl.jobs import announcer
-from fabric_fl.jobs.announcer import Announcer
+from fabric_fl.jobs import wait_notices
+from fabric_fl.jobs.wait_notices import Announcer
 from fabric_fl.ledger.refusals import refusals
 from fl_chaincode.hashes import update_commitment
 
@@ -38,7 +38,7 @@ def test_who_has_not_joined_is_named_at_once_and_again_when_it_changes(clients, 
     ("soon", "expected"), [(NEVER, []), (AT_ONCE, ["heart waits for Hospital 2 (Org2MSP) to train"])]
 )
 def test_within_a_round_only_a_long_wait_is_worth_a_line(clients, said, monkeypatch, soon, expected):
-    monkeypatch.setattr(announcer, "_SOON_S", soon)
+    monkeypatch.setattr(wait_notices, "_SOON_S", soon)
     clients["Org1MSP"].create_task(specification(id="heart-data", model__kind="counts"))
     clients["Org3MSP"].submit_update("heart-data", 1, "a" * 64)
     look(clients, Announcer(clients["Org1MSP"], "Org1MSP", said.append), "heart-data")
@@ -46,7 +46,7 @@ def test_within_a_round_only_a_long_wait_is_worth_a_line(clients, said, monkeypa
 
 
 def test_nobody_is_awaited_to_recompute_a_round_that_gives_no_model(clients, said, monkeypatch):
-    monkeypatch.setattr(announcer, "_SOON_S", AT_ONCE)
+    monkeypatch.setattr(wait_notices, "_SOON_S", AT_ONCE)
     clients["Org1MSP"].create_task(specification())
     base = clients["Org1MSP"].status("t1").round.base
     opened = {"digest": "a" * 64, "size": 200, "num_examples": 10, "nonce": "0" * 64}

@@ -13,8 +13,8 @@ import pytest
 from organisations import ORGANISATIONS, TASK, Consortium, once_committed
 from waiting import wait_for
 
-from fabric_fl.jobs import validator
-from fabric_fl.jobs.wakeups import Wakeups
+from fabric_fl.jobs.events import Wakeups
+from fabric_fl.jobs.roles import validator
 from fabric_fl.ledger import FLLedger
 
 LAST = "Org3MSP"
@@ -78,7 +78,7 @@ def test_who_is_next_in_turn_commits_when_the_first_does_not(
     consortium: Consortium, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Waiting for the turn ends by itself: no event wakes who waits."""
-    monkeypatch.setattr("fabric_fl.jobs.loop.POLL_S", LONG)
+    monkeypatch.setattr("fabric_fl.jobs.runner.POLL_S", LONG)
     consortium.create_task(k=3, min_updates=3, rounds=1)
     first = consortium.ledgers[ORGANISATIONS[1]]  # of three, in the first round
 

@@ -12,20 +12,20 @@ from waiting import wait_for
 
 from fabric_fl import CommittedModel
 from fabric_fl.aggregation import AggregationWorker
-from fabric_fl.analyses.linked.seat import SUMS
+from fabric_fl.analyses.jobs import linked_role
+from fabric_fl.analyses.linked.party import SUMS
 from fabric_fl.analyses.report import Report
+from fabric_fl.analyses.text.headline import analysis_in, headline
 from fabric_fl.audit import replay_task
 from fabric_fl.blobs import BlobReader
 from fabric_fl.errors import FabricFLError
-from fabric_fl.explain.headline import analysis_in, headline
-from fabric_fl.jobs import crossing
-from fabric_fl.jobs.participation import Participation
+from fabric_fl.jobs.context import Participation
 from fabric_fl.learning import TrainingTask
-from fabric_fl.learning.kinds import part_of
+from fabric_fl.learning.registry import part_of
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.models import CommittedModels
-from fabric_fl.pages.paper import paper_of
-from fabric_fl.pages.pictures import pictures
+from fabric_fl.web.charts.analysis_charts import pictures
+from fabric_fl.web.paper import paper_of
 
 
 @pytest.fixture(scope="module")
@@ -190,7 +190,7 @@ def test_who_is_slower_reads_afterwards_why_the_others_have_ended_it(
 ) -> None:
     four = Four(tmp_path, worker, count=1000)
     slow = four.ledgers["Org4MSP"]
-    read, forget = slow.exchange, crossing.forget_messages
+    read, forget = slow.exchange, linked_role.forget_messages
 
     def read_late(task: str, number: int, exchange: int) -> object:
         answer = read(task, number, exchange)
@@ -204,8 +204,8 @@ def test_who_is_slower_reads_afterwards_why_the_others_have_ended_it(
         forget(part, rounds)
 
     monkeypatch.setattr(slow, "exchange", read_late)
-    monkeypatch.setattr(crossing, "forget_messages", forget_later)
-    monkeypatch.setattr(crossing, "_READ_S", 0)
+    monkeypatch.setattr(linked_role, "forget_messages", forget_later)
+    monkeypatch.setattr(linked_role, "_READ_S", 0)
     with pytest.raises(FabricFLError, match="925 people in common"):
         four.run()
 

@@ -3,7 +3,8 @@
 import pytest
 from organisations import ORGANISATIONS, TASK
 
-from fabric_fl.jobs import dismissal, validator
+from fabric_fl.jobs import dismissal
+from fabric_fl.jobs.roles import validator
 from fabric_fl.ledger import FLLedger
 from hlf.gateway import EvaluateError
 

@@ -10,7 +10,7 @@ from rounds_on_disk import make_round, with_bytes
 
 from fabric_fl.aggregation import AggregationError, UpdateInput, aggregate
 from fabric_fl.blobs import BlobReader, BlobStore
-from fabric_fl.jobs.intake import Intake
+from fabric_fl.jobs.roles.update_fetcher import Intake
 
 NAMES = ("Org1MSP", "Org2MSP", "Org3MSP", "Org4MSP", "Org5MSP")
 

@@ -6,11 +6,11 @@ import threading
 
 import pytest
 
-from fabric_fl.jobs import job
-from fabric_fl.jobs.job import JobRunningError, only_job, running_job
+from fabric_fl.jobs import lock
+from fabric_fl.jobs.lock import JobRunningError, only_job, running_job
 
 HOLDS = (
-    "import sys; from pathlib import Path; from fabric_fl.jobs.job import only_job\n"
+    "import sys; from pathlib import Path; from fabric_fl.jobs.lock import only_job\n"
     "with only_job(Path(sys.argv[1]), 'heart'): print('runs', flush=True); sys.stdin.read()"
 )
 
@@ -18,7 +18,7 @@ HOLDS = (
 @pytest.fixture
 def other(tmp_path, monkeypatch):
     """Another process that takes part in the task `heart`."""
-    monkeypatch.setattr(job, "_ENDING_S", 0.3)
+    monkeypatch.setattr(lock, "_ENDING_S", 0.3)
     command = [sys.executable, "-c", HOLDS, str(tmp_path)]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout.readline() == "runs\n"
@@ -51,7 +51,7 @@ def test_whoever_waits_goes_on_when_the_other_was_killed(other, tmp_path):
 
 
 def test_a_job_that_ends_soon_is_waited_for_without_a_word(other, tmp_path, monkeypatch):
-    monkeypatch.setattr(job, "_ENDING_S", 20)
+    monkeypatch.setattr(lock, "_ENDING_S", 20)
     threading.Timer(0.3, other.stdin.close).start()
 
     with only_job(tmp_path, "heart"):

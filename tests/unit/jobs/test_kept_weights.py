@@ -10,9 +10,9 @@ from organisations import ORGANISATIONS, TASK, Consortium, task_specification
 from test_masked_participation import MASKED, AwayError, gone_after_joining
 
 from fabric_fl.aggregation.masking.keys import MaskingKey
-from fabric_fl.ledger.maskedtasks import MaskedTasks
-from fabric_fl.ledger.shown import ShownError
-from fabric_fl.questions.hidden import require_hidden
+from fabric_fl.ledger.differencing import ShownError
+from fabric_fl.ledger.masked_weights import MaskedTasks
+from fabric_fl.tasks.masking_check import require_hidden
 from fl_chaincode.records import Masking
 
 ONCE = {**MASKED, "rounds": 1}

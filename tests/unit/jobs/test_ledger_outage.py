@@ -6,10 +6,10 @@ import grpc
 import pytest
 from organisations import TASK, Consortium
 
-from fabric_fl.cli.counting import await_counts
-from fabric_fl.jobs import outage
-from fabric_fl.jobs.lastword import said
-from fabric_fl.jobs.outage import LedgerOutage
+from fabric_fl.cli.support.wait_for_counts import await_counts
+from fabric_fl.jobs import retry
+from fabric_fl.jobs.exit_status import said
+from fabric_fl.jobs.retry import LedgerOutage
 from fabric_fl.ledger import FLLedger
 from hlf.gateway.errors import CommitStatusError, EndorseError, EvaluateError, GatewayError, SubmitError
 from hlf.gateway.retry import is_passing
@@ -44,8 +44,8 @@ class Interrupted:
 
 @pytest.mark.parametrize("arrives", [True, False], ids=["committed", "lost"])
 def test_a_job_that_is_interrupted_in_every_function_reaches_the_same_model(tmp_path, monkeypatch, arrives):
-    monkeypatch.setattr(outage, "_LOOK_S", 0)
-    monkeypatch.setattr("fabric_fl.jobs.loop.POLL_S", 0.01)
+    monkeypatch.setattr(retry, "_LOOK_S", 0)
+    monkeypatch.setattr("fabric_fl.jobs.runner.POLL_S", 0.01)
     calm, troubled = Consortium(tmp_path / "calm"), Consortium(tmp_path / "troubled")
     for consortium in (calm, troubled):
         consortium.create_task(**ALONE)
@@ -75,7 +75,7 @@ def test_a_job_ends_if_the_ledger_has_never_answered_and_records_why(consortium)
 
 
 def test_the_creator_waits_for_the_initial_counts_through_an_outage(consortium, monkeypatch, tmp_path):
-    monkeypatch.setattr(outage, "_LOOK_S", 0)
+    monkeypatch.setattr(retry, "_LOOK_S", 0)
     consortium.create_task()
     counted = Mock(side_effect=[EvaluateError("connection refused", **UNAVAILABLE), "the draft"])
 

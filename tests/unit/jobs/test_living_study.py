@@ -10,14 +10,14 @@ from organisations import ORGANISATIONS
 from studies import schema
 
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.studies import read_study
+from fabric_fl.analyses.jobs.model_kind import describe_again
+from fabric_fl.analyses.registry import read_study
 from fabric_fl.data import Terms
-from fabric_fl.jobs.masking import MaskedRole
+from fabric_fl.jobs.roles.masked_trainer import MaskedRole
 from fabric_fl.learning import DataError, TrainingTask
-from fabric_fl.learning.kinds import part_of
-from fabric_fl.learning.studies import describe_again
+from fabric_fl.learning.registry import part_of
 from fabric_fl.ledger import LedgerRefused
-from fabric_fl.ledger.names import named
+from fabric_fl.ledger.display_names import named
 from fabric_fl.ledger.waiting import waits
 from fl_chaincode.records import Masking
 

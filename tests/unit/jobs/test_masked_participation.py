@@ -17,11 +17,11 @@ from organisations import ORGANISATIONS, TASK, Consortium
 
 from fabric_fl.aggregation import MaskedBlob, MaskingError, decode, decode_masked
 from fabric_fl.audit import replay_task
-from fabric_fl.audit.exclusion import without
+from fabric_fl.audit.leave_out import without
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.journal import tasks_with_keys
-from fabric_fl.jobs.masking import forget_ended_keys
+from fabric_fl.jobs.roles.masked_trainer import forget_ended_keys
 from fabric_fl.ledger.creators import SignedCall
 from fl_chaincode.records import Masking, Opening
 

@@ -16,14 +16,14 @@ from fabric_fl.aggregation.masking.keys import MaskingKey
 from fabric_fl.blobs import BlobStore
 from fabric_fl.coordinator import progress
 from fabric_fl.errors import FabricFLError
-from fabric_fl.explain.masked import awaited, difference, privacy, readers
-from fabric_fl.jobs import rehearsal
 from fabric_fl.jobs.journal import Journal
-from fabric_fl.jobs.rehearsal import Rehearsed, rehearse
-from fabric_fl.ledger.shown import ShownError, masked_tasks
+from fabric_fl.jobs.roles import mask_check
+from fabric_fl.jobs.roles.mask_check import Rehearsed, rehearse
+from fabric_fl.ledger.differencing import ShownError, masked_tasks
 from fabric_fl.ledger.weights import outweighed
-from fabric_fl.questions.hidden import require_hidden
-from fabric_fl.questions.successor import next_task
+from fabric_fl.reporting.masking_notice import awaited, difference, privacy, readers
+from fabric_fl.tasks.continuation import next_task
+from fabric_fl.tasks.masking_check import require_hidden
 from fl_chaincode.records import Masking
 
 
@@ -75,14 +75,14 @@ def test_a_rehearsal_says_for_whom_it_waits_and_goes_on_when_they_come(joined: C
 
 
 def test_a_rehearsal_names_whose_program_masks_wrongly(joined: Consortium, monkeypatch: Any) -> None:
-    honest = rehearsal._masked
+    honest = mask_check._masked
     asked = iter(range(100))
 
     def wrong(member: str, secrets: dict[str, bytes]) -> str:
         masked = honest(member, secrets)
         return "00000000" + masked[8:] if member == "Org2MSP" and next(asked) == 0 else masked
 
-    monkeypatch.setattr(rehearsal, "_masked", wrong)
+    monkeypatch.setattr(mask_check, "_masked", wrong)
     answers = rehearse_together(joined, *ORGANISATIONS)
     assert all(
         isinstance(rehearsed, Rehearsed) and list(rehearsed.wrong) == ["Org2MSP"] for rehearsed in answers.values()

@@ -6,7 +6,7 @@ import pytest
 from organisations import ORGANISATIONS, TASK
 
 from fabric_fl.blobs import StoreUnknownError
-from fabric_fl.jobs.newcomers import Newcomers
+from fabric_fl.jobs.unknown_stores import Newcomers
 
 NEWCOMER = "Org3MSP"
 

@@ -3,8 +3,8 @@
 import pytest
 
 from fabric_fl.blobs import BlobUnavailableError, StoreWaitError
-from fabric_fl.jobs import outage
-from fabric_fl.jobs.outage import Outage
+from fabric_fl.jobs import retry
+from fabric_fl.jobs.retry import Outage
 
 MISSING = BlobUnavailableError("0" * 64, {"own": "FL-BLOB-MISSING"})
 AWAY = BlobUnavailableError("0" * 64, {"Org2MSP": "FL-BLOB-UNREACHABLE"}, away=True)
@@ -42,7 +42,7 @@ def test_a_store_that_is_away_for_an_hour_costs_an_hour(clock, error):
         return "a model"
 
     assert waiting.outlast(call, None) == "a model"
-    assert 3600 <= clock[0] <= 3600 + outage._LOOK_S
+    assert 3600 <= clock[0] <= 3600 + retry._LOOK_S
     assert [error.message in sentence and error.remedy in sentence for sentence in told] == [True]
 
 

@@ -9,7 +9,7 @@ from clock import Clock
 from organisations import TASK, Consortium
 from waiting import wait_for
 
-from fabric_fl.jobs.validator import ValidatorRole
+from fabric_fl.jobs.roles.validator import ValidatorRole
 
 PATIENCE_S = 10_000  # far more than the test itself takes
 SIX = tuple(f"Org{number}MSP" for number in range(1, 7))
@@ -34,7 +34,7 @@ def test_a_round_waits_for_a_late_member_as_long_as_the_task_says(tmp_path, work
         wait_for(lambda: sum(looks[role] >= before[role] + 3 for role in list(looks)) >= len(PUNCTUAL), 30)
 
     monkeypatch.setattr(ValidatorRole, "act", counted)
-    monkeypatch.setattr("fabric_fl.jobs.loop.POLL_S", 0.05)
+    monkeypatch.setattr("fabric_fl.jobs.runner.POLL_S", 0.05)
     consortium.create_task(**TASK_OF_SIX, rounds=1, budget=0, patience_s=PATIENCE_S, **kind)
     ledger, stop = consortium.ledgers[LATE], threading.Event()
     if kind:  # it publishes its masking key, and is not seen again

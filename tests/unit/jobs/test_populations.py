@@ -7,11 +7,11 @@ from hospitals import Hospitals, at_each
 from living import HOSPITALS
 from organisations import ORGANISATIONS
 
-from fabric_fl.learning.notes import Notes
-from fabric_fl.learning.populations import SamePatientsError
+from fabric_fl.learning.disclosure.history_store import Notes
+from fabric_fl.learning.disclosure.populations import SamePatientsError
+from fabric_fl.ledger.differencing import ShownError
 from fabric_fl.ledger.populations import populations_on
-from fabric_fl.ledger.shown import ShownError
-from fabric_fl.question import Question
+from fabric_fl.tasks.taskgroup import Question
 from fl_chaincode.records import Masking
 
 BIRTHS, HEARTS, LIVERS = ("weight", "weeks", "length"), ("stay", "age", "pulse"), ("alt", "ast", "bilirubin")

@@ -17,13 +17,13 @@ from fabric_fl.audit import replay_task
 from fabric_fl.audit.budgets import check_budgets
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.errors import FabricFLError
-from fabric_fl.explain.budgets import meaning, noise_told
 from fabric_fl.learning import ModelError
 from fabric_fl.ledger.budgets import spent_of
-from fabric_fl.questions.noise import least_noise, read_privacy, require_noise_alone
-from fabric_fl.questions.taskfile import TaskFileError
+from fabric_fl.reporting.budgets import meaning, noise_told
+from fabric_fl.tasks.dp_calibration import least_noise, read_privacy, require_noise_alone
+from fabric_fl.tasks.taskfile import TaskFileError
 from fl_chaincode.records import Budget
-from hlf.machine.strictyaml import loads
+from hlf.osutil.strictyaml import loads
 
 NOISE = {"batches": 1, "clip": "1", "noise": "8.198"}
 FIVE = {"optimizer": "sgd", "learning_rate": "0.5", "epochs": 5, "batch_size": 8}

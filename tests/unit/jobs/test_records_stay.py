@@ -11,11 +11,11 @@ from organisations import ORGANISATIONS, Consortium
 
 from fabric_fl import Participant
 from fabric_fl.data import Terms, read_table
-from fabric_fl.jobs.spending import SpentFile
+from fabric_fl.jobs.privacy_budget import SpentFile
 from fabric_fl.learning import NumpyTrainer
-from fabric_fl.questions.creating import create_task
-from fabric_fl.questions.resolving import resolve
-from fabric_fl.questions.taskfile import read_task_file
+from fabric_fl.tasks.create import create_task
+from fabric_fl.tasks.resolve import resolve
+from fabric_fl.tasks.taskfile import read_task_file
 
 SCHEMA = """
 columns:

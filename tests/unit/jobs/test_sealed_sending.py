@@ -69,7 +69,7 @@ def test_no_store_has_an_update_while_another_can_still_be_sent(consortium, monk
     consortium.create_task(**SEALED)
     sent = send(consortium, FIRST, SECOND)
     stop = threading.Event()
-    monkeypatch.setattr("fabric_fl.jobs.wakeups.Wakeups.wait", lambda *_: stop.set())
+    monkeypatch.setattr("fabric_fl.jobs.events.Wakeups.wait", lambda *_: stop.set())
     with consortium.participant(FIRST) as me:  # Started again, it takes one look at the open round.
         me.run(TASK, stop=stop)
     monkeypatch.undo()
@@ -112,7 +112,7 @@ def test_a_copied_digest_is_refused_and_its_author_is_included(consortium, tmp_p
 def test_an_update_without_a_proper_salt_is_refused(consortium, monkeypatch, salt, code):
     consortium.create_task(**SEALED)
     with monkeypatch.context() as patch:
-        patch.setattr("fabric_fl.jobs.trainer.new_nonce", lambda: salt)
+        patch.setattr("fabric_fl.jobs.roles.trainer.new_nonce", lambda: salt)
         send(consortium, THIRD)
     consortium.run()
 
@@ -120,7 +120,7 @@ def test_an_update_without_a_proper_salt_is_refused(consortium, monkeypatch, sal
 
 
 def test_the_others_name_an_organisation_whose_file_is_missing_and_go_on_without_it(consortium, monkeypatch):
-    monkeypatch.setattr("fabric_fl.jobs.announcer._SOON_S", 0)
+    monkeypatch.setattr("fabric_fl.jobs.wait_notices._SOON_S", 0)
     consortium.create_task(**IMPATIENT)
     sent, said = send(consortium, *ORGANISATIONS)[THIRD], []
     consortium.run([consortium.participant(msp_id, on_wait=said.append) for msp_id in (FIRST, SECOND)])

@@ -10,12 +10,12 @@ from organisations import ORGANISATIONS, TASK, Consortium
 from test_private_participation import NOISY
 
 from fabric_fl.aggregation import AggregationWorker
-from fabric_fl.jobs.spending import Spending, SpentError, SpentFile
+from fabric_fl.jobs.privacy_budget import Spending, SpentError, SpentFile
 from fabric_fl.ledger.budgets import as_told, spent_of
-from fl_chaincode import privacy_cost
+from fl_chaincode.governance import privacy_accountant
 from fl_chaincode.records import Budget
 
-ROUND = privacy_cost.cost("8.198", 1, 5)
+ROUND = privacy_accountant.cost("8.198", 1, 5)
 
 
 def network(folder: Path, worker: AggregationWorker, task: str = TASK, rounds: int = 1) -> Consortium:
@@ -36,12 +36,12 @@ def spent(consortium: Consortium) -> set[tuple[int, ...]]:
 def test_a_restored_ledger_learns_what_was_spent_before_more_is(tmp_path: Path, worker: AggregationWorker) -> None:
     first = network(tmp_path, worker, rounds=4)
     first.run()
-    assert spent(first) == {privacy_cost.added(ROUND, ROUND, 3)}
+    assert spent(first) == {privacy_accountant.added(ROUND, ROUND, 3)}
     restored = network(tmp_path, worker, "another", rounds=3)
     restored.run()
     status = restored.ledgers["Org1MSP"].status("another")
     assert (status.head.status, status.head.stopped, status.head.j) == ("finished", "privacy", 2)
-    assert spent(restored) == {privacy_cost.added(ROUND, ROUND, 5)}  # four on the ledger that is gone, and two
+    assert spent(restored) == {privacy_accountant.added(ROUND, ROUND, 5)}  # four on the ledger that is gone, and two
 
 
 def test_who_has_lost_the_file_is_asked_and_answers_once(tmp_path: Path, worker: AggregationWorker) -> None:

@@ -9,7 +9,7 @@ import pytest
 from organisations import ORGANISATIONS, TASK
 from waiting import wait_for
 
-from fabric_fl.jobs.wakeups import Wakeups
+from fabric_fl.jobs.events import Wakeups
 
 ME = ORGANISATIONS[0]
 
@@ -73,7 +73,7 @@ def test_a_stream_that_opens_after_the_job_has_ended_leaves_no_thread(monkeypatc
             closed.wait()
             return super().events(task)
 
-    monkeypatch.setattr("fabric_fl.jobs.wakeups.POLL_S", 0)
+    monkeypatch.setattr("fabric_fl.jobs.events.POLL_S", 0)
     closed, wakeups = threading.Event(), Wakeups(Late(), TASK)
     wakeups._close_stream = closed.set
     with wakeups:

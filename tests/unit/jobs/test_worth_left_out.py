@@ -13,9 +13,9 @@ from fabric_fl import Participant
 from fabric_fl.blobs import BlobStore
 from fabric_fl.coordinator import create_task, read_task_file
 from fabric_fl.learning import NumpyTrainer
-from fabric_fl.learning.judged import Judged
 from fabric_fl.ledger.memory import MemoryLedger
-from fabric_fl.questions.judging import left_out
+from fabric_fl.tabular.benefit.creation import left_out
+from fabric_fl.tabular.benefit.holdout_predictions import Judged
 from hlf.devnet.identity import Organization
 
 FIVE = tuple(f"Org{site}MSP" for site in range(1, 6))

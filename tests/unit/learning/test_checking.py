@@ -6,8 +6,8 @@ import pytest
 from committedstudy import patients, study
 
 from fabric_fl.aggregation import ModelBlob, Tensors
+from fabric_fl.analyses.jobs.external_validation import check_model
 from fabric_fl.learning import DataError, TrainingTask
-from fabric_fl.learning.checking import check_model
 
 
 @cache

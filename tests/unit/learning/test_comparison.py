@@ -8,8 +8,8 @@ import pytest
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.data import Terms, read_schema
 from fabric_fl.learning import DataError, NumpyTrainer, TrainingTask, describe_mlp
-from fabric_fl.learning.alone import Ridge, best_alone, train_alone
-from fabric_fl.learning.comparison import compare
+from fabric_fl.tabular.benefit.comparison import compare
+from fabric_fl.tabular.benefit.local_baseline import Ridge, best_alone, train_alone
 
 BINARY = {"kind": "numpy-mlp", "optimizer": "sgd", "learning_rate": "0.5", "epochs": 2, "batch_size": 8}
 

@@ -7,9 +7,9 @@ import dataclasses
 import pytest
 from crossed_task import PARTS, people, write_files
 
+from fabric_fl.analyses.jobs.linked_trainer import CrossingTrainer
 from fabric_fl.learning import DataError, NoData, NumpyTrainer, TrainingTask
-from fabric_fl.learning.crossing import CrossingTrainer
-from fabric_fl.questions.taskfile import read_task_file
+from fabric_fl.tasks.taskfile import read_task_file
 
 PEOPLE = 1100
 

@@ -9,10 +9,10 @@ import pytest
 from ownstudies import Organisation
 from soaking import times
 
-from fabric_fl.data.groups import fingerprint
+from fabric_fl.data.subject_ids import fingerprint
 from fabric_fl.learning import DataError
-from fabric_fl.learning.earlier import Studies
-from fabric_fl.learning.tables import OwnRules
+from fabric_fl.learning.disclosure.differencing_guard import Studies
+from fabric_fl.tabular.local_table import OwnRules
 
 SCHEMA = """
 columns:

@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 
 from fabric_fl.data import TableError, read_schema
-from fabric_fl.data.packing import pack_table
-from fabric_fl.learning.tables import OwnTable
+from fabric_fl.data.formats.packing import pack_table
+from fabric_fl.tabular.local_table import OwnTable
 
 SCHEMA = """
 columns:

@@ -11,7 +11,7 @@ from typing import Any
 TRAINING = """
 import json, resource, sys
 from pathlib import Path
-from fabric_fl.learning.kept_memory import KeptMemory
+from fabric_fl.learning.malloc_tuning import KeptMemory
 
 def resident():
     return int(Path("/proc/self/statm").read_text().split()[1]) * resource.getpagesize()

@@ -12,9 +12,9 @@ from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.coordinator import TaskFileError, read_task_file
 from fabric_fl.data import Terms
 from fabric_fl.learning import LearningUnavailableError, ModelDescription, ModelError, NumpyTrainer
-from fabric_fl.learning.kinds import KINDS, SUMS, Kind, export_of, imported, make_trainer, part_of, trainer_in
+from fabric_fl.learning.registry import KINDS, SUMS, Kind, export_of, imported, make_trainer, part_of, trainer_in
 from fl_chaincode.canonical import encode
-from fl_chaincode.validation import specification
+from fl_chaincode.training.spec_parser import specification
 
 SCHEMA = """\
 columns:
@@ -43,7 +43,7 @@ def test_everything_that_the_table_names_is_there(kind):
 
 
 def test_the_table_is_read_without_numpy():
-    program = "import sys, fabric_fl.learning.kinds; print('numpy' in sys.modules)"
+    program = "import sys, fabric_fl.learning.registry; print('numpy' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", program], capture_output=True, check=True).stdout == b"False\n"
 
 
@@ -134,8 +134,8 @@ def test_the_first_trainer_is_taken_that_runs_here(means, monkeypatch):
     def unavailable(*_, **__):
         raise LearningUnavailableError("not installed")
 
-    monkeypatch.setattr("fabric_fl.learning.tables.NeverThere", unavailable, raising=False)
-    changed = dataclasses.replace(means, trainers=("fabric_fl.learning.tables:NeverThere", *means.trainers))
+    monkeypatch.setattr("fabric_fl.tabular.local_table.NeverThere", unavailable, raising=False)
+    changed = dataclasses.replace(means, trainers=("fabric_fl.tabular.local_table:NeverThere", *means.trainers))
     monkeypatch.setitem(KINDS, "means", changed)
     trainer = make_trainer("means", ([[1.0]], [0]), "no holdout, because this kind has none")
     assert isinstance(trainer, NumpyTrainer)

@@ -7,8 +7,8 @@ import pytest
 
 from fabric_fl.data import read_schema
 from fabric_fl.learning import DataError, NumpyTrainer, TrainingTask, describe_mlp
-from fabric_fl.learning.data import Examples
-from fabric_fl.learning.tables import OwnTable
+from fabric_fl.learning.datasets.examples import Examples
+from fabric_fl.tabular.local_table import OwnTable
 
 
 @pytest.fixture

@@ -14,14 +14,14 @@ from fabric_fl.data import Terms
 from fabric_fl.data.policy import Policy
 from fabric_fl.errors import FabricFLError
 from fabric_fl.examples.machines import COMMON, TASK, training_task, trial
-from fabric_fl.explain.duties import run_command
 from fabric_fl.learning import LogTrainer, NumpyTrainer, SavedModel, TrainingError, TrainingTask, decide, play
-from fabric_fl.learning.log import Log
-from fabric_fl.learning.policy import values
-from fabric_fl.learning.starting_models import describe_rule
+from fabric_fl.learning.models.defaults import describe_rule
 from fabric_fl.ledger.memory import MemoryLedger
-from fabric_fl.pages.reports.counted import question
-from fabric_fl.questions.counting import count_data
+from fabric_fl.reporting.actions import run_command
+from fabric_fl.tabular.counts_creation import count_data
+from fabric_fl.tabular.offline_rl.policy import values
+from fabric_fl.tabular.offline_rl.transitions import Log
+from fabric_fl.web.queries.column_counts import question
 
 STAY, GO = 0, 1
 FIRST, SECOND = [1, 0], [0, 1]

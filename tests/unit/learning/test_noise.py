@@ -9,8 +9,8 @@ import numpy as np
 import pytest
 
 from fabric_fl.learning import NumpyTrainer, TrainingTask, describe_mlp
-from fabric_fl.learning.noise import Noise, normal
 from fabric_fl.learning.numpy_trainer import clipped_gradients
+from fabric_fl.learning.privacy.dp_sgd import Noise, normal
 from fl_chaincode.records import PrivacySpec
 from fl_device.network import gradients
 

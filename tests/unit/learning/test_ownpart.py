@@ -6,7 +6,7 @@ import pytest
 from ownstudies import Organisation
 
 from fabric_fl.learning import DataError
-from fabric_fl.learning.tables import OwnRules
+from fabric_fl.tabular.local_table import OwnRules
 
 SCHEMA = """
 columns:

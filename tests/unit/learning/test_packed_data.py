@@ -12,16 +12,17 @@ import pytest
 from click.testing import CliRunner
 
 from fabric_fl.aggregation import ModelBlob, Tensors
-from fabric_fl.analyses.studies import study_class
+from fabric_fl.analyses.jobs.trainer import SumsTrainer
+from fabric_fl.analyses.registry import study_class
 from fabric_fl.cli import main
-from fabric_fl.data import TableError, Terms, read_schema, read_table, textfile
-from fabric_fl.data.arrayfile import ArrayFile, ArrayWriter
+from fabric_fl.data import TableError, Terms, read_schema, read_table
 from fabric_fl.data.counts import count
-from fabric_fl.data.packing import pack_table
+from fabric_fl.data.formats import delimited
+from fabric_fl.data.formats.arrayfile import ArrayFile, ArrayWriter
+from fabric_fl.data.formats.packing import pack_table
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning import DataError, NumpyTrainer, TrainingTask, describe_mlp
-from fabric_fl.learning.sums_trainer import SumsTrainer
-from fabric_fl.learning.tables import OwnTable
+from fabric_fl.tabular.local_table import OwnTable
 
 SCHEMA = """\
 columns:
@@ -98,7 +99,7 @@ def test_a_study_of_a_packed_table_sends_the_sums_of_the_file(tmp_path, schema, 
 
 
 def test_a_table_is_packed_whatever_its_size(tmp_path, schema, patients, monkeypatch):
-    monkeypatch.setattr(textfile, "MAX_BYTES", 1000)
+    monkeypatch.setattr(delimited, "MAX_BYTES", 1000)
     with pytest.raises(TableError, match="GB are read") as refusal:
         read_table(patients, schema)
     assert "fabric-fl data pack" in refusal.value.remedy

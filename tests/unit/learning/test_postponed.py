@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from fabric_fl.learning.tff.postponed import called_later, postpone
+from fabric_fl.learning.tff.lazy_import import called_later, postpone
 
 
 @pytest.fixture

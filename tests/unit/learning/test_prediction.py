@@ -10,9 +10,10 @@ from specifications import specification
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.data import ReadingOptions, Terms, read_schema
 from fabric_fl.learning import DataError, ModelError, SavedModel, TrainingTask, describe_mlp
-from fabric_fl.learning.prediction import like_input, predict, predict_table
-from fabric_fl.learning.savedmodel import example_record, save_model
-from fl_chaincode import canonical, validation
+from fabric_fl.learning.models.model_file import example_record, save_model
+from fabric_fl.learning.models.prediction import like_input, predict, predict_table
+from fl_chaincode import canonical
+from fl_chaincode.training import spec_parser
 
 SCHEMA = """\
 columns:
@@ -125,7 +126,7 @@ def test_a_saved_model_predicts_without_a_network(model, tmp_path):
     task, weights = model
     about = {"kind": task.kind, "architecture": task.architecture, "loss": task.loss, "initial": "ab" * 32, "size": 9}
     spec = specification(model=about, data=task.data)
-    record = validation.specification("task", canonical.encode(spec).decode())
+    record = spec_parser.specification("task", canonical.encode(spec).decode())
     path = save_model(tmp_path / "t1-2.flmodel", record, 2, weights, None)
     saved = SavedModel.load(path)
     assert (saved.task, saved.number) == (record, 2)

@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from fabric_fl.learning import NumpyTrainer, TrainingTask, describe_mlp
-from fabric_fl.learning.rehearsal import rehearse_noise, worth_of
+from fabric_fl.learning.privacy.noise_trial import rehearse_noise, worth_of
 from fl_chaincode.records import PrivacySpec
 
 

@@ -10,12 +10,12 @@ from ownstudies import Organisation
 from studies import schema
 
 from fabric_fl.data import ReadingOptions, Terms
-from fabric_fl.data.groups import fingerprint
-from fabric_fl.data.plan import Plan
+from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.population import Population
-from fabric_fl.learning.notes import Notes
-from fabric_fl.learning.populations import NEW, SamePatientsError, propose
-from fabric_fl.learning.tables import OwnTable
+from fabric_fl.data.subject_ids import fingerprint
+from fabric_fl.learning.disclosure.history_store import Notes
+from fabric_fl.learning.disclosure.populations import NEW, SamePatientsError, propose
+from fabric_fl.tabular.local_table import OwnTable
 
 HEARTS = made_up(200, 1, "stay", "age", "pulse", "weight")
 OTHERS = made_up(203, 2, "stay", "age", "pulse", "weight")

@@ -7,7 +7,7 @@ from ownstudies import Organisation
 
 from fabric_fl.data import Terms
 from fabric_fl.learning import NumpyTrainer, TrainingTask, describe_mlp
-from fabric_fl.learning.selection import Selection
+from fabric_fl.learning.disclosure.example_filter import Selection
 
 SCHEMA = """
 columns:
@@ -92,7 +92,7 @@ def test_training_on_a_table_and_a_study_know_of_each_other(tmp_path):
 
 
 def test_clients_and_data_sets_leave_out_examples_too(tmp_path, examples):
-    from fabric_fl.learning.tff.data import Clients
+    from fabric_fl.learning.tff.clients import Clients
 
     x, y = examples
     clients = Clients({"ward a": (x[:50], y[:50]), "ward b": (x[50:60], y[50:60])})

@@ -10,13 +10,13 @@ import pytest
 from click.testing import CliRunner
 
 from fabric_fl.aggregation import ModelBlob, Tensors
-from fabric_fl.cli.allow import with_allow
+from fabric_fl.cli.support.allow_option import with_allow
 from fabric_fl.coordinator import read_task_file
 from fabric_fl.data import Terms, read_schema
 from fabric_fl.learning import LearningUnavailableError, ModelError, TrainingTask
-from fabric_fl.learning.allowed import allowed, allowing
-from fabric_fl.learning.prediction import predict
-from fabric_fl.learning.torch.recipe import Probe, Recipe
+from fabric_fl.learning.import_allowlist import allowed, allowing
+from fabric_fl.learning.models.prediction import predict
+from fabric_fl.learning.torch.module_spec import Probe, Recipe
 
 SCHEMA = """\
 columns:

@@ -9,7 +9,7 @@ import pytest
 
 from fabric_fl.aggregation import BlobError, ModelBlob, Tensors
 from fabric_fl.learning import DataError, TrainerError, TrainingTask, TrainResult
-from fabric_fl.learning.answers import held_out, measured, rehearse, slope, trained, whole
+from fabric_fl.learning.trainer_checks import held_out, measured, rehearse, slope, trained, whole
 
 COEF, INTERCEPT = np.array([[1.0, 2.0, 3.0]]), np.array([4.0])
 MODEL = ModelBlob(Tensors.in_order([("coef", np.zeros((1, 3), np.float32)), ("intercept", np.zeros(1, np.float32))]))

@@ -7,7 +7,7 @@ import pytest
 
 from fabric_fl.extras import install_command
 from fabric_fl.learning import ModelError, TFFTrainer
-from fabric_fl.learning.architecture import check_architecture
+from fabric_fl.learning.models.layer_allowlist import check_architecture
 from fabric_fl.learning.tff.runtime import require_platform
 
 

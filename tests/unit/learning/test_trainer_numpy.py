@@ -19,7 +19,7 @@ from fabric_fl.learning import (
     make_update,
     training_seed,
 )
-from fabric_fl.learning.data import Examples
+from fabric_fl.learning.datasets.examples import Examples
 from fabric_fl.learning.numpy_trainer import _measure
 from fl_device.network import gradients
 

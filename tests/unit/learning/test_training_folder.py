@@ -6,12 +6,12 @@ import subprocess
 import sys
 from pathlib import Path
 
-from fabric_fl.learning.trainingfolder import TrainingFolder, clear_left_behind
+from fabric_fl.learning.scratch_dir import TrainingFolder, clear_left_behind
 
 KILLED = """
 import os, sys
 from pathlib import Path
-from fabric_fl.learning.trainingfolder import TrainingFolder
+from fabric_fl.learning.scratch_dir import TrainingFolder
 folder = TrainingFolder(Path(sys.argv[1]))
 (folder.path / "data0").write_text("patients")
 os.kill(os.getpid(), 9)

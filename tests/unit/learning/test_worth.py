@@ -10,13 +10,13 @@ import pytest
 from organisations import ORGANISATIONS
 from studytask import Study
 
-from fabric_fl.analyses.differences import Differences
+from fabric_fl.analyses.stats.paired_test import Differences
 from fabric_fl.errors import FabricFLError
-from fabric_fl.learning.judged import Judged
 from fabric_fl.learning.trainer import TrainingTask
-from fabric_fl.learning.worth import differences_of
-from fabric_fl.question import Question
-from fabric_fl.questions.judging import judging_task
+from fabric_fl.tabular.benefit.creation import judging_task
+from fabric_fl.tabular.benefit.holdout_predictions import Judged
+from fabric_fl.tabular.benefit.task import differences_of
+from fabric_fl.tasks.taskgroup import Question
 
 SCHEMA = """
 columns:

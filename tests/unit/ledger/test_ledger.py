@@ -11,8 +11,8 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger import FLLedger, LedgerFormatError, LedgerRefused
 from fabric_fl.ledger.memory import MemoryLedger
 from fl_chaincode.canonical import H
-from fl_chaincode.functions import FUNCTIONS
 from fl_chaincode.hashes import aggregate_digest, proof, result_digest, score_commitment, update_commitment
+from fl_chaincode.routes import FUNCTIONS
 
 ORGANISATIONS = ("Org1MSP", "Org2MSP", "Org3MSP")
 NONCE = "0" * 64

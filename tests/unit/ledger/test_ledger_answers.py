@@ -3,18 +3,18 @@
 import dataclasses
 
 from fabric_fl.ledger import status
-from fl_chaincode import answers
+from fl_chaincode import responses
 
 RENAMED = {"cancel": {"cancel_wanted_by", "cancelled"}}
 
 
 def test_a_program_gets_every_field_of_a_status_that_the_contract_tells():
     fields = {field.name for field in dataclasses.fields(status.TaskStatus)}
-    assert fields == set().union(*(RENAMED.get(name, {name}) for name in answers.TaskStatus.__annotations__))
+    assert fields == set().union(*(RENAMED.get(name, {name}) for name in responses.TaskStatus.__annotations__))
 
 
 def test_a_program_gets_every_field_of_an_action_that_the_contract_tells():
-    told = {name: f"the {name}" for name in answers.Action.__annotations__}
+    told = {name: f"the {name}" for name in responses.Action.__annotations__}
     action = dataclasses.asdict(status.Action.from_json(told))
     about = action.pop("about")
     assert action.keys() <= told.keys()

@@ -3,7 +3,7 @@
 import pytest
 
 from fabric_fl.ledger import LedgerRefused
-from fabric_fl.ledger.paying import entries_covering, pay_from
+from fabric_fl.ledger.coin_selection import entries_covering, pay_from
 from fl_chaincode.records import Entry
 
 TAKEN = "FL-TOKEN-INPUT"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fl_chaincode import privacy_cost
+from fl_chaincode.governance import privacy_accountant
 
 CASES = [
     ("8.198", 1, 5), ("1", 1, 1), ("0.01", 1, 1), ("0.5", 2, 2), ("1.1", 20, 20), ("1.1", 20, 2_000), ("0.8", 100, 100),
@@ -17,11 +17,11 @@ def test_costs_are_never_below_those_of_dp_accounting_and_hardly_above(noise: st
     from dp_accounting import GaussianDpEvent, PoissonSampledDpEvent, SelfComposedDpEvent
     from dp_accounting.rdp import RdpAccountant
 
-    accountant = RdpAccountant(privacy_cost.ORDERS)
+    accountant = RdpAccountant(privacy_accountant.ORDERS)
     step = GaussianDpEvent(float(noise))
     accountant.compose(SelfComposedDpEvent(step if batches == 1 else PoissonSampledDpEvent(1 / batches, step), steps))
-    for cost, expected in zip(privacy_cost.cost(noise, batches, steps), accountant._rdp, strict=True):
-        if cost < privacy_cost.MAX_INTEGER:
+    for cost, expected in zip(privacy_accountant.cost(noise, batches, steps), accountant._rdp, strict=True):
+        if cost < privacy_accountant.MAX_INTEGER:
             assert 1e9 * expected * (1 - 1e-12) <= cost <= 1e9 * expected * (1 + 1e-6) + 1
 
 
@@ -31,7 +31,7 @@ def test_costs_are_never_below_those_of_dp_accounting_and_hardly_above(noise: st
 def test_a_budget_promises_no_more_than_dp_accounting_finds(epsilon: str, delta: str) -> None:
     from dp_accounting.rdp import RdpAccountant
 
-    place, limit = privacy_cost.limit(epsilon, delta)
-    accountant = RdpAccountant([privacy_cost.ORDERS[place]])
+    place, limit = privacy_accountant.limit(epsilon, delta)
+    accountant = RdpAccountant([privacy_accountant.ORDERS[place]])
     accountant._rdp = accountant._rdp + limit * 1e-9
     assert accountant.get_epsilon(float(delta)) <= float(epsilon) * (1 + 1e-9)

@@ -5,7 +5,7 @@ import re
 import pytest
 from specifications import specification
 
-from fabric_fl.ledger.calls import LedgerRefused, remedy_of
+from fabric_fl.ledger.transport import LedgerRefused, remedy_of
 from fl_chaincode.errors import HELP
 
 UNSCORED = {"scoring": {"rule": "none"}, "min_updates": 3}

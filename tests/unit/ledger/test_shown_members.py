@@ -8,7 +8,7 @@ import random
 import pytest
 import specifications
 
-from fabric_fl.ledger.shown import Shown, answers_for, passing, shown_beside
+from fabric_fl.ledger.differencing import Shown, answers_for, passing, shown_beside
 from fl_chaincode.records import MASKING, MaskingSpec, Task
 
 FOUR = ("Org1MSP", "Org2MSP", "Org3MSP", "Org4MSP")

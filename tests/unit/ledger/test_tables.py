@@ -7,8 +7,8 @@ import numpy as np
 import pytest
 from test_shown_members import FOUR, task
 
-from fabric_fl.ledger.shown import Shown
-from fabric_fl.ledger.tables import Tables, _reads
+from fabric_fl.ledger.differencing import Shown
+from fabric_fl.ledger.table_versions import Tables, _reads
 
 THREE = FOUR[:3]
 

@@ -16,13 +16,13 @@ from specifications import specification
 
 from fabric_fl.cli import main
 from fabric_fl.errors import FabricFLError
-from fabric_fl.jobs.job import only_job
+from fabric_fl.jobs.lock import only_job
 from fabric_fl.network import Address, Consortium, Plan
+from fabric_fl.network.directory import Home
 from fabric_fl.network.doctor import certificates, disk, jobs, ledger, policy, programs, stores
-from fabric_fl.network.doctor.examination import taken
+from fabric_fl.network.doctor.run_checks import taken
 from fabric_fl.network.engine import FABRIC_PROGRAMS
 from fabric_fl.network.fabric.metrics import channel_metrics
-from fabric_fl.network.home import Home
 from fabric_fl.network.plan import keep, settle
 from hlf.clientfiles import write_participant_file
 from hlf.devnet.ca.authority import CertificateAuthority

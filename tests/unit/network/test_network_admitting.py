@@ -11,11 +11,12 @@ from pilot import Pilot
 
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.memory import MemoryLedger
-from fabric_fl.network import Address, Organisation, strangers
-from fabric_fl.network.admitting import Members
+from fabric_fl.network import Address, Organisation
 from fabric_fl.network.consortiumfile import load_consortium
 from fabric_fl.network.errors import ConsortiumError, InvitationError, NoNetworkError
-from fabric_fl.network.invitation import Invitation, Request
+from fabric_fl.network.membership import address_check
+from fabric_fl.network.membership.invitation import Invitation, Request
+from fabric_fl.network.membership.members import Members
 from hlf.devnet.identity import Organization
 
 MSP_IDS = ("Org1MSP", "Org2MSP", "Org3MSP")
@@ -157,7 +158,7 @@ def test_a_request_names_an_invitation_and_never_a_path(members: list[Members], 
 def test_a_host_that_cannot_be_found_needs_confirmation() -> None:
     peer = Address("node.newcomer.example", 7051)
     with pytest.raises(InvitationError, match="hosts that this computer cannot find"):
-        strangers.refuse_inside(Organisation("new", "NewMSP", (peer,), peer, peer), lambda _: [])
+        address_check.refuse_inside(Organisation("new", "NewMSP", (peer,), peer, peer), lambda _: [])
 
 
 def test_a_member_that_has_not_voted_confirms_addresses_in_its_own_network_itself(
@@ -165,7 +166,7 @@ def test_a_member_that_has_not_voted_confirms_addresses_in_its_own_network_itsel
 ) -> None:
     members[0].agree(members[0].asked(answer(members[0].invite("St. Lukas")).text))
     motion = members[1].agree(members[1].question("St. Lukas"))
-    monkeypatch.setattr(strangers, "is_private", lambda _: False)
+    monkeypatch.setattr(address_check, "is_private", lambda _: False)
 
     def waits() -> str:
         with monkeypatch.context() as fabric:

@@ -5,10 +5,10 @@ from types import SimpleNamespace
 import pytest
 
 from fabric_fl.network import Consortium, Plan, readiness
+from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NotReadyError
 from fabric_fl.network.fabric.channel import Admission
 from fabric_fl.network.fabric.tools import ToolError
-from fabric_fl.network.home import Home
 
 DENIED = "Error: received bad response, status 500: access denied for [GetChainInfo][fl]"
 PEER = SimpleNamespace(name="peer0-org5", organisation="org5", msp_id="Org5MSP", address="localhost:7051")

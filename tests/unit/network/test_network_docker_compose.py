@@ -15,13 +15,13 @@ from docker_programs import put_on_path
 
 from fabric_fl import network
 from fabric_fl.network import Consortium, DockerError, EngineError, NoNetworkError, Plan, Versions
+from fabric_fl.network.directory import Home
 from fabric_fl.network.docker.compose import Compose
 from fabric_fl.network.docker.composefile import project, render
 from fabric_fl.network.doctor import examine
 from fabric_fl.network.engine import CLIENT_PROGRAMS, choose_engine
 from fabric_fl.network.fabric.containers import chaincode_image
 from fabric_fl.network.fabric.engine import FabricEngine
-from fabric_fl.network.home import Home
 from fabric_fl.network.plan import keep, load, settle
 from fabric_fl.network.runner import runner_of
 from fabric_fl.network.supervision import Supervisor

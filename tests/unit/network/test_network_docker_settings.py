@@ -16,10 +16,10 @@ import pytest
 import yaml
 
 from fabric_fl.network import Address, Batch, Consortium, Plan, Versions
+from fabric_fl.network.directory import Home
 from fabric_fl.network.docker import composefile
 from fabric_fl.network.engine import FABRIC_PROGRAMS
 from fabric_fl.network.fabric.engine import FabricEngine
-from fabric_fl.network.home import Home
 from fabric_fl.network.supervision import render
 
 CHAINCODE = Path(__file__).parents[3] / "chaincode"

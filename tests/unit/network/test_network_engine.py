@@ -2,8 +2,8 @@
 
 import pytest
 
+from fabric_fl.network.directory import Home
 from fabric_fl.network.engine import FABRIC_PROGRAMS, choose_engine, find_program, remember_programs
-from fabric_fl.network.home import Home
 
 
 @pytest.fixture

@@ -12,11 +12,11 @@ from fabric_protos.common import common_pb2, configtx_pb2
 
 from fabric_fl.network import Consortium, ConsortiumError, ExchangeError, NetworkChangedError, up
 from fabric_fl.network.consortium import Address
-from fabric_fl.network.fabric import exchange
+from fabric_fl.network.directory import Home
+from fabric_fl.network.fabric import bootstrap_bundle
 from fabric_fl.network.fabric.enrolment import enrolments
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.topology import Topology, local_ports
-from fabric_fl.network.home import Home
 from fabric_fl.network.plan import Plan, keep, settle
 from hlf import protoutil
 from hlf.devnet.ca.authority import CertificateAuthority, certificate_pem, subject_name
@@ -86,13 +86,13 @@ class Machine:
         path.write_bytes(content)
 
     def pack(self):
-        return exchange.pack(self.plan, TOPOLOGY, self.layout)
+        return bootstrap_bundle.pack(self.plan, TOPOLOGY, self.layout)
 
     def unpack(self, content):
-        return exchange.unpack(content, self.plan, TOPOLOGY, self.layout, self.tools)
+        return bootstrap_bundle.unpack(content, self.plan, TOPOLOGY, self.layout, self.tools)
 
     def lacking(self):
-        return exchange.lacking(TOPOLOGY, self.layout)
+        return bootstrap_bundle.lacking(TOPOLOGY, self.layout)
 
 
 @pytest.fixture
@@ -108,7 +108,7 @@ def founded(machines):
             machine.unpack(other.pack())
     founder = machines[0]
     founder.layout.configtx.mkdir()
-    exchange.make_genesis(founder.tools, CONSORTIUM, TOPOLOGY, founder.layout, founder.layout.genesis)
+    bootstrap_bundle.make_genesis(founder.tools, CONSORTIUM, TOPOLOGY, founder.layout, founder.layout.genesis)
     return machines
 
 
@@ -185,7 +185,7 @@ def newcomer(machines):
     def take(channel="fl", members=founders):
         anchors = {member.msp_id: ("elsewhere", 2) for member in members}
         block = genesis_block(channel, members, members[0], orderer_address=("elsewhere", 1), anchor_peers=anchors)
-        exchange.keep_genesis(block.SerializeToString(), machine.plan, TOPOLOGY, machine.layout, machine.tools)
+        bootstrap_bundle.keep_genesis(block.SerializeToString(), machine.plan, TOPOLOGY, machine.layout, machine.tools)
 
     return take, founders, machine.layout.genesis
 
@@ -214,11 +214,11 @@ def test_a_newcomer_takes_the_members_copy_of_an_expired_orderer_certificate(mac
             return super().now(tz) + datetime.timedelta(days=11 * 365)  # these test certificates last ten years
 
     (part,) = json.loads(machines[1].pack())["parts"]
-    monkeypatch.setattr(exchange, "datetime", SimpleNamespace(datetime=Later, UTC=datetime.UTC))
+    monkeypatch.setattr(bootstrap_bundle, "datetime", SimpleNamespace(datetime=Later, UTC=datetime.UTC))
 
     with pytest.raises(ExchangeError, match="orderer0-org2 expired"):
-        exchange.keep(part, TOPOLOGY, machines[0].layout)
-    exchange.keep(part, TOPOLOGY, machines[0].layout, is_current=False)
+        bootstrap_bundle.keep(part, TOPOLOGY, machines[0].layout)
+    bootstrap_bundle.keep(part, TOPOLOGY, machines[0].layout, is_current=False)
     assert machines[0].lacking() == ["org3"]
 
 
@@ -279,7 +279,7 @@ def test_another_certificate_than_the_one_that_is_here_is_refused(machines, tmp_
 
 def test_who_runs_everything_has_nobody_to_share_with(machines):
     with pytest.raises(ExchangeError, match="runs every organisation here"):
-        exchange.pack(Plan("fabric", CONSORTIUM), TOPOLOGY, machines[0].layout)
+        bootstrap_bundle.pack(Plan("fabric", CONSORTIUM), TOPOLOGY, machines[0].layout)
 
 
 def test_a_part_runs_and_enrols_its_own_organisation_alone(tmp_path):

@@ -10,13 +10,13 @@ from pathlib import Path
 import pytest
 
 from fabric_fl.network import Consortium, NotReadyError
+from fabric_fl.network.directory import Home
 from fabric_fl.network.fabric.channel import Admission
 from fabric_fl.network.fabric.deployment import Deployment, package_of
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.package import package
 from fabric_fl.network.fabric.tools import ToolError, Tools, until_it_works
 from fabric_fl.network.fabric.topology import Topology, local_ports
-from fabric_fl.network.home import Home
 from fabric_fl.network.program import program_environment
 
 REFUSED = "Error: query failed with status: 500 - failed to invoke backing implementation of"

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from fabric_fl.network import Consortium
+from fabric_fl.network.directory import Home
 from fabric_fl.network.fabric import connections, programs
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.package import package, rules_digest
-from fabric_fl.network.home import Home
 
 BUILDER = Path(programs.__file__).with_name("ccaas_builder") / "bin"
 

@@ -9,12 +9,12 @@ import pytest
 import yaml
 
 from fabric_fl.network import Address, Batch, Consortium, EngineError, ExternalChaincode, Plan, Versions
+from fabric_fl.network.directory import Home
 from fabric_fl.network.engine import FABRIC_PROGRAMS
 from fabric_fl.network.fabric import genesis
 from fabric_fl.network.fabric.engine import FabricEngine
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.topology import Topology, local_ports, settle_ports
-from fabric_fl.network.home import Home
 from fabric_fl.network.supervision import render
 
 

@@ -12,10 +12,10 @@ import pytest
 from fabric_fl.network import Address, Consortium, Organisation
 from fabric_fl.network.consortiumfile import read_consortium
 from fabric_fl.network.errors import ConsortiumError, InvitationError
-from fabric_fl.network.invitation import Invitation, Request, six_words
-from fabric_fl.network.joining import msp_id_of, short_name
-from fabric_fl.network.memberlist import with_member, without_member, written
-from fabric_fl.network.strangers import called, refuse_inside
+from fabric_fl.network.membership.address_check import called, refuse_inside
+from fabric_fl.network.membership.consortium_writer import with_member, without_member, written
+from fabric_fl.network.membership.invitation import Invitation, Request, six_words
+from fabric_fl.network.membership.joining import msp_id_of, short_name
 from hlf.devnet.identity import Organization
 
 TODAY = datetime.date(2026, 12, 22)

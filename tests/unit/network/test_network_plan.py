@@ -28,12 +28,12 @@ from fabric_fl.network import (
     up,
 )
 from fabric_fl.network.devnet import Definition, DevnetEngine, render
+from fabric_fl.network.directory import Home
 from fabric_fl.network.engine import FABRIC_PROGRAMS, choose_engine
-from fabric_fl.network.home import Home
 from fabric_fl.network.participantfile import write_participant_files
 from fabric_fl.network.plan import keep, load, settle
 from hlf.devnet.config import DevnetConfig
-from hlf.machine.ports import is_free
+from hlf.osutil.ports import is_free
 from hlf.profile import ParticipantFile
 
 CONSORTIUM = Consortium.default(2)

@@ -9,9 +9,9 @@ import pytest
 
 from fabric_fl import network
 from fabric_fl.network import Consortium, NetworkError, Plan
-from fabric_fl.network.home import Home
+from fabric_fl.network.directory import Home
 from fabric_fl.network.plan import keep, settle
-from fabric_fl.network.service import UNIT, render, write_unit
+from fabric_fl.network.systemd import UNIT, render, write_unit
 
 
 def planned(folder, **fields) -> Home:
@@ -45,7 +45,7 @@ def test_the_unit_runs_as_the_directorys_owner_and_escapes_what_systemd_would_re
     unit = render(Home.at(tmp_path / "5%"))
 
     assert f"WorkingDirectory={tmp_path}/5%%\n" in unit
-    assert r'ExecStart=/usr/bin/env "/opt/$$a \"b\"/100%%/python" -m fabric_fl.network.service' in unit
+    assert r'ExecStart=/usr/bin/env "/opt/$$a \"b\"/100%%/python" -m fabric_fl.network.systemd' in unit
     assert re.search(r"^User=\w+$", unit, re.MULTILINE)
 
 

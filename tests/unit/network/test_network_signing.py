@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from fabric_fl.network.fabric import configupdate
-from fabric_fl.network.fabric.signing import completed, is_signed, sign
+from fabric_fl.network.fabric.config_signing import completed, is_signed, sign
 from hlf.channel.channelconfig import BatchSettings, ChannelConfig
 from hlf.devnet.genesis import genesis_block, member_group
 from hlf.devnet.identity import Organization

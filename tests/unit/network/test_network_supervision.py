@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 from waiting import wait_for
 
-from fabric_fl.network import down, leftovers
+from fabric_fl.network import down, orphans
+from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NoNetworkError
-from fabric_fl.network.home import Home
 from fabric_fl.network.program import Program
 from fabric_fl.network.supervision import Supervisor
 
@@ -39,7 +39,7 @@ def home(tmp_path):
     place.root.mkdir()
     yield place
     Supervisor(place).shutdown()
-    assert leftovers.find(place) == []
+    assert orphans.find(place) == []
 
 
 def test_programs_run_after_start_and_none_after_shutdown(home):

@@ -7,8 +7,8 @@ from click.testing import CliRunner
 
 from fabric_fl.cli import main
 from fabric_fl.network import Consortium, NetworkChangedError, NetworkError, Plan, lifecycle
+from fabric_fl.network.directory import Home
 from fabric_fl.network.fabric.package import package, rules_digest
-from fabric_fl.network.home import Home
 from fabric_fl.network.participantfile import write_participant_files
 from fabric_fl.network.plan import keep, load, settle
 

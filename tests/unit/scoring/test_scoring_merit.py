@@ -11,10 +11,10 @@ from organisations import ORGANISATIONS, TASK, Consortium, patients
 
 from fabric_fl.audit import replay_task
 from fabric_fl.blobs import BlobReader, BlobStore
-from fabric_fl.explain.contributions import read_contributions
-from fabric_fl.explain.pay import pay_rounds
 from fabric_fl.learning import NumpyTrainer
 from fabric_fl.ledger import FLLedger
+from fabric_fl.reporting.contributions import read_contributions
+from fabric_fl.reporting.pay import pay_rounds
 from fl_chaincode.records import Merit
 
 A, B, C = ORGANISATIONS

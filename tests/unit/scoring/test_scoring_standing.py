@@ -7,7 +7,7 @@ from organisations import ORGANISATIONS, TASK, Consortium, patients, trainer
 
 from fabric_fl.aggregation import ModelBlob
 from fabric_fl.aggregation.millionths import NUM_EXAMPLES
-from fabric_fl.jobs.scorer import Scorer
+from fabric_fl.jobs.roles.scorer import Scorer
 from fabric_fl.learning import NumpyTrainer, TrainingTask
 
 STANDING = {"rule": "standing", "checking_percent": 25, "cap_percent": 200}

@@ -9,7 +9,7 @@ from crossed import NAMES, OPENED, Meeting, brought, totals
 
 from fabric_fl.analyses.linked import regressions
 from fabric_fl.analyses.linked.errors import CrossingError
-from fabric_fl.analyses.linked.seat import Plan
+from fabric_fl.analyses.linked.party import Plan
 
 PEOPLE = 260
 

@@ -14,9 +14,9 @@ import pytest
 from crossed import Meeting, brought, keys
 from soaking import times
 
-from fabric_fl.analyses.linked import moves, regressions
-from fabric_fl.analyses.linked.moves import PAIRS, SEATS, others, stream, writers
-from fabric_fl.analyses.linked.seat import Plan
+from fabric_fl.analyses.linked import mpc, regressions
+from fabric_fl.analyses.linked.mpc import PAIRS, SEATS, others, stream, writers
+from fabric_fl.analyses.linked.party import Plan
 
 TOLD = ("held", "pairs", "reach")
 """Messages without a keystream: hashes of random keys, places in orders that their holders do not know, and how far
@@ -74,7 +74,7 @@ def hidden_messages(met: Meeting) -> Iterator[tuple[int, str, bytes]]:
 
 def secrets(met: Meeting) -> list[bytes]:
     """The four keys of a round, as their makers make them."""
-    return [moves.hashed("fl/cross/key/v1", met.keys[min(others(seat))].private, "5e" * 32, 1, seat) for seat in SEATS]
+    return [mpc.hashed("fl/cross/key/v1", met.keys[min(others(seat))].private, "5e" * 32, 1, seat) for seat in SEATS]
 
 
 def seen(met: Meeting, seat: int) -> Iterator[tuple[str, bytes]]:

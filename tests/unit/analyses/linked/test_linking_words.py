@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fabric_fl.analyses.linked.linking import alike
+from fabric_fl.analyses.linked.record_linkage import alike
 from fabric_fl.analyses.linked.regressions import columns_with, people_for
 
 

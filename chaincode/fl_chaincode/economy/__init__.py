@@ -1,0 +1,1 @@
+"""Tokens, allowances, and the markets for compute and for tokens."""

@@ -1,0 +1,1 @@
+"""The consortium: participants, motions, data declarations and privacy budgets."""

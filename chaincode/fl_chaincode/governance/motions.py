@@ -1,0 +1,188 @@
+"""Motions: what a majority of the consortium decides about its members, about participants, and about a dead task.
+
+A motion has a request_id, so that a vote is for exactly one thing, which is carried out once, by the vote that
+completes the majority. Votes count while their organisation is in the consortium, and can be taken back until then.
+Who says no is not asked again; only a majority that says yes decides anything.
+
+Who belongs to the channel is decided by the channel's own rules. A motion to admit or to dismiss collects what they ask
+for: the signatures of administrators under the change of the channel's configuration.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+
+from fl_chaincode import access, args
+from fl_chaincode.args import Fields
+from fl_chaincode.caller import Caller
+from fl_chaincode.errors import FLError
+from fl_chaincode.governance import participants
+from fl_chaincode.records import (
+    ADD,
+    CANCEL,
+    DISMISS,
+    MOTIONS,
+    ON_THE_CHANNEL,
+    REINSTATE,
+    REMOVE,
+    SUSPEND,
+    Consortium,
+    Motion,
+)
+from fl_chaincode.state import Reader, Writer
+from fl_chaincode.training import cancellation
+
+LEAST = 2  # members; one alone would decide everything
+_LONGEST = 4096  # characters of an attachment, and of a signature with its certificate
+
+
+@dataclass(frozen=True)
+class MotionOrder:
+    """The argument of consortium:Vote.
+
+    ``{"request_id","kind":"add|remove|suspend|reinstate|cancel|admit|dismiss","subject"}``. A vote to admit or to
+    dismiss may have ``"attachment"``, which says more of the subject and is the same in all votes, and ``"signature"``:
+    what the voter's administrator has signed of the channel's change.
+    """
+
+    request_id: str
+    kind: str
+    subject: str
+    attachment: str | None = None
+    signature: str | None = None
+
+
+def motion_order(what: str, text: str) -> MotionOrder:
+    with Fields.of(what, text) as fields:
+        kind = fields.take("kind", args.one_of(*MOTIONS))
+        on_the_channel = kind in ON_THE_CHANNEL
+        return MotionOrder(
+            request_id=fields.take("request_id", args.identifier),
+            kind=kind,
+            subject=fields.take("subject", args.identifier if kind == CANCEL else args.msp_id),
+            attachment=fields.take("attachment", args.text(_LONGEST))
+            if on_the_channel and "attachment" in fields
+            else None,
+            signature=fields.take("signature", args.text(_LONGEST))
+            if on_the_channel and "signature" in fields
+            else None,
+        )
+
+
+def vote(state: Writer, caller: Caller, order: MotionOrder) -> Motion:
+    """Vote for a motion; the vote that completes the majority of the consortium carries it out.
+
+    A signature is taken also after that, because the channel may ask for more of them than the ledger asks for votes.
+    """
+    members = access.consortium(state)
+    access.check_member(members, caller.msp_id)
+    stored = state.get(Motion, order.request_id)
+    about = (order.kind, order.subject, order.attachment)
+    if stored is not None and (stored.kind, stored.subject, stored.attachment) != about:
+        raise FLError("FL-CONFLICT", f"the motion {order.request_id} is about something else")
+    votes = stored.votes if stored else ()
+    signatures = _signed(stored, caller.msp_id, order.signature)
+    if stored is not None and (stored.carried or caller.msp_id in votes):
+        return _changed(state, stored, replace(stored, signatures=signatures))
+    votes = tuple(sorted((*votes, caller.msp_id)))
+    carried = sum(1 for voter in votes if voter in members.organisations) >= members.majority
+    against = _without(stored.against if stored else None, caller.msp_id)
+    motion = Motion(order.request_id, *about[:2], votes, carried, against, order.attachment, signatures)
+    if carried:
+        _carry_out(state, members, motion)
+    state.put(motion)
+    return motion
+
+
+def oppose(state: Writer, caller: Caller, request_id: str) -> Motion:
+    """Say no to a motion that is not carried yet; it takes the place of the caller's vote for it."""
+    access.check_member(access.consortium(state), caller.msp_id)
+    stored = _undecided(state, request_id)
+    against = tuple(sorted((*_others(stored.against or (), caller.msp_id), caller.msp_id)))
+    return _changed(state, stored, _unsigned(stored, caller.msp_id, against))
+
+
+def retract(state: Writer, caller: Caller, request_id: str) -> Motion:
+    """Take back the caller's vote for or against a motion that is not carried yet."""
+    stored = _undecided(state, request_id)
+    against = _without(stored.against, caller.msp_id)
+    return _changed(state, stored, _unsigned(stored, caller.msp_id, against))
+
+
+def _signed(stored: Motion | None, organisation: str, signature: str | None) -> Mapping[str, str] | None:
+    """Return the signatures with an organisation's newest one: a change that others have overtaken is signed anew."""
+    signatures = stored.signatures if stored else None
+    return signatures if signature is None else {**(signatures or {}), organisation: signature}
+
+
+def _unsigned(stored: Motion, organisation: str, against: tuple[str, ...] | None) -> Motion:
+    """Return a motion without an organisation's vote and signature."""
+    signatures = {who: text for who, text in (stored.signatures or {}).items() if who != organisation} or None
+    return replace(stored, votes=_others(stored.votes, organisation), against=against, signatures=signatures)
+
+
+def _undecided(state: Writer, request_id: str) -> Motion:
+    stored = read(state, request_id)
+    if stored.carried:
+        raise FLError("FL-MOTION-VOID", f"the motion {request_id} has been carried")
+    return stored
+
+
+def _changed(state: Writer, stored: Motion, motion: Motion) -> Motion:
+    if motion != stored:
+        state.put(motion)
+    return motion
+
+
+def _others(voters: tuple[str, ...], organisation: str) -> tuple[str, ...]:
+    return tuple(voter for voter in voters if voter != organisation)
+
+
+def _without(against: tuple[str, ...] | None, organisation: str) -> tuple[str, ...] | None:
+    """Return who else says no; None where nobody does, which the record leaves out."""
+    return _others(against or (), organisation) or None
+
+
+def _carry_out(state: Writer, members: Consortium, motion: Motion) -> None:
+    """Do what a majority wants; who is admitted becomes a member by registering, see participants.register."""
+    if motion.kind == ADD:
+        if motion.subject in members.organisations:
+            raise FLError("FL-MOTION-VOID", f"{motion.subject} is in the consortium already")
+        access.check_active(state, motion.subject)  # a misspelt member would count in every majority for ever
+        _change(state, members, (*members.organisations, motion.subject))
+    elif motion.kind == REMOVE:
+        access.check_member(members, motion.subject)
+        _remove(state, members, motion.subject)
+    elif motion.kind == SUSPEND:
+        participants.suspend_by_majority(state, motion.subject)
+    elif motion.kind == REINSTATE:
+        participants.reinstate_by_majority(state, motion.subject)
+    elif motion.kind == DISMISS:
+        participants.dismiss_by_majority(state, motion.subject)
+        if motion.subject in members.organisations:
+            _remove(state, members, motion.subject)
+    elif motion.kind == CANCEL:
+        cancellation.force(state, motion.subject)
+
+
+def _remove(state: Writer, members: Consortium, organisation: str) -> None:
+    if len(members.organisations) <= LEAST:
+        raise FLError("FL-CONSORTIUM-SMALL", f"a consortium has at least {LEAST} members")
+    _change(state, members, _others(members.organisations, organisation))
+
+
+def _change(state: Writer, members: Consortium, organisations: tuple[str, ...]) -> None:
+    """Write another consortium. Tasks that run keep their validators: these change by the validators' own votes."""
+    state.put(members.changed(organisations))
+
+
+def read(state: Reader | Writer, request_id: str) -> Motion:
+    """Return a motion with its votes."""
+    stored = state.get(Motion, request_id)
+    if stored is None:
+        raise FLError("FL-MOTION-UNKNOWN", f"there is no motion {request_id}")
+    return stored
+
+
+def list_all(state: Reader) -> list[Motion]:
+    """Return all motions, carried or not."""
+    return list(state.scan(Motion))

@@ -1,0 +1,190 @@
+"""Privacy budgets: what training for a purpose may tell of a single record, and what it has told so far.
+
+An organisation sets its own budget. A task with noise in its training charges it once for each model, in the
+transaction that first writes an update for it; who cannot pay is not selected. A run that is repeated for the same
+model costs nothing, because the same noisy update is sent again.
+
+A ledger that was restored from a backup has forgotten what was spent since. Each organisation keeps it outside of the
+ledger, too, and tells it again.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from fl_chaincode import args, lookup
+from fl_chaincode.args import Fields
+from fl_chaincode.caller import Caller
+from fl_chaincode.canonical import MAX_INTEGER
+from fl_chaincode.errors import FLError
+from fl_chaincode.governance import privacy_accountant
+from fl_chaincode.records import Budget, Charge, Task
+from fl_chaincode.responses import SpentBudget
+from fl_chaincode.schema_probe import Probe
+from fl_chaincode.state import Points, Reader, Writer
+
+SPENT = "privacy"  # why a task ends for which too little is left: `head.stopped`
+
+_NOTHING = (0,) * len(privacy_accountant.ORDERS)
+
+
+@dataclass(frozen=True)
+class BudgetClaim:
+    """The argument of privacy:Declare: ``{"purpose","epsilon","delta"}``, the last two as decimal text."""
+
+    purpose: str
+    epsilon: str
+    delta: str
+
+
+def budget_claim(what: str, text: str) -> BudgetClaim:
+    with Fields.of(what, text) as fields:
+        return BudgetClaim(
+            purpose=fields.take("purpose", args.identifier),
+            epsilon=fields.take("epsilon", args.decimal),
+            delta=fields.take("delta", args.decimal),
+        )
+
+
+def declare(state: Writer, caller: Caller, claim: BudgetClaim) -> Budget:
+    """Set the caller's budget for a purpose, or change it; what is spent stays spent."""
+    if not privacy_accountant.sensible(claim.epsilon, claim.delta):
+        raise FLError("FL-PRIVACY-SPEC", f"epsilon {claim.epsilon} with delta {claim.delta} is not a budget")
+    stored = state.get(Budget, caller.msp_id, claim.purpose)
+    budget = Budget(
+        caller.msp_id,
+        **vars(claim),
+        spent=stored.spent if stored else _NOTHING,
+        recalled=stored.recalled if stored else None,
+    )
+    if budget != stored:
+        state.put(budget)
+    return budget
+
+
+@dataclass(frozen=True)
+class SpentClaim:
+    """The argument of privacy:Recall: ``{"purpose","spent":[int]}``, by the orders of privacy_cost.py."""
+
+    purpose: str
+    spent: tuple[int, ...]
+
+
+def spent_claim(what: str, text: str) -> SpentClaim:
+    with Fields.of(what, text) as fields:
+        return SpentClaim(purpose=fields.take("purpose", args.identifier), spent=fields.take("spent", _by_order))
+
+
+def _by_order(what: str, value: Any) -> tuple[int, ...]:
+    spent = tuple(args.elements(what, value, args.between(0, MAX_INTEGER)))
+    if not isinstance(value, Probe) and len(spent) != len(privacy_accountant.ORDERS):
+        raise args.invalid(what, f"a list of {len(privacy_accountant.ORDERS)} numbers")
+    return spent
+
+
+def recall(state: Writer, caller: Caller, claim: SpentClaim) -> Budget:
+    """Tell a restored ledger what the caller has spent for a purpose; it never takes back what it knows itself."""
+    stored = state.get(Budget, caller.msp_id, claim.purpose)
+    if stored is None:
+        raise _unknown(caller.msp_id, claim.purpose)
+    missing = tuple(max(0, told - known) for told, known in zip(claim.spent, stored.spent, strict=True))
+    if not any(missing):
+        return stored
+    recalled = privacy_accountant.added(stored.recalled or _NOTHING, missing)
+    budget = replace(stored, spent=privacy_accountant.added(stored.spent, missing), recalled=recalled)
+    state.put(budget)
+    return budget
+
+
+def pay_again(state: Writer, caller: Caller, task_id: str, number: int) -> Charge:
+    """Pay once more for the model that a round is to make: who has lost its noisy update for it trains anew.
+
+    The first update for a model pays by itself; this is for a later one, and one call counts for a round.
+    """
+    round_, task = lookup.started(state, task_id, number), lookup.task(state, task_id)
+    if task.privacy is None:
+        raise FLError("FL-TASK-PRIVACY", f"task {task_id} adds no noise, and costs no budget")
+    paid = state.get(Charge, task_id, caller.msp_id)
+    if paid is None or paid.j != round_.j:
+        raise FLError("FL-PRIVACY-UNPAID", f"{caller.msp_id} has sent no update for model {round_.j} yet")
+    if paid.again is not None and paid.again >= number:
+        return paid
+    again = replace(paid, again=number)
+    state.put(_paid(task, _budget(state, task, caller.msp_id)))
+    state.put(again)
+    return again
+
+
+def read(state: Reader, participant: str, purpose: str) -> SpentBudget:
+    """Return a participant's budget for a purpose, and the epsilon of what is spent, in millionths."""
+    stored = state.get(Budget, participant, purpose)
+    if stored is None:
+        raise _unknown(participant, purpose)
+    return {"budget": stored, "used": stored.used}
+
+
+def list_participant(state: Reader, participant: str) -> list[SpentBudget]:
+    """Return all budgets of a participant, by purpose, and the epsilon of what is spent of each, in millionths."""
+    return [{"budget": budget, "used": budget.used} for budget in state.scan(Budget, participant)]
+
+
+def check_task(state: Points, task: Task) -> None:
+    """Refuse a task of which a trainer cannot pay for all rounds."""
+    if task.privacy is None:
+        return
+    state.ahead(Budget.key_of(trainer, task.purpose or "") for trainer in task.trainers)
+    for trainer in task.trainers:
+        budget = _budget(state, task, trainer)
+        after = budget.after(task.cost, task.rounds)
+        if not after.fits:
+            spent = f"{trainer} would have spent {_hundredths(after.used)} of {budget.epsilon} for {budget.purpose}"
+            raise FLError("FL-PRIVACY-BUDGET", f"after {task.rounds} rounds {spent}")
+
+
+def payers(state: Points, task: Task, trainers: Sequence[str], j: int) -> tuple[str, ...]:
+    """Return who has paid for an update for the j-th model, or still can."""
+    if task.privacy is None:
+        return tuple(trainers)
+    budgets = state.get_many(Budget, [(trainer, task.purpose or "") for trainer in trainers])
+    charges = state.get_many(Charge, [(task.id, trainer) for trainer in trainers])
+    return tuple(
+        trainer
+        for trainer, budget, charge in zip(trainers, budgets, charges, strict=True)
+        if (charge is not None and charge.j >= j) or (budget is not None and budget.after(task.cost).fits)
+    )
+
+
+def charge(state: Writer, task: Task, participant: str, j: int) -> None:
+    """Charge a participant for its first update for the j-th model of a task."""
+    if task.privacy is None:
+        return
+    paid = state.get(Charge, task.id, participant)
+    if paid is None or paid.j < j:
+        state.put(_paid(task, _budget(state, task, participant)))
+        state.put(Charge(task.id, participant, j))
+
+
+def _paid(task: Task, budget: Budget) -> Budget:
+    """Return a budget after an update; refuse one that does not cover it."""
+    after = budget.after(task.cost)
+    if not after.fits:
+        left = f"{_hundredths(budget.used)} of {budget.epsilon} for {budget.purpose}, and one more round does not fit"
+        raise FLError("FL-PRIVACY-BUDGET", f"{budget.participant} has spent {left}")
+    return after
+
+
+def _budget(state: Points, task: Task, participant: str) -> Budget:
+    stored = state.get(Budget, participant, task.purpose or "")
+    if stored is None:
+        raise _unknown(participant, task.purpose or "")
+    return stored
+
+
+def _unknown(participant: str, purpose: str) -> FLError:
+    return FLError("FL-PRIVACY-UNKNOWN", f"{participant} has no privacy budget for {purpose}")
+
+
+def _hundredths(millionths: int) -> str:
+    """Return millionths as people read them, rounded up."""
+    whole = -(-millionths // 10_000)
+    return f"{whole // 100}.{whole % 100:02}"

@@ -1,0 +1,1 @@
+"""Contribution scores, and the payments that follow from them."""

@@ -1,0 +1,253 @@
+"""Settlement: opened scores become payments from the task's escrow, once a round.
+
+By the rule ``leave-one-out`` the medians of a round's scores divide its share. By ``merit`` and ``standing`` they add
+up over the task (merit.py, standings.py), and rounds are settled in their order.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from fl_chaincode import lookup
+from fl_chaincode.caller import Caller
+from fl_chaincode.economy import tokens
+from fl_chaincode.errors import FLError
+from fl_chaincode.incentives import merit_rule, rewards
+from fl_chaincode.incentives.standing_rule import AVERAGE, Standings, Units, assess, complete, grade
+from fl_chaincode.records import (
+    COMMITTED,
+    RUNNING,
+    SETTLE,
+    Attestation,
+    Escrow,
+    Head,
+    Merit,
+    Model,
+    Opening,
+    Round,
+    Settlement,
+    Standing,
+    Task,
+)
+from fl_chaincode.state import Points, Writer
+from fl_chaincode.training import early_stopping
+from fl_chaincode.training.mask_groups import Groups
+from fl_chaincode.training.quorum import current_attestations, proven
+
+
+@dataclass(frozen=True)
+class Evidence:
+    """What a committed round's validators have said about its contributions."""
+
+    model: Model
+    openings: Mapping[str, Opening]  # of those who agree with the model
+    unopened: tuple[str, ...]  # who agree, have committed to scores, and have not opened them
+    everybody: bool  # whether all validators have attested
+
+
+def settle(state: Writer, _caller: Caller, task_id: str, number: int) -> Settlement:
+    """Settle a committed round whose committed scores are all open, or that q validators voted to settle as it is."""
+    stored = state.get(Settlement, task_id, number)
+    if stored is not None:
+        return stored
+    round_ = lookup.round_record(state, task_id, number)
+    if round_.status != COMMITTED:
+        raise FLError("FL-ROUND-UNCOMMITTED", f"round {number} is not committed")
+    evidence = gather(state, round_)
+    task = lookup.task(state, task_id)
+    head = lookup.head(state, task_id)
+    if task.scoring.is_cumulative and number != head.unsettled[0]:
+        raise FLError("FL-SETTLE-ORDER", f"round {head.unsettled[0]} is settled before round {number}")
+    if evidence.unopened and len(lookup.voters(state, round_, SETTLE, round_.attempt)) < round_.q:
+        raise FLError("FL-SCORE-UNOPENED", f"the scores of {', '.join(evidence.unopened)} are not open")
+    standings = Standings(task_id, state)
+    settlement = conclude(task, round_, evidence, standings)
+    head = without(head, number)
+    head = early_stopping.advance(state, task, head, [settlement])
+    state.put(head)
+    pay(state, task, head, [settlement], standings)
+    return settlement
+
+
+def ready(state: Points, task: Task, round_: Round, standings: Standings) -> Settlement | None:
+    """Return the settlement of a committed round if nothing more can come in for it; the caller writes it."""
+    evidence = gather(state, round_)
+    return conclude(task, round_, evidence, standings) if evidence.everybody and not evidence.unopened else None
+
+
+def gather(state: Points, round_: Round) -> Evidence:
+    model = lookup.model(state, round_.task, round_.j)
+    attestations = current_attestations(round_, lookup.attestations(state, round_))
+    agreeing = [attestation for attestation in attestations if agrees(attestation, model)]
+    openings = lookup.openings(state, round_)
+    return Evidence(
+        model=model,
+        openings={
+            attestation.organisation: openings[attestation.organisation]
+            for attestation in agreeing
+            if attestation.organisation in openings
+        },
+        unopened=tuple(
+            attestation.organisation
+            for attestation in agreeing
+            if attestation.score_commitment is not None and attestation.organisation not in openings
+        ),
+        everybody=len(attestations) == len(round_.validators),
+    )
+
+
+def agrees(attestation: Attestation, model: Model) -> bool:
+    """Whether the organisation attested the committed result, and had summed."""
+    return attestation.result == model.result and proven(attestation, model.aggregate)
+
+
+def conclude(task: Task, round_: Round, evidence: Evidence, standings: Standings | None = None) -> Settlement:
+    """Compute a settlement. An organisation's vote on its own update does not count.
+
+    Args:
+        task: the task.
+        round_: the committed round.
+        evidence: what its validators have opened.
+        standings: the task's; if its scores add up, this changes them. Without them all begin at 0.
+    """
+    votes = evidence.openings
+    names = sorted(frozenset(name for vote in votes.values() for name in vote.metrics))
+    share = rewards.round_share(task.budget, round_.j, task.rounds)
+    settlement = Settlement(
+        task=task.id,
+        round=round_.number,
+        j=round_.j,
+        share=share,
+        scores={},
+        payments={},
+        scorers=tuple(sorted(votes)),
+        metrics={
+            name: rewards.lower_median([vote.metrics[name] for vote in votes.values() if name in vote.metrics])
+            for name in names
+        },
+    )
+    if task.scoring.is_cumulative:
+        return _by_contribution(task, round_, evidence, standings or Standings(task.id), settlement)
+    scores = _medians(evidence)
+    return replace(settlement, scores=scores, payments=rewards.payments(share, scores, task.scoring.cap_percent))
+
+
+def _medians(evidence: Evidence) -> dict[str, int]:
+    return {
+        participant: rewards.lower_median(
+            [
+                opening.scores[participant]
+                for opening in evidence.openings.values()
+                if opening.organisation != participant and participant in opening.scores
+            ]
+        )
+        for participant in evidence.model.included
+    }
+
+
+def _by_contribution(
+    task: Task, round_: Round, evidence: Evidence, standings: Standings, settlement: Settlement
+) -> Settlement:
+    """Return the settlement with scores, grades and payments: for checking and scoring, and by grade for updates."""
+    units = scored_units(evidence.model.included, round_.groups)
+    openings = complete_openings(task, units, evidence.openings)
+    settlement = (_by_merit if task.scoring.by_merit else _by_standing)(units, openings, standings, settlement)
+    checking = checking_share(task, settlement.share)
+    earned = member_grades(units, settlement.grades or {}, evidence.model.included)
+    payments = rewards.payments(settlement.share - checking, earned, task.scoring.cap_percent)
+    for checker in evidence.model.attested_by:  # an organisation that attests later could have copied
+        if checker in openings:
+            payments[checker] = payments.get(checker, 0) + checking // len(round_.validators)
+    return replace(settlement, payments={payee: payments[payee] for payee in sorted(payments) if payments[payee]})
+
+
+def _by_merit(
+    units: Units, openings: Mapping[str, Opening], standings: Standings, settlement: Settlement
+) -> Settlement:
+    assessment = merit_rule.assess(units, openings, standings.of(Merit, tuple(units)))
+    standings.keep(assessment.merits)
+    return replace(settlement, scores=assessment.scores, grades=assessment.grades)
+
+
+def _by_standing(
+    units: Units, openings: Mapping[str, Opening], standings: Standings, settlement: Settlement
+) -> Settlement:
+    marks = {scorer: opening.scores for scorer, opening in openings.items()}
+    assessment = assess(units, marks, standings.of(Standing, tuple(units)))
+    standings.keep(assessment.standings)
+    grades = {unit: grade(standing) for unit, standing in assessment.standings.items()}
+    return replace(settlement, scores=assessment.scores, gain=assessment.gain, grades=grades)
+
+
+def complete_openings(task: Task, units: Units, openings: Mapping[str, Opening]) -> dict[str, Opening]:
+    """Return the openings that count: those with every score of every update."""
+    return {
+        scorer: opening
+        for scorer, opening in openings.items()
+        if complete(units, opening.scores) and (not task.scoring.by_merit or complete(units, opening.new or {}))
+    }
+
+
+def checking_share(task: Task, share: int) -> int:
+    """Return the part of a round's share that pays for checking and scoring."""
+    return share * (task.scoring.checking_percent or 0) // 100
+
+
+def member_grades(units: Units, grades: Mapping[str, int], included: Sequence[str]) -> dict[str, int]:
+    """Return each included organisation's grade: its group's in a masked round, and average if nothing was scored."""
+    earned = {member: grades[unit] for unit, members in units.items() for member in members}
+    return earned or dict.fromkeys(included, AVERAGE)
+
+
+def standing_kind(task: Task) -> type[Merit] | type[Standing]:
+    """Return the kind of record in which a task's scores add up."""
+    return Merit if task.scoring.by_merit else Standing
+
+
+def standing_keys(task: Task, round_: Round) -> list[str]:
+    """Return the keys of the standings that a committed round's settlement changes."""
+    if not task.scoring.is_cumulative:
+        return []
+    return [standing_kind(task).key_of(task.id, unit) for unit in scored_units(round_.included or (), round_.groups)]
+
+
+def scored_units(included: Sequence[str], groups: Groups | None) -> Units:
+    """Return what is scored of a model: each included participant's update by itself, or in a masked round each group.
+
+    A group has the name of its first member. One alone has nothing to be compared with: nothing is scored then.
+    """
+    if groups is None:
+        return {participant: (participant,) for participant in included}
+    present = [group for group in groups if all(participant in included for participant in group)]
+    return {group[0]: group for group in present} if len(present) > 1 else {}
+
+
+def without(head: Head, number: int) -> Head:
+    return replace(head, unsettled=tuple(other for other in head.unsettled if other != number))
+
+
+def pay(
+    state: Writer, task: Task, head: Head, settlements: Sequence[Settlement] = (), standings: Standings | None = None
+) -> None:
+    """Write settlements and what follows from them; with the task's last one, the escrow's rest returns to the sponsor.
+
+    Args:
+        state: the ledger.
+        task: the task.
+        head: as the same transaction leaves it, without these settlements' rounds among the unsettled.
+        settlements: of this transaction, which has written none of this before.
+        standings: as the settlements leave them.
+    """
+    for standing in standings.changed.values() if standings else ():
+        state.put(standing)
+    escrow = state.get(Escrow, task.id)
+    rest = escrow.amount if escrow else 0
+    for settlement in settlements:
+        state.put(settlement)
+        for participant, amount in sorted(settlement.payments.items()):
+            state.put(tokens.entry(participant, amount, settlement.key, "payment"))
+            rest -= amount
+    if head.status != RUNNING and not head.unsettled and rest:
+        state.put(tokens.entry(task.sponsor, rest, task.key, "return"))
+        rest = 0
+    if escrow is not None and rest != escrow.amount:
+        state.put(replace(escrow, amount=rest))

@@ -1,0 +1,1 @@
+"""Tasks and their rounds: joining, updates, attestations and committed models."""

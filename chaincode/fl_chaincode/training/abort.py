@@ -1,0 +1,119 @@
+"""Aborts: the run ends, and the next round makes the same model from the same base."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from types import MappingProxyType
+
+from fl_chaincode import lookup
+from fl_chaincode.caller import Caller
+from fl_chaincode.errors import FLError
+from fl_chaincode.incentives import settlement
+from fl_chaincode.records import ABORT, ABORTED, COMMITTED, OPEN, RUNNING, WAITING, Reveal, Round, Vote
+from fl_chaincode.state import Points, Reader, Writer
+from fl_chaincode.training import cancellation, next_round, selection
+from fl_chaincode.training.quorum import current_attestations, fetched_by_quorum
+
+
+def abort(state: Writer, _caller: Caller, task_id: str, number: int) -> Round:
+    """Abort a round if q validators have voted to abort its present attempt.
+
+    No votes are needed if the task is about to end and nobody has submitted to the round: nothing is lost then.
+    """
+    stored = lookup.round_record(state, task_id, number)
+    if stored.status == ABORTED:
+        return stored
+    if stored.status == COMMITTED:
+        raise FLError("FL-ROUND-FINAL", f"round {number} is committed")
+    round_ = lookup.effective(state, stored)
+    votes = lookup.votes(state, round_, ABORT, round_.attempt)
+    if len(votes) >= round_.q and round_.status != WAITING:
+        return rerun(state, round_, missed(state, round_), blamed(round_, votes))
+    if lookup.submitted(state, stored) or not _to_end(state, round_):
+        lookup.started(state, task_id, number)
+        raise FLError("FL-ROUND-VOTES", f"{len(votes)} of {round_.q} votes to abort attempt {round_.attempt}")
+    return rerun(state, round_, ())
+
+
+def awaited(state: Reader, task_id: str, number: int) -> list[str]:
+    """Return for whom a round has to wait, because too few are there and another run would only ask the same again.
+
+    Nobody where enough have submitted, or another run would differ: in who is selected, with which declaration, or in
+    who validates. Then votes to close and to abort help.
+    """
+    stored = lookup.round_record(state, task_id, number)
+    head, submitted = lookup.head(state, task_id), lookup.submitted(state, stored)
+    if stored.status != OPEN or head.status != RUNNING or len(stored.usable(submitted)) >= stored.min_updates:
+        return []
+    task = lookup.task(state, task_id)
+    absent = missed(state, stored)
+    ended = replace(stored, status=ABORTED, missed=absent)
+    following = next_round.upcoming(state, task, head, ended, selection.move(stored.moved, absent))
+    if not isinstance(following, Round) or _asked(following) != _asked(stored):
+        return []
+    if len(stored.selected) < stored.min_updates:  # nobody trains until somebody else can be selected, too
+        return [trainer for trainer in task.trainers if trainer not in stored.selected]
+    return sorted(absent)
+
+
+def _asked(round_: Round) -> tuple[int, frozenset[str], dict[str, int]]:
+    return round_.term, frozenset(round_.selected), dict(round_.declarations)
+
+
+def rerun(
+    state: Writer, round_: Round, missed: tuple[str, ...], refused: Mapping[str, str] = MappingProxyType({})
+) -> Round:
+    """Write the end of this run and what follows; those who failed move to the end of the order."""
+    invalid = {participant: code for participant, code in refused.items() if participant not in missed}
+    aborted = replace(round_, status=ABORTED, missed=missed, refused=invalid)
+    state.put(aborted)
+    task = lookup.task(state, round_.task)
+    moved = selection.move(round_.moved, (*missed, *selection.invalid(invalid)))
+    head = next_round.proceed(state, task, lookup.head(state, task.id), aborted, moved)
+    state.put(head)
+    if head.status != RUNNING:
+        settlement.pay(state, task, head)
+    return aborted
+
+
+def blamed(round_: Round, votes: Sequence[Vote]) -> dict[str, str]:
+    """Return whose updates q of the votes to abort call invalid, each with the same code.
+
+    With too few valid updates nothing can be attested, so the votes say why. Fewer than q liars blame nobody.
+    """
+    said = [(participant, code) for vote in votes for participant, code in vote.refused.items()]
+    revealed_by = round_.set or ()
+    return {
+        participant: code
+        for participant, code in sorted(frozenset(said))
+        if participant in revealed_by and said.count((participant, code)) >= round_.q
+    }
+
+
+def _to_end(state: Points, round_: Round) -> bool:
+    if lookup.head(state, round_.task).stopped is not None:
+        return True
+    return cancellation.in_force(state, lookup.task(state, round_.task), round_)
+
+
+def missed(state: Points, round_: Round) -> tuple[str, ...]:
+    """Return who failed to submit, to reveal or to be fetched, in order of selection.
+
+    What can be fetched is judged as Commit judges it, by q of the attestations of this attempt; where fewer than q
+    have attested, nobody can be blamed for it.
+    """
+    if round_.status == OPEN:
+        submitted = lookup.submitted(state, round_)
+        return tuple(participant for participant in round_.selected if participant not in submitted)
+    digests = revealed(state, round_)
+    arrived = tuple(digests) if round_.included is None else round_.included
+    attestations = current_attestations(round_, lookup.attestations(state, round_))
+    if len(attestations) >= round_.q:
+        fetched = fetched_by_quorum(round_, digests, attestations)
+        arrived = tuple(participant for participant in arrived if participant in fetched)
+    return tuple(participant for participant in round_.selected if participant not in arrived)
+
+
+def revealed(state: Points, round_: Round) -> dict[str, str]:
+    """Return the digests that the round's participants have revealed."""
+    reveals = state.get_many(Reveal, [(round_.task, round_.number, participant) for participant in round_.set or ()])
+    return {reveal.participant: reveal.digest for reveal in reveals if reveal is not None}

@@ -1,0 +1,96 @@
+"""Cancelling a task: its sponsor wants it, or q of its validators do.
+
+It takes effect when the round that runs ends, by commit or by abort; a round to which nobody has submitted may then be
+aborted at once. Committed rounds are settled as ever, and with the last of them the rest of the budget returns. Where
+the validators are gone for good, a majority of the consortium ends the task without them, so that no budget is lost.
+"""
+
+from dataclasses import replace
+
+from fl_chaincode import access, lookup
+from fl_chaincode.caller import Caller
+from fl_chaincode.errors import FLError
+from fl_chaincode.incentives import settlement
+from fl_chaincode.incentives.standing_rule import Standings
+from fl_chaincode.records import ABORTED, CANCELLED, RUNNING, Cancellation, Round, Task
+from fl_chaincode.state import Points, Writer
+from fl_chaincode.training import early_stopping
+
+
+def cancel(state: Writer, caller: Caller, task_id: str, reason: str | None = None) -> Cancellation:
+    """Ask for the end of a task: as its sponsor, which decides alone, or as one of q validators.
+
+    With a reason, the sponsor also withdraws the task's results. It can do so after the end, but only once.
+    """
+    task = lookup.task(state, task_id)
+    if reason is not None:
+        return _withdraw(state, caller, task, reason)
+    wanted = Cancellation(task_id, caller.msp_id)
+    if caller.msp_id == task.sponsor:
+        access.check_role(caller, "coordinator")
+    else:
+        access.check_role(caller, "validator")
+    if (earlier := state.get(Cancellation, task_id, caller.msp_id)) is not None:
+        return earlier
+    head = lookup.head(state, task_id)
+    if head.status != RUNNING:
+        raise FLError("FL-TASK-ENDED", f"task {task_id} is {head.status}")
+    validators = lookup.round_record(state, task_id, head.round).validators
+    if caller.msp_id not in (task.sponsor, *validators):
+        raise FLError("FL-TASK-OUTSIDE", f"{caller.msp_id} is neither sponsor nor validator of task {task_id}")
+    state.put(wanted)
+    return wanted
+
+
+def _withdraw(state: Writer, caller: Caller, task: Task, reason: str) -> Cancellation:
+    if caller.msp_id != task.sponsor:
+        raise FLError("FL-TASK-SPONSOR", f"the creator of task {task.id} is {task.sponsor}")
+    access.check_role(caller, "coordinator")
+    earlier = state.get(Cancellation, task.id, task.sponsor)
+    if earlier is not None and earlier.reason is not None:
+        return earlier
+    withdrawn = Cancellation(task.id, task.sponsor, reason)
+    state.put(withdrawn)
+    return withdrawn
+
+
+def keys(task: Task, round_: Round) -> list[str]:
+    """Return the keys of what sponsor and validators may have asked for."""
+    return [Cancellation.key_of(task.id, organisation) for organisation in _asked(task, round_)]
+
+
+def _asked(task: Task, round_: Round) -> tuple[str, ...]:
+    return (task.sponsor, *(validator for validator in round_.validators if validator != task.sponsor))
+
+
+def wanted_by(state: Points, task: Task, round_: Round) -> tuple[str, ...]:
+    """Return which of the sponsor and the round's validators want the task to end."""
+    cancellations = state.get_many(Cancellation, [(task.id, organisation) for organisation in _asked(task, round_)])
+    return tuple(cancellation.organisation for cancellation in cancellations if cancellation is not None)
+
+
+def decided(task: Task, round_: Round, wanted: tuple[str, ...]) -> bool:
+    """Whether the task is to end with this round."""
+    return task.sponsor in wanted or len(wanted) >= round_.q
+
+
+def in_force(state: Points, task: Task, round_: Round) -> bool:
+    """Whether the task is to end with this round, as the ledger has it."""
+    return decided(task, round_, wanted_by(state, task, round_))
+
+
+def force(state: Writer, task_id: str) -> None:
+    """End a task at once, by a majority of the consortium; rounds are settled with the scores that are open by now."""
+    task, head = lookup.task(state, task_id), lookup.head(state, task_id)
+    if head.status != RUNNING and not head.unsettled:
+        raise FLError("FL-TASK-ENDED", f"task {task_id} is {head.status}, and settled")
+    newest = lookup.effective(state, lookup.round_record(state, task_id, head.round))
+    if not newest.final:
+        state.put(replace(newest, status=ABORTED))
+    rounds = [lookup.round_record(state, task_id, number) for number in head.unsettled]
+    standings = Standings(task_id, state)
+    settlements = [settlement.conclude(task, each, settlement.gather(state, each), standings) for each in rounds]
+    head = replace(head, status=CANCELLED if head.status == RUNNING else head.status, unsettled=())
+    head = early_stopping.advance(state, task, head, settlements)
+    state.put(head)
+    settlement.pay(state, task, head, settlements, standings)

@@ -1,0 +1,100 @@
+"""The start of a task that waits for its trainers: `start: joined` in its specification.
+
+Its first round is written as waiting, and opens when the last trainer has joined. If some do not come, the creator
+starts the task without them. Who has not joined is not selected; who joins later can be selected from the next round
+on. Until the start nobody can submit, so nobody has anybody to wait for.
+"""
+
+from fl_chaincode import lookup
+from fl_chaincode.caller import Caller
+from fl_chaincode.codec import Record
+from fl_chaincode.errors import FLError
+from fl_chaincode.records import RUNNING, WAITING, Decline, Join, Masking, Round, Task
+from fl_chaincode.state import Writer
+from fl_chaincode.training import repeated_analyses, selection
+from fl_chaincode.training.elections import Electorate
+
+FIRST = 1  # the number of the round that waits
+
+
+def join(state: Writer, caller: Caller, task_id: str, approval: str | None = None) -> Join:
+    """Say that the caller's organisation is ready to train; the task starts when all its trainers have said so.
+
+    The second argument is the keyed digest of what somebody of the organisation has approved.
+    """
+    task = lookup.task(state, task_id)
+    if task.masking is not None:
+        raise FLError("FL-TASK-MASKED", f"task {task_id} is masked: join it with a key")
+    if task.start is None:
+        raise FLError("FL-TASK-UNJOINED", f"task {task_id} has started when it was created")
+    stored = state.get(Join, task_id, caller.msp_id)
+    if stored is not None:
+        return stored
+    joined = Join(task_id, caller.msp_id, approval)
+    arrive(state, task, caller.msp_id, joined)
+    return joined
+
+
+def decline(state: Writer, caller: Caller, task_id: str) -> Decline:
+    """Say that the caller's organisation does not take part, so that nobody waits for it; it can still join later."""
+    task = lookup.task(state, task_id)
+    declined = Decline(task_id, caller.msp_id)
+    if state.get(Decline, task_id, caller.msp_id) is not None:
+        return declined
+    if caller.msp_id not in task.trainers:
+        raise FLError("FL-TRAINER-OUTSIDE", f"{caller.msp_id} is not a trainer of task {task_id}")
+    head = lookup.head(state, task_id)
+    if head.status != RUNNING:
+        raise FLError("FL-TASK-ENDED", f"task {task_id} is {head.status}")
+    if state.get(Join if task.masking is None else Masking, task_id, caller.msp_id) is not None:
+        raise FLError("FL-TASK-JOINED", f"{caller.msp_id} has joined task {task_id}")
+    state.put(declined)
+    return declined
+
+
+def arrive(state: Writer, task: Task, trainer: str, record: Record) -> None:
+    """Write the record by which a trainer joins, and start the task if it was the last one missing."""
+    if trainer not in task.trainers:
+        raise FLError("FL-TRAINER-OUTSIDE", f"{trainer} is not a trainer of task {task.id}")
+    head = lookup.head(state, task.id)
+    if head.status != RUNNING:
+        raise FLError("FL-TASK-ENDED", f"task {task.id} is {head.status}")
+    joined = (*lookup.joined(state, task), trainer)
+    waiting = lookup.round_record(state, task.id, FIRST)
+    state.put(record)
+    if waiting.status != WAITING or any(trainer not in joined for trainer in task.trainers):
+        return
+    if isinstance(record, Masking) and task.series is not None:
+        others = [known for known in lookup.maskings(state, task) if known.participant != trainer]
+        if not repeated_analyses.renew(state, task, [*others, record]):
+            return
+    state.put(_opened(state, task, waiting, joined))
+
+
+def start(state: Writer, caller: Caller, task_id: str) -> Round:
+    """Start a task without the trainers that have not joined yet, as its sponsor."""
+    task = lookup.task(state, task_id)
+    if caller.msp_id != task.sponsor:
+        raise FLError("FL-TASK-SPONSOR", f"the creator of task {task_id} is {task.sponsor}")
+    waiting = lookup.round_record(state, task_id, FIRST)
+    if waiting.status != WAITING:
+        return waiting
+    joined = lookup.joined(state, task)
+    absent = [trainer for trainer in task.trainers if trainer not in joined]
+    if task.series is not None:
+        raise FLError(
+            "FL-TASK-SERIES", f"task {task_id} starts automatically, once three organisations have new patients"
+        )
+    if task.masking is not None and absent:
+        raise FLError("FL-TASK-WAITING", f"task {task_id} is masked, and cannot start without {', '.join(absent)}")
+    opened = _opened(state, task, waiting, joined)
+    if len(opened.selected) < task.min_updates:
+        there = f"{len(opened.selected)} of the {task.min_updates} trainers that a round needs have joined"
+        raise FLError("FL-TASK-WAITING", f"{there} task {task_id}")
+    state.put(opened)
+    return opened
+
+
+def _opened(state: Writer, task: Task, waiting: Round, joined: tuple[str, ...]) -> Round:
+    electorate = Electorate(waiting.validators, waiting.q, waiting.term)
+    return selection.open_round(state, task, FIRST, waiting.j, waiting.base, electorate, joined=joined)

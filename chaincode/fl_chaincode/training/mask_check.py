@@ -1,0 +1,52 @@
+"""Rehearsals of masking: each member masks zeros, which must add up to zeros again, and a wrong sum names who is wrong.
+
+The secrets of a rehearsal protect nothing else. Where its sum is not zero, the members publish them: what does not
+follow from the secrets that a member names was masked wrongly, and where two name different ones, one of the two lies.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from fl_chaincode import args
+from fl_chaincode.args import Fields
+from fl_chaincode.caller import Caller
+from fl_chaincode.errors import FLError
+from fl_chaincode.records import Masking, Rehearsal
+from fl_chaincode.state import Writer
+from fl_chaincode.training.masks import masked_task
+
+ELEMENTS = 64
+"""How many zeros are masked."""
+
+
+@dataclass(frozen=True)
+class RehearsalClaim:
+    """The third argument of masks:Rehearse: ``{"masked":hex,"secrets":{msp:hex}}``; the secrets come later."""
+
+    masked: str
+    secrets: Mapping[str, str] | None
+
+
+def rehearsal_claim(what: str, text: str) -> RehearsalClaim:
+    with Fields.of(what, text) as fields:
+        return RehearsalClaim(
+            masked=fields.take("masked", args.elements_in_hex(ELEMENTS)),
+            secrets=fields.mapping("secrets", args.msp_id, args.digest) if "secrets" in fields else None,
+        )
+
+
+def rehearse(state: Writer, caller: Caller, task_id: str, number: int, claim: RehearsalClaim) -> Rehearsal:
+    """Write the caller's part of a rehearsal, and with a second call the secrets that it was made with."""
+    masked_task(state, task_id)
+    if state.get(Masking, task_id, caller.msp_id) is None:
+        raise FLError("FL-TRAINER-OUTSIDE", f"{caller.msp_id} has not joined task {task_id}")
+    stored = state.get(Rehearsal, task_id, number, caller.msp_id)
+    if stored is not None:
+        told = None not in (stored.secrets, claim.secrets) and stored.secrets != claim.secrets
+        if told or stored.masked != claim.masked:
+            raise FLError("FL-CONFLICT", f"{caller.msp_id} has said something else in rehearsal {number}")
+        if claim.secrets is None or stored.secrets is not None:
+            return stored
+    rehearsed = Rehearsal(task_id, number, caller.msp_id, claim.masked, claim.secrets)
+    state.put(rehearsed)
+    return rehearsed

@@ -1,0 +1,85 @@
+"""Masked tasks: trainers join with a key, and publish updates that only the sum of a whole group gives away.
+
+groups.py decides the groups of a round, and publishing.py takes the updates. No function unmasks anything.
+"""
+
+from dataclasses import dataclass, replace
+
+from fl_chaincode import args, lookup
+from fl_chaincode.args import Fields
+from fl_chaincode.caller import Caller
+from fl_chaincode.errors import FLError
+from fl_chaincode.governance import declarations
+from fl_chaincode.records import WAITING, Masking, Task
+from fl_chaincode.state import Points, Writer
+from fl_chaincode.training import joining, updates
+
+_FIELD = 2**255 - 19
+_ORDER_8 = 325606250916557431795983626356110631294008115727848805560023387167927233504
+_LOW_ORDER = (0, 1, _ORDER_8, 39382357235489614581723060781553021112529911719440698176882885853963445705823, _FIELD - 1)
+"""Points of Curve25519 with which everybody shares the same secret (https://cr.yp.to/ecdh.html)."""
+
+
+@dataclass(frozen=True)
+class MaskingClaim:
+    """The second argument of masks:Join: ``{"public","num_examples","approval"}``, the last as in tasks:Join."""
+
+    public: str
+    num_examples: int
+    approval: str | None = None
+
+
+def masking_claim(what: str, text: str) -> MaskingClaim:
+    with Fields.of(what, text) as fields:
+        public, num_examples = fields.take("public", args.digest), fields.integer("num_examples", 1)
+        approval = fields.take("approval", args.digest) if "approval" in fields else None
+        return MaskingClaim(public, num_examples, approval)
+
+
+def join(state: Writer, caller: Caller, task_id: str, claim: MaskingClaim, table: int = 1) -> Masking:
+    """Join a masked task with a key and a weight that stay the same; it starts when all its trainers have.
+
+    A study of a series also waits for new patients. Until it starts, its trainers may join again with another table.
+    """
+    task = masked_task(state, task_id)
+    number = None if table == 1 else table
+    joined = Masking(task_id, caller.msp_id, claim.public, claim.num_examples, number, claim.approval)
+    stored = state.get(Masking, task_id, caller.msp_id)
+    if stored is not None:
+        known = replace(stored, approval=joined.approval)  # what was approved first stays
+        if known == joined:
+            return stored
+        if replace(known, table=joined.table) != joined:
+            raise FLError("FL-CONFLICT", f"{caller.msp_id} has joined task {task_id} with another key or weight")
+        if task.series is None or lookup.round_record(state, task_id, joining.FIRST).status != WAITING:
+            raise FLError("FL-CONFLICT", f"{caller.msp_id} has joined task {task_id} with another table")
+    _check_key(claim.public)
+    if claim.num_examples > task.max_examples:
+        raise FLError("FL-MASK-WEIGHT", f"a trainer weighs at most max_examples = {task.max_examples}")
+    if task.purpose is not None:
+        _check_declared(state, task, caller.msp_id, claim.num_examples)
+    joining.arrive(state, task, caller.msp_id, joined)
+    return joined
+
+
+def masked_task(state: Points, task_id: str) -> Task:
+    """Return a task; refuse one whose updates are plain."""
+    task = lookup.task(state, task_id)
+    if task.masking is None:
+        raise FLError("FL-TASK-PLAIN", f"updates of task {task_id} are plain: nobody needs a key")
+    return task
+
+
+def _check_key(public: str) -> None:
+    """Refuse what is not a point that a private key leads to, and second spellings of one that is."""
+    point = int.from_bytes(bytes.fromhex(public), "little")
+    if point >= _FIELD or point in _LOW_ORDER:
+        raise FLError("FL-MASK-KEY", "this is not a public key of X25519")
+
+
+def _check_declared(state: Writer, task: Task, participant: str, weight: int) -> None:
+    number = declarations.covering(state, task.purpose or "", joining.FIRST, [participant]).get(participant)
+    if number is None:
+        raise FLError("FL-DECLARATION-UNKNOWN", f"{participant} has no valid declaration for {task.purpose}")
+    declared = declarations.read(state, participant, task.purpose or "", number)
+    updates.check_declared(task, declared.num_examples, participant, weight)

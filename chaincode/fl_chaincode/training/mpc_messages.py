@@ -1,0 +1,157 @@
+"""Exchanges: what four organisations send each other while a round is open, in a task with `crossing`.
+
+A message has one or more authors, whose seats, 0 to 3, stand at the end of its name. Blobs hold the messages; here are
+their digests. If the authors of a message differ, the exchanges stop. See docs/crossing-protocol.md.
+"""
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from fl_chaincode import args, lookup
+from fl_chaincode.args import Fields, invalid
+from fl_chaincode.caller import Caller
+from fl_chaincode.canonical import MAX_INTEGER
+from fl_chaincode.errors import FLError
+from fl_chaincode.hashes import seat_rank
+from fl_chaincode.records import OPEN, Exchange, Round, Task, Update
+from fl_chaincode.responses import Exchanged, Exchanging
+from fl_chaincode.state import Points, Reader, Writer
+
+MOST = 999
+MOST_MESSAGES = 512
+_STRETCH = 32  # its square is above MOST
+_NAME = re.compile(r"[a-z]{1,12}[0-9]{0,4}\.[0-3]{1,3}")
+_message = args.matching(_NAME, "a message's name, such as sums.13: letters, digits, a point and its authors", "x.0")
+
+
+@dataclass(frozen=True)
+class Messages:
+    """The fourth argument of exchanges:Post: ``{"digests":{name:hash},"sizes":{name:int}}``."""
+
+    digests: Mapping[str, str]
+    sizes: Mapping[str, int]
+
+
+def messages(what: str, text: str) -> Messages:
+    with Fields.of(what, text) as fields:
+        return Messages(
+            digests=fields.mapping("digests", _message, args.digest),
+            sizes=fields.mapping("sizes", _message, args.between(0, MAX_INTEGER)),
+        )
+
+
+def post_keys(caller: Caller, task_id: str, number: int, exchange: int, _messages: Messages) -> list[str]:
+    """Return what post reads in any case."""
+    own = Exchange.key_of(task_id, number, exchange, caller.msp_id)
+    return [Task.key_of(task_id), Round.key_of(task_id, number), own]
+
+
+def post(state: Writer, caller: Caller, task_id: str, number: int, exchange: int, claim: Messages) -> Exchange:
+    """Post the digests of the messages that the caller has written in an exchange."""
+    round_ = lookup.started(state, task_id, number)
+    if lookup.task(state, task_id).crossing is None:
+        raise FLError("FL-TASK-CROSSING", f"task {task_id} has no exchanges")
+    posted = Exchange(task_id, number, exchange, caller.msp_id, claim.digests, claim.sizes)
+    stored = state.get(Exchange, task_id, number, exchange, caller.msp_id)
+    if stored is not None:
+        if stored != posted:
+            raise FLError("FL-CONFLICT", f"{caller.msp_id} has posted other messages in exchange {exchange}")
+        return stored
+    if caller.msp_id not in round_.selected:
+        raise FLError("FL-ROUND-UNSELECTED", f"round {number} did not select {caller.msp_id}")
+    if round_.status != OPEN:
+        raise FLError("FL-ROUND-SEALED", f"round {number} is {round_.status}")
+    if state.get(Update, task_id, number, caller.msp_id) is not None:
+        raise FLError("FL-ROUND-SEALED", f"{caller.msp_id} has published what follows from the exchanges")
+    _check_messages(round_, caller.msp_id, exchange, claim)
+    if exchange > 1:
+        _check_before(state, round_, exchange - 1)
+    state.put(posted)
+    return posted
+
+
+def _check_messages(round_: Round, organisation: str, exchange: int, claim: Messages) -> None:
+    if exchange > MOST:
+        raise invalid("number", f"at most {MOST}")
+    if len(claim.digests) > MOST_MESSAGES or claim.digests.keys() != claim.sizes.keys():
+        raise invalid("messages", f"at most {MOST_MESSAGES}, each with a digest and a size")
+    seat = str(seats(round_).index(organisation))
+    for name in claim.digests:
+        authors = name.partition(".")[2]
+        if seat not in authors or list(authors) != sorted(frozenset(authors)):
+            raise invalid(f"the name {name}", f"one that ends with its authors, ascending, among them party {seat}")
+
+
+def _check_before(state: Points, round_: Round, exchange: int) -> None:
+    records = _records(state, round_, exchange)
+    missing = _missing(round_, records)
+    if missing:
+        raise FLError("FL-EXCHANGE-WAITING", f"{', '.join(missing)} has not posted exchange {exchange}")
+    for name, authors in differing(round_, records).items():
+        raise FLError("FL-EXCHANGE-DIFFERS", f"{' and '.join(authors)} have not posted one digest of {name}")
+
+
+def seats(round_: Round) -> list[str]:
+    """Return who sits where in a round: seats 0 to 3."""
+    return sorted(round_.selected, key=lambda trainer: seat_rank(round_.task, round_.number, trainer))
+
+
+def differing(round_: Round, records: Sequence[Exchange]) -> dict[str, tuple[str, ...]]:
+    """Return by message whose fault it can be that it has not one digest: who lacks it, or else all its authors.
+
+    Those who have not posted yet are not counted.
+    """
+    seated = seats(round_)
+    posted = {record.organisation: record for record in records}
+    names = sorted(frozenset(name for record in records for name in record.digests))
+    wrong: dict[str, tuple[str, ...]] = {}
+    for name in names:
+        authors = [seated[int(seat)] for seat in name.partition(".")[2]]
+        present = [posted[author] for author in authors if author in posted]
+        lacking = [record.organisation for record in present if name not in record.digests]
+        told = [(record.digests[name], record.sizes[name]) for record in present if name in record.digests]
+        if lacking:
+            wrong[name] = tuple(lacking)
+        elif any(other != told[0] for other in told):
+            wrong[name] = tuple(authors)
+    return wrong
+
+
+def newest(state: Points, task: Task, round_: Round) -> Exchanging | None:
+    """Return how far the exchanges of an open round are; None where it has none."""
+    if task.crossing is None or round_.status != OPEN:
+        return None
+    last = _last_of(state, round_, round_.selected[0])
+    following = _missing(round_, _records(state, round_, last + 1))
+    if last == 0 or len(following) < len(round_.selected):  # somebody has posted it, or nobody has posted any
+        return Exchanging(last + 1, following)
+    return Exchanging(last, _missing(round_, _records(state, round_, last)))
+
+
+def _last_of(state: Points, round_: Round, organisation: str) -> int:
+    """Return the number of an organisation's last exchange; 0 for none. They follow each other without a gap."""
+    last = 0
+    for step in (_STRETCH, 1):
+        numbers = range(last + 1, min(MOST, last + _STRETCH * step) + 1, step)
+        keys = [(round_.task, round_.number, number, organisation) for number in numbers]
+        there = [number for number, record in zip(numbers, state.get_many(Exchange, keys), strict=True) if record]
+        last = there[-1] if there else last
+    return last
+
+
+def read(state: Reader, task_id: str, number: int, exchange: int) -> Exchanged:
+    """Return an exchange: who has posted what, who is missing, and whose digests differ."""
+    round_ = lookup.round_record(state, task_id, number)
+    records = _records(state, round_, exchange)
+    return Exchanged(tuple(records), _missing(round_, records), differing(round_, records))
+
+
+def _records(state: Points, round_: Round, exchange: int) -> list[Exchange]:
+    keys = [(round_.task, round_.number, exchange, organisation) for organisation in sorted(round_.selected)]
+    return [record for record in state.get_many(Exchange, keys) if record is not None]
+
+
+def _missing(round_: Round, records: Sequence[Exchange]) -> tuple[str, ...]:
+    posted = [record.organisation for record in records]
+    return tuple(organisation for organisation in sorted(round_.selected) if organisation not in posted)

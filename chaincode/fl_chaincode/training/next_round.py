@@ -1,0 +1,45 @@
+"""What follows a round that has ended: the next one, or the end of the task."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from fl_chaincode.governance import privacy_budgets
+from fl_chaincode.records import CANCELLED, FINISHED, Head, Round, Task
+from fl_chaincode.state import Points, Writer
+from fl_chaincode.training import cancellation, elections, selection
+from fl_chaincode.training.mask_groups import whole
+
+
+def proceed(state: Writer, task: Task, head: Head, ended: Round, moved: Sequence[str]) -> Head:
+    """Open the next round or end the task; return the new head, which the caller writes.
+
+    Args:
+        state: the ledger.
+        task: the task.
+        head: with what this transaction has changed: models, settlements, the stop rule's judgement.
+        ended: the round that this transaction commits or aborts.
+        moved: who comes last in the order of the next round's selection.
+    """
+    following = upcoming(state, task, head, ended, moved)
+    if isinstance(following, Head):
+        return following
+    state.put(following)
+    return replace(head, round=following.number)
+
+
+def upcoming(state: Points, task: Task, head: Head, ended: Round, moved: Sequence[str]) -> Round | Head:
+    """Return what `proceed` is to write: the next round, or the head of a task that ends."""
+    if head.j == task.rounds or head.stopped is not None:
+        return replace(head, status=FINISHED)
+    if cancellation.in_force(state, task, ended):
+        return replace(head, status=CANCELLED)
+    if task.privacy is not None and not _payable(state, task, head.j + 1):
+        return replace(head, status=FINISHED, stopped=privacy_budgets.SPENT)
+    electorate = elections.following(state, ended)
+    return selection.open_round(state, task, ended.number + 1, head.j + 1, head.model, electorate, moved, before=ended)
+
+
+def _payable(state: Points, task: Task, j: int) -> bool:
+    """Whether the privacy budgets of enough trainers pay for the j-th model; masked, those of whole groups."""
+    payers = privacy_budgets.payers(state, task, task.trainers, j)
+    return len(whole(task.groups, payers) if task.groups else payers) >= task.min_updates

@@ -1,0 +1,161 @@
+"""What an organisation is to do now, from what tasks:Status has read.
+
+An action is ``{"task","round","function","when":"now|patience"}``, with ``"kind"`` and ``"attempt"`` of a vote. Those
+of *now* help the task on at once; those of *patience* are for whoever has waited the task's patience_s for the others:
+no rule of the ledger looks at a clock. tasks:Todo adds those of *choice*, see choices.py.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, cast
+
+from fl_chaincode.records import (
+    ABORT,
+    CLOSE,
+    DISPUTED,
+    OPEN,
+    RUNNING,
+    SETTLE,
+    WAITING,
+    Attestation,
+    Head,
+    Round,
+    Task,
+)
+from fl_chaincode.responses import Action, Unsettled
+from fl_chaincode.training.quorum import DISPUTE, FIX, current_attestations, decide
+
+NOW, PATIENCE = "now", "patience"
+
+
+@dataclass(frozen=True)
+class Moment:
+    """A task at one moment.
+
+    Attributes:
+        agreeing: by the number of an unsettled round, who has attested the committed result and proven it.
+        ending: whether the task ends with the present round.
+        absent: the trainers who have not joined, of a task that they join.
+        barred: the selected whose declaration was revoked since, or whose privacy budget is spent.
+        behind: who is missing in the newest exchange, of a round that has exchanges.
+    """
+
+    task: Task
+    head: Head
+    round: Round
+    submitted: tuple[str, ...]
+    revealed: tuple[str, ...]
+    votes: Mapping[str, Mapping[int, Sequence[str]]]
+    attestations: Mapping[str, Attestation]
+    unsettled: tuple[Unsettled, ...]
+    agreeing: Mapping[int, tuple[str, ...]]
+    ending: bool
+    absent: tuple[str, ...]
+    barred: tuple[str, ...]
+    behind: tuple[str, ...] = ()
+
+    def voted(self, kind: str) -> Sequence[str]:
+        """Return who has voted so in the round's present attempt."""
+        return self.votes.get(kind, {}).get(self.round.attempt, ())
+
+
+def actions(moment: Moment, organisation: str) -> list[Action]:
+    """Return what an organisation is to do in a task, the most urgent first; [] for one that has no part in it."""
+    due = [*_settling(moment, organisation)]
+    if moment.head.status == RUNNING:
+        if organisation in moment.absent and not moment.ending:
+            due.append(_action(moment.round, "tasks:Join" if moment.task.masking is None else "masks:Join"))
+        due += [*_training(moment, organisation), *_validating(moment, organisation)]
+    return due
+
+
+def _training(moment: Moment, me: str) -> Iterator[Action]:
+    round_ = moment.round
+    if me not in round_.selected or round_.final or me in moment.barred:
+        return
+    enough = len(round_.selected) >= round_.min_updates and not (moment.ending and not moment.submitted)
+    if round_.status == OPEN and moment.behind:
+        if me in moment.behind:
+            yield _action(round_, "exchanges:Post")
+    elif round_.status == OPEN:
+        if me not in moment.submitted and enough:
+            yield _action(round_, "updates:Publish" if round_.publishes else "updates:Submit")
+    elif me in (round_.set or ()) and me not in moment.revealed and round_.included is None:
+        yield _action(round_, "updates:Reveal")
+
+
+def _validating(moment: Moment, me: str) -> Iterator[Action]:
+    round_ = moment.round
+    if me not in round_.validators or round_.final:
+        return
+    aborted = len(moment.voted(ABORT)) >= round_.q and round_.status != WAITING
+    if aborted or (moment.ending and not moment.submitted):
+        yield _action(round_, "rounds:Abort")
+        return
+    if round_.status == WAITING:
+        return
+    yield from (_while_open if round_.status == OPEN else _while_sealed)(moment, me)
+
+
+def _while_open(moment: Moment, me: str) -> Iterator[Action]:
+    round_ = moment.round
+    if len(moment.voted(CLOSE)) < round_.q:
+        yield from _vote(moment, me, CLOSE)
+    elif len(round_.usable(moment.submitted)) >= round_.min_updates:
+        yield _action(round_, "rounds:Seal")
+    else:
+        yield from _vote(moment, me, ABORT)
+
+
+def _while_sealed(moment: Moment, me: str) -> Iterator[Action]:
+    round_ = moment.round
+    current = {
+        attestation.organisation: attestation for attestation in current_attestations(round_, moment.attestations)
+    }
+    results = [attestation.result for attestation in current.values()]
+    silence_counts = len(moment.voted(CLOSE)) >= round_.q
+    stuck = decide(round_, moment.attestations, silence_counts, aggregate=None).kind in (FIX, DISPUTE)
+    awaited = round_.set or () if round_.included is None else round_.included
+    complete = all(participant in moment.revealed for participant in awaited)
+    if any(results.count(result) >= round_.q for result in results) or (stuck and round_.status != DISPUTED):
+        yield _action(round_, "rounds:Commit")
+    elif me not in current:
+        yield _action(round_, "attestations:Submit", NOW if complete else PATIENCE)
+    elif round_.status == DISPUTED:
+        yield _action(round_, "attestations:Submit")  # sum anew; a correction has the next version
+    else:
+        yield from _vote(moment, me, CLOSE)
+    if round_.status == DISPUTED or me not in current:
+        yield from _vote(moment, me, ABORT)
+
+
+def _settling(moment: Moment, me: str) -> Iterator[Action]:
+    idle = NOW if moment.head.status != RUNNING else PATIENCE  # while a task runs, this rides along with other calls
+    for unsettled in moment.unsettled:
+        round_, mine = unsettled.round, unsettled.attestations.get(me)
+        if me not in round_.validators:
+            continue
+        unopened = [
+            organisation
+            for organisation in moment.agreeing[round_.number]
+            if unsettled.attestations[organisation].score_commitment is not None
+            and organisation not in unsettled.openings
+        ]
+        if mine is None or mine.attempt != round_.attempt:
+            yield _action(round_, "attestations:Submit")
+        elif mine.score_commitment is not None and me not in unsettled.openings:
+            yield _action(round_, "scores:Open", idle)
+        elif not unopened or len(unsettled.settle_votes) >= round_.q:
+            if unsettled is moment.unsettled[0] or not moment.task.scoring.is_cumulative:
+                yield _action(round_, "rounds:Settle", idle)
+        elif me not in unsettled.settle_votes:
+            yield _action(round_, "rounds:Vote", PATIENCE, kind=SETTLE, attempt=round_.attempt)
+
+
+def _vote(moment: Moment, me: str, kind: str) -> Iterator[Action]:
+    if me not in moment.voted(kind):
+        yield _action(moment.round, "rounds:Vote", PATIENCE, kind=kind, attempt=moment.round.attempt)
+
+
+def _action(round_: Round, function: str, when: str = NOW, **vote: Any) -> Action:
+    return cast(Action, {"task": round_.task, "round": round_.number, "function": function, "when": when, **vote})

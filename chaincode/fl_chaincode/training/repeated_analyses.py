@@ -1,0 +1,78 @@
+"""A living study: the same one again, once three organisations have enough new patients.
+
+Each organisation numbers its tables, and the number grows with ten patients whom no earlier table had. A task that
+names the first study in `series` opens when three of those who took part before have a higher number than ever before
+in this series. So whatever anybody adds and subtracts, the newest study in it tells of ten new patients at each of
+three. Others may join, stay away or bring the same patients.
+
+Whether a number is right rests on its member's word: a wrong one lessens what hides its own patients, too.
+"""
+
+import re
+from collections.abc import Sequence
+
+from fl_chaincode import lookup
+from fl_chaincode.errors import FLError
+from fl_chaincode.records import Masking, Series, Task
+from fl_chaincode.responses import Renewal
+from fl_chaincode.state import Points, Writer
+
+RENEWED = 3
+"""So many organisations need new patients: of a sum over two, each would know the other's part."""
+_ORGANISATIONS = re.compile(r'"organisations":[0-9]+')
+
+
+def check(state: Points, task: Task) -> None:
+    """Refuse a task that is not the study again which it names as the first of its series."""
+    if task.series is None:
+        return
+    first = lookup.task(state, task.series)
+    if not first.adds_up:
+        raise FLError("FL-TASK-SERIES", f"task {first.id} is no study")
+    if first.series is not None:
+        raise FLError("FL-TASK-SERIES", f"the first study of this series is {first.series}, not {first.id}")
+    for part, now, then in zip(("data", "purpose", "model", "crossing"), _plan(task), _plan(first), strict=True):
+        if now != then:
+            raise FLError("FL-TASK-SERIES", f"task {task.id} has another {part} than {first.id}")
+    if not lookup.round_record(state, first.id, 1).selected:
+        raise FLError("FL-TASK-SERIES", f"task {first.id} has not begun, so there is nothing to repeat")
+    tables = _before(state, task).tables
+    if sum(trainer in tables for trainer in task.trainers) < RENEWED:
+        raise FLError("FL-TASK-SERIES", f"fewer than {RENEWED} of its trainers took part before: begin a new study")
+
+
+def _plan(task: Task) -> tuple[object, ...]:
+    """Return what has to stay the same: all that decides what is added up, but for how many take part."""
+    model = (task.model.kind, task.model.loss, _ORGANISATIONS.sub("", task.model.architecture))
+    return task.data, task.purpose, model, task.crossing
+
+
+def standing(state: Points, task: Task, joined: Sequence[Masking]) -> Renewal:
+    """Return which study of the series is the newest, and who of those that took part before has new patients since."""
+    before = _before(state, task)
+    known = [record for record in joined if record.participant in before.tables]
+    renewed = [record.participant for record in known if record.number > before.tables[record.participant]]
+    return Renewal(before.task, tuple(renewed), tuple(r.participant for r in known if r.participant not in renewed))
+
+
+def renew(state: Writer, task: Task, joined: Sequence[Masking]) -> bool:
+    """Return whether a task of a series may open now, and then write down with which tables."""
+    if len(standing(state, task, joined).renewed) < RENEWED:
+        return False
+    before = _before(state, task)
+    tables = dict(before.tables)
+    for record in joined:
+        tables[record.participant] = max(record.number, tables.get(record.participant, 0))
+    state.put(Series(before.series, task.id, tables))
+    return True
+
+
+def _before(state: Points, task: Task) -> Series:
+    """Return everybody's highest number so far: after the first study those with which its trainers joined it."""
+    first = task.series or task.id
+    stored = state.get(Series, first)
+    if stored is not None:
+        return stored
+    trainers = lookup.task(state, first).trainers
+    records = state.get_many(Masking, [(first, trainer) for trainer in trainers])
+    return Series(first, first, {record.participant: record.number for record in records if record is not None})

@@ -1,0 +1,153 @@
+"""Which participants a round asks for updates, and the opening of rounds.
+
+Under the rules ``merit`` and ``standing`` the least often selected come first, because otherwise the draw decides more
+than the work. Among them, and in every other task, a hash decides.
+
+The order is a hash of the base model, which nobody knew before it was committed; what bias remains is documented.
+Two kinds of participants come last in it: those who failed earlier runs for the same model, and those whose update for
+the model before a quorum found invalid, so that nobody holds a task up by invalid updates. To be last for one model is
+all: a bad disk excludes nobody for ever.
+"""
+
+from collections.abc import Mapping, Sequence
+
+from fl_chaincode import lookup
+from fl_chaincode.args import MAX_NUMBER
+from fl_chaincode.errors import FLError
+from fl_chaincode.governance import declarations, privacy_budgets
+from fl_chaincode.hashes import selection_rank
+from fl_chaincode.records import ACTIVE, COMMITTED, OPEN, WAITING, Participant, Round, Task
+from fl_chaincode.specification import BLAMELESS
+from fl_chaincode.state import Points
+from fl_chaincode.training.elections import Electorate
+from fl_chaincode.training.mask_groups import Groups
+
+
+def open_round(
+    state: Points,
+    task: Task,
+    number: int,
+    j: int,
+    base: str,
+    electorate: Electorate,
+    moved: Sequence[str] = (),
+    joined: Sequence[str] | None = None,
+    before: Round | None = None,
+) -> Round:
+    """Return a new round for the j-th model; the caller writes it.
+
+    Args:
+        state: where the trainers' status and declarations are read.
+        task: the task.
+        number: of the new round.
+        j: the model that the round is to make.
+        base: digest of the model before it.
+        electorate: who validates it.
+        moved: who comes last in the order.
+        joined: who has joined a task that only they train in; None to read it.
+        before: the round that has just ended; None for the first.
+    """
+    if number > MAX_NUMBER:
+        raise FLError("FL-ROUND-LIMIT", f"there is no round number after {MAX_NUMBER}")
+    records = state.get_many(Participant, [(trainer,) for trainer in task.trainers])
+    eligible = [record.msp_id for record in records if record is not None and record.status == ACTIVE]
+    if task.joined:
+        present = lookup.joined(state, task) if joined is None else joined
+        eligible = [participant for participant in eligible if participant in present]
+    declared: dict[str, int] = {}
+    if task.purpose is not None:
+        declared = declarations.covering(state, task.purpose, number, eligible)
+        eligible = [participant for participant in eligible if participant in declared]
+        eligible = list(privacy_budgets.payers(state, task, eligible, j))
+    groups = None if task.masking is None else _whole_groups(task, eligible)
+    if groups is not None:
+        eligible = [member for group in groups for member in group]
+    turns = turns_after(before) if task.scoring.is_cumulative else None
+    selected = tuple(order(task.lot, j, base, eligible, moved, turns)[: task.k])
+    return Round(
+        task=task.id,
+        number=number,
+        j=j,
+        base=base,
+        selected=selected,
+        moved=tuple(moved),
+        min_updates=task.min_updates,
+        validators=electorate.validators,
+        q=electorate.q,
+        status=OPEN,
+        attempt=0,
+        set=None,
+        included=None,
+        missed=(),
+        term=electorate.term,
+        declarations={participant: declared[participant] for participant in selected if participant in declared},
+        groups=groups,
+        turns=turns,
+        sending=task.sending if groups is None else None,
+    )
+
+
+def _whole_groups(task: Task, eligible: Sequence[str]) -> Groups:
+    """Return the groups of which everybody can take part: the others could not be summed."""
+    return tuple(group for group in task.groups if all(trainer in eligible for trainer in group))
+
+
+def waiting_round(task: Task, electorate: Electorate) -> Round:
+    """Return the first round of a task that waits for its trainers."""
+    return Round(
+        task=task.id,
+        number=1,
+        j=1,
+        base=task.model.initial,
+        selected=(),
+        moved=(),
+        min_updates=task.min_updates,
+        validators=electorate.validators,
+        q=electorate.q,
+        status=WAITING,
+        attempt=0,
+        set=None,
+        included=None,
+        missed=(),
+        term=electorate.term,
+    )
+
+
+def turns_after(before: Round | None) -> dict[str, int]:
+    """Return how often each trainer has been selected so far, without those who never were.
+
+    An aborted round counts only for those who failed in it: the others earned nothing, and a re-run asks them again.
+    """
+    if before is None:
+        return {}
+    turns = dict(before.turns or {})
+    counted = before.selected if before.status == COMMITTED else (*before.missed, *invalid(before.refused))
+    for participant in counted:
+        turns[participant] = turns.get(participant, 0) + 1
+    return {participant: turns[participant] for participant in sorted(turns)}
+
+
+def order(
+    task_id: str,
+    j: int,
+    base: str,
+    eligible: Sequence[str],
+    moved: Sequence[str],
+    turns: Mapping[str, int] | None = None,
+) -> list[str]:
+    """Order eligible trainers by turns and rank; those who were moved last, and among themselves as they were moved."""
+    often = turns or {}
+    ranked = sorted(eligible, key=lambda trainer: (often.get(trainer, 0), selection_rank(task_id, j, base, trainer)))
+    return [trainer for trainer in ranked if trainer not in moved] + [
+        trainer for trainer in moved if trainer in eligible
+    ]
+
+
+def move(moved: Sequence[str], missed: Sequence[str]) -> tuple[str, ...]:
+    """Move those who failed in this run to the end of the order, keeping their order among themselves."""
+    return (*(trainer for trainer in moved if trainer not in missed), *missed)
+
+
+def invalid(refused: Mapping[str, str]) -> tuple[str, ...]:
+    """Return whose updates were refused for their content, sorted; see `BLAMELESS` for the others."""
+    return tuple(sorted(participant for participant, code in refused.items() if code not in BLAMELESS))

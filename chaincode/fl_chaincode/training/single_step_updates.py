@@ -1,0 +1,85 @@
+"""Updates that take one transaction, because no other trainer can make use of them while the round is open.
+
+A masked update is noise to all others, and a copy would spoil the sum of the copier's own group. With
+`sending: sealed` a trainer publishes only the digest, and keeps the file until the round is sealed. The file names its
+author, so validators reject it from a trainer that has copied the digest.
+
+`publish` writes at once what `updates:Submit` and `updates:Reveal` write in other rounds.
+"""
+
+from dataclasses import dataclass
+
+from fl_chaincode import args, lookup
+from fl_chaincode.args import Fields
+from fl_chaincode.caller import Caller
+from fl_chaincode.errors import FLError
+from fl_chaincode.governance import privacy_budgets
+from fl_chaincode.hashes import update_commitment
+from fl_chaincode.records import OPEN, Masking, Reveal, Round, Update
+from fl_chaincode.state import Writer
+from fl_chaincode.training import updates
+
+OPENED = "0" * 64
+"""The nonce of a published update's commitment, which hides nothing."""
+
+
+@dataclass(frozen=True)
+class PublishClaim:
+    """The third argument of updates:Publish: ``{"digest","size","num_examples"}``, the last unless it is masked."""
+
+    digest: str
+    size: int
+    num_examples: int | None = None
+
+
+def publish_claim(what: str, text: str) -> PublishClaim:
+    with Fields.of(what, text) as fields:
+        digest, size = fields.take("digest", args.digest), fields.integer("size", 1)
+        return PublishClaim(digest, size, fields.integer("num_examples", 1) if "num_examples" in fields else None)
+
+
+def publish_keys(caller: Caller, task_id: str, number: int, _claim: PublishClaim) -> list[str]:
+    """Return what publish reads in any case."""
+    own = [kind.key_of(task_id, number, caller.msp_id) for kind in (Update, Reveal)]
+    return [Round.key_of(task_id, number), *own]
+
+
+def publish(state: Writer, caller: Caller, task_id: str, number: int, claim: PublishClaim) -> Reveal:
+    """Publish the digest of the caller's update, masked or with `sending: sealed`; one per participant and round."""
+    round_, me = lookup.started(state, task_id, number), caller.msp_id
+    _check_form(round_, claim)
+    stored = state.get(Reveal, task_id, number, me)
+    if stored is not None:
+        if claim != PublishClaim(stored.digest, stored.size, claim.num_examples and stored.num_examples):
+            raise FLError("FL-CONFLICT", f"{me} has published another update in round {number}")
+        return stored
+    if me not in round_.selected:
+        raise FLError("FL-ROUND-UNSELECTED", f"round {number} did not select {me}")
+    if round_.status != OPEN:
+        raise FLError("FL-ROUND-SEALED", f"round {number} is {round_.status}")
+    weight = claim.num_examples or _joined_weight(state, task_id, me)
+    if claim.num_examples is not None or me in round_.declarations:  # A masked weight was checked when it joined.
+        task = lookup.task(state, task_id)
+        updates.check_weight(state, task, round_, me, weight)
+        privacy_budgets.charge(state, task, me, round_.j)
+    commitment = update_commitment(task_id, number, me, round_.base, weight, claim.digest, OPENED)
+    published = Reveal(task_id, number, me, claim.digest, claim.size, weight, OPENED)
+    state.put(Update(task_id, number, me, commitment))
+    state.put(published)
+    return published
+
+
+def _check_form(round_: Round, claim: PublishClaim) -> None:
+    if not round_.publishes:
+        raise FLError("FL-TASK-PLAIN", f"updates of task {round_.task} are plain: commit to one, then reveal it")
+    if round_.groups is None and claim.num_examples is None:
+        raise FLError("FL-JSON-FIELD", f"update.num_examples is missing: task {round_.task} is not masked")
+    if round_.groups is not None and claim.num_examples is not None:
+        raise FLError("FL-JSON-FIELD", "leave out update.num_examples: a masked update has the weight that joined")
+
+
+def _joined_weight(state: Writer, task_id: str, participant: str) -> int:
+    joined = state.get(Masking, task_id, participant)
+    if joined is None:
+        raise FLError("FL-TASK-WAITING", f"{participant} has not joined task {task_id}")
+    return joined.num_examples

@@ -1,0 +1,300 @@
+"""Decoding of a task's specification: validated once, as a whole, before anything is written."""
+
+from typing import Any
+
+from fl_chaincode import args
+from fl_chaincode.args import Fields, invalid
+from fl_chaincode.canonical import MAX_INTEGER
+from fl_chaincode.errors import FLError
+from fl_chaincode.specification import (
+    ALGORITHMS,
+    CUMULATIVE,
+    FEDPROX,
+    MASKING,
+    ROBUST,
+    RULES,
+    SCORING,
+    SETTINGS,
+    STEPS,
+    AggregationSpec,
+    CrossingSpec,
+    Decimal,
+    Fraction,
+    MaskingSpec,
+    ModelSpec,
+    PrivacySpec,
+    QuantisationSpec,
+    ScoringSpec,
+    ServerSpec,
+    StopSpec,
+    Task,
+    TrainingSpec,
+    fields_of,
+)
+from fl_chaincode.training.mask_groups import LEAST
+
+MAX_ARCHITECTURE = 1024 * 1024  # characters
+MAX_DATA = 256 * 1024  # characters
+MAX_BOUND = 2**31 - 1  # a plain blob holds int32
+MAX_NOISE_DIGITS = 6
+SEATS = 4
+"""How many organisations compute together where each brings columns of its own."""
+SUM_LIMIT = 2**63  # the aggregate is a signed int64
+_INTEGER = args.between(-MAX_INTEGER, MAX_INTEGER)
+_PATIENCE = args.between(1, 1_000_000)
+_FRACTIONS = (*fields_of(ServerSpec, Fraction), *fields_of(TrainingSpec, Fraction))
+_DECIMALS = fields_of(AggregationSpec, Decimal)
+
+
+def specification(what: str, text: str) -> Task:
+    """Decode the argument of tasks:Create; the sponsor is left empty.
+
+    Raises:
+        FLError: FL-JSON-INVALID, FL-JSON-FIELD or FL-ARGUMENT-INVALID for a form; FL-TASK-SPEC, FL-TASK-QUORUM or
+            FL-TASK-OVERFLOW for values that do not go together.
+    """
+    with Fields.of(what, text) as fields:
+        fields.integer("schema", 1, 1)
+        task = Task(
+            id=fields.take("id", args.identifier),
+            trainers=fields.listed("trainers", args.msp_id, low=1),
+            validators=fields.listed("validators", args.msp_id, low=1),
+            q=fields.integer("q", 1),
+            k=fields.integer("k", 1),
+            min_updates=fields.integer("min_updates", 1),
+            rounds=fields.integer("rounds", 1, 1_000_000),
+            patience_s=fields.integer("patience_s", 1, 10_000_000),
+            model=_model(fields.nested("model")),
+            training=_training(fields.nested("training")),
+            server=_server(fields.nested("server")),
+            quantisation=_quantisation(fields.nested("quantisation")),
+            max_examples=fields.integer("max_examples", 1),
+            aggregation=_aggregation(fields.nested("aggregation")),
+            scoring=_scoring(fields.nested("scoring")),
+            budget=fields.integer("budget", 0),
+            horizon_rounds=fields.integer("horizon_rounds", 1, args.MAX_NUMBER),
+            sponsor="",
+            purpose=fields.take("purpose", args.nullable(args.identifier)) if "purpose" in fields else None,
+            stop=fields.take("stop", args.nullable(_stop)) if "stop" in fields else None,
+            data=fields.take("data", args.nullable(args.text(MAX_DATA))) if "data" in fields else None,
+            start=fields.take("start", args.nullable(args.one_of("joined"))) if "start" in fields else None,
+            masking=fields.take("masking", args.nullable(_masking)) if "masking" in fields else None,
+            metrics=fields.listed("metrics", args.name, low=1) if "metrics" in fields else None,
+            worst=fields.integer("worst", 2, 1_000_000) if "worst" in fields else None,
+            privacy=fields.take("privacy", args.nullable(_privacy)) if "privacy" in fields else None,
+            crossing=fields.take("crossing", args.nullable(_crossing)) if "crossing" in fields else None,
+            worth=fields.take("worth", args.nullable(args.one_of("none"))) if "worth" in fields else None,
+            series=fields.take("series", args.nullable(args.identifier)) if "series" in fields else None,
+            seed=fields.integer("seed", 0) if "seed" in fields else None,
+            own=fields.listed("own", args.text(200), low=1) if "own" in fields else None,
+            sending=fields.take("sending", args.nullable(args.one_of("sealed"))) if "sending" in fields else None,
+        )
+    _check(task)
+    return task
+
+
+def _check(task: Task) -> None:
+    if not len(task.validators) // 2 < task.q <= len(task.validators):
+        raise FLError("FL-TASK-QUORUM", f"q = {task.q} is not a majority of {len(task.validators)} validators")
+    if not task.min_updates <= task.k <= len(task.trainers):
+        raise FLError("FL-TASK-SPEC", "min_updates <= k <= the number of trainers must hold")
+    if task.k * task.max_examples * task.quantisation.bound >= SUM_LIMIT:
+        raise FLError("FL-TASK-OVERFLOW", "k * max_examples * bound must stay below 2^63")
+    if task.aggregation.byzantine is not None and not 2 * task.aggregation.byzantine < task.min_updates:
+        raise FLError("FL-TASK-SPEC", "2 * byzantine < min_updates must hold: liars are a minority in every round")
+    if task.scoring.rule == "none" and task.budget:
+        raise FLError("FL-TASK-SPEC", "a task that is not scored pays nobody, so its budget must be 0")
+    if task.stop is not None and task.scoring.rule == "none":
+        raise FLError("FL-TASK-SPEC", "a task that is not scored opens no metrics, so it cannot have a stop rule")
+    if task.stop is not None and task.stop.target is None and task.stop.patience is None:
+        raise FLError("FL-TASK-SPEC", "a stop rule has a target, a patience, or both")
+    _check_training(task.training)
+    if task.privacy is not None:
+        _check_privacy(task, task.privacy.noise)
+    if task.crossing is not None:
+        _check_crossing(task)
+    if task.masking is not None:
+        _check_masking(task, task.masking.groups)
+    if task.series is not None and not (task.adds_up and task.crossing is None):
+        raise FLError("FL-TASK-SERIES", "only a study is repeated: masking.groups and max_examples must be 1")
+
+
+def _check_training(training: TrainingSpec) -> None:
+    if (training.algorithm == FEDPROX) != (training.mu is not None):
+        raise FLError("FL-TASK-SPEC", "training.mu belongs to the algorithm fedprox, which needs it")
+    if (training.decay is None) != (training.decay_every is None) or _zero(training.decay or "1"):
+        raise FLError("FL-TASK-SPEC", "training.decay is above 0, and is given together with decay_every")
+
+
+def _check_privacy(task: Task, noise: str) -> None:
+    """Refuse noise that no budget pays, or that is beyond the arithmetic of its cost."""
+    if task.purpose is None:
+        raise FLError("FL-TASK-PRIVACY", "a task with noise names its purpose, whose budgets pay for it")
+    whole, _, places = noise.partition(".")
+    if _zero(whole) and _zero(places[:2]):
+        raise FLError("FL-TASK-PRIVACY", f"the noise is {noise}: below 0.01 it hides nothing")
+    if len(whole.lstrip("0")) > MAX_NOISE_DIGITS:
+        raise FLError("FL-TASK-PRIVACY", f"the noise is {noise}: beyond a million nothing can be learnt")
+
+
+def _check_masking(task: Task, groups: int) -> None:
+    """Refuse what would show a single update, or what nobody can compute of sums."""
+    smallest = len(task.trainers) // groups
+    if smallest < LEAST:
+        raise _unmaskable(f"{groups} groups of {len(task.trainers)} trainers: each needs {LEAST} members")
+    if task.k != len(task.trainers):
+        raise _unmaskable(
+            "k must be the number of trainers: if the selection changed, single updates could be worked out"
+        )
+    if task.min_updates < smallest:
+        raise _unmaskable(f"min_updates must be at least {smallest}, the members of the smallest group")
+    if groups < task.aggregation.groups:
+        rule = task.aggregation.rule
+        raise _unmaskable(f"{groups} groups are too few for the rule {rule}, which compares the means of groups")
+    if task.scoring.rule == "leave-one-out":
+        raise _unmaskable("nobody can score an update that nobody reads: use another scoring rule")
+
+
+def _check_crossing(task: Task) -> None:
+    """Refuse what does not fit four seats that compute one result together."""
+    wrong = {
+        f"there are {len(task.trainers)} trainers; exactly {SEATS} compute together": len(task.trainers) != SEATS,
+        "k and min_updates must be 4: nobody can be left out": task.min_updates != SEATS,
+        "rounds must be 1": task.rounds != 1,
+        "validators must be trainers: only they can see whether the task must end": any(
+            validator not in task.trainers for validator in task.validators
+        ),
+        f"masking must be {{groups: 1, v: {MASKING}}}": task.masking != MaskingSpec(1, MASKING),
+        "max_examples must be 1: all weigh the same": task.max_examples != 1,
+        "aggregation and scoring must have the rule none": (task.aggregation.rule, task.scoring.rule)
+        != ("none", "none"),
+        "privacy must be left out: there is no noise": task.privacy is not None,
+    }
+    for why, is_wrong in wrong.items():
+        if is_wrong:
+            raise FLError("FL-TASK-CROSSING", why)
+
+
+def _unmaskable(why: str) -> FLError:
+    return FLError("FL-TASK-MASKING", why)
+
+
+def _model(fields: Fields) -> ModelSpec:
+    with fields:
+        return ModelSpec(
+            kind=fields.take("kind", args.identifier),
+            architecture=fields.take("architecture", args.text(MAX_ARCHITECTURE)),
+            loss=fields.take("loss", args.name),
+            initial=fields.take("initial", args.digest),
+            size=fields.integer("size", 1),
+        )
+
+
+def _training(fields: Fields) -> TrainingSpec:
+    with fields:
+        return TrainingSpec(
+            optimizer=fields.take("optimizer", args.name),
+            learning_rate=fields.take("learning_rate", _rate),
+            epochs=fields.integer("epochs", 1, 1_000_000),
+            batch_size=fields.integer("batch_size", 1),
+            **{name: _setting(fields, name) for name in (*SETTINGS, "mu", "decay") if name in fields},
+            algorithm=fields.take("algorithm", args.one_of(*ALGORITHMS)) if "algorithm" in fields else None,
+            decay_every=fields.integer("decay_every", 1, 1_000_000) if "decay_every" in fields else None,
+        )
+
+
+def _server(fields: Fields) -> ServerSpec:
+    with fields:
+        step = fields.take("step", args.one_of(*STEPS))
+        rate = fields.take("learning_rate", _rate)
+        options = {name: _setting(fields, name) for name in STEPS[step]}
+    if "epsilon" in options and _zero(options["epsilon"]):
+        # Adagrad's preconditioner never shrinks; that of the others can become 0.
+        if step != "fedadagrad":
+            raise invalid("server.epsilon", "above 0")
+        if _zero(options["initial_preconditioner_value"]):
+            raise invalid("server.epsilon", "above 0 where initial_preconditioner_value is 0")
+    return ServerSpec(step, rate, **options)
+
+
+def _setting(fields: Fields, name: str) -> str:
+    return fields.take(name, _fraction if name in _FRACTIONS else args.decimal)
+
+
+def _quantisation(fields: Fields) -> QuantisationSpec:
+    with fields:
+        return QuantisationSpec(f=fields.integer("f", 0, 52), bound=fields.integer("bound", 1, MAX_BOUND))
+
+
+def _aggregation(fields: Fields) -> AggregationSpec:
+    with fields:
+        rule = fields.take("rule", args.one_of(*RULES))
+        options: dict[str, Any] = {
+            name: fields.take(name, _rate) if name in _DECIMALS else fields.integer(name, 1, args.MAX_LIST)
+            for name in RULES[rule]
+        }
+        if ROBUST[rule].weighted and "heaviest" in fields:
+            options["heaviest"] = fields.integer("heaviest", 1, 1_000_000)
+    return AggregationSpec(rule, **options)
+
+
+def _scoring(fields: Fields) -> ScoringSpec:
+    with fields:
+        rule = fields.take("rule", args.one_of(*SCORING))
+        cap = fields.integer("cap_percent", 100, 100_000) if "cap_percent" in fields else 200
+        if rule not in CUMULATIVE:
+            return ScoringSpec(rule, cap)
+        return ScoringSpec(
+            rule, cap, fields.integer("checking_percent", 0, 100) if "checking_percent" in fields else 25
+        )
+
+
+def _masking(what: str, value: Any) -> MaskingSpec:
+    with Fields(what, value) as fields:
+        return MaskingSpec(
+            groups=fields.integer("groups", 1, args.MAX_LIST),
+            v=fields.integer("v", MASKING, MASKING) if "v" in fields else None,
+        )
+
+
+def _privacy(what: str, value: Any) -> PrivacySpec:
+    with Fields(what, value) as fields:
+        return PrivacySpec(
+            batches=fields.integer("batches", 1, 1_000_000),
+            clip=fields.take("clip", _rate),
+            noise=fields.take("noise", _rate),
+        )
+
+
+def _crossing(what: str, value: Any) -> CrossingSpec:
+    with Fields(what, value) as fields:
+        return CrossingSpec(v=fields.integer("v", 1, 1))
+
+
+def _stop(what: str, value: Any) -> StopSpec:
+    with Fields(what, value) as fields:
+        return StopSpec(
+            metric=fields.take("metric", args.name),
+            direction=fields.take("direction", args.one_of("min", "max")),
+            target=fields.take("target", args.nullable(_INTEGER)) if "target" in fields else None,
+            patience=fields.take("patience", args.nullable(_PATIENCE)) if "patience" in fields else None,
+            min_delta=fields.integer("min_delta", 0) if "min_delta" in fields else 0,
+        )
+
+
+def _rate(what: str, value: Any) -> str:
+    rate = args.decimal(what, value)
+    if _zero(rate):
+        raise invalid(what, "above 0")
+    return rate
+
+
+def _fraction(what: str, value: Any) -> str:
+    fraction = args.decimal(what, value)
+    if not _zero(fraction.partition(".")[0]):
+        raise invalid(what, "below 1")
+    return fraction
+
+
+def _zero(decimal: str) -> bool:
+    return not decimal.strip("0.")

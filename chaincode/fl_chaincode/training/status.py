@@ -1,0 +1,180 @@
+"""Where a task stands, and what the caller is to do: one query, for a participant and whoever watches."""
+
+from collections.abc import Iterator
+
+from fl_chaincode import lookup
+from fl_chaincode.caller import Caller
+from fl_chaincode.governance import declarations, privacy_budgets
+from fl_chaincode.incentives import settlement
+from fl_chaincode.records import (
+    ACTIVE,
+    RUNNING,
+    SETTLE,
+    WAITING,
+    Declaration,
+    Head,
+    Model,
+    Participant,
+    Reveal,
+    Round,
+    Task,
+    Vote,
+)
+from fl_chaincode.responses import Action, Exchanging, Revealed, TaskStatus, Unsettled
+from fl_chaincode.state import Reader
+from fl_chaincode.training import cancellation, mpc_messages, open_votes, pending_actions, repeated_analyses
+from fl_chaincode.training.pending_actions import Moment
+
+CREATED = "created"
+
+
+def status(state: Reader, caller: Caller, task_id: str) -> TaskStatus:
+    """Return where a task stands, and what the caller's organisation is to do in it now."""
+    state.ahead([Task.key_of(task_id), Head.key_of(task_id), Participant.key_of(caller.msp_id)])
+    task = lookup.task(state, task_id)
+    head = lookup.head(state, task_id)
+    rounds = (Round.key_of(task_id, number) for number in (head.round, *head.unsettled))
+    state.ahead([Model.key_of(task_id, head.j), *rounds])
+    stored = lookup.round_record(state, task_id, head.round)
+    state.ahead(_keys(state, task, head, stored))
+    reveals = _reveals(state, stored)
+    wanted = cancellation.wanted_by(state, task, stored)
+    cancelled = cancellation.decided(task, stored, wanted)
+    exchange = mpc_messages.newest(state, task, lookup.effective(state, stored))
+    moment = _moment(state, task, head, stored, tuple(reveals), cancelled, exchange)
+    answer: TaskStatus = {
+        "task": task,
+        "state": _state(moment),
+        "head": head,
+        "model": declarations.marked(state, task, lookup.model(state, task_id, head.j)),
+        "round": moment.round,
+        "absent": list(moment.absent),
+        "submitted": sorted(moment.submitted),
+        "reveals": reveals,
+        "votes": {
+            kind: {str(attempt): list(voters) for attempt, voters in attempts.items()}
+            for kind, attempts in moment.votes.items()
+        },
+        "attestations": dict(moment.attestations),
+        "unsettled": list(moment.unsettled),
+        "cancel": {"wanted_by": sorted(wanted), "decided": cancelled},
+        "actions": pending_actions.actions(moment, caller.msp_id) if _active(state, caller) else [],
+    }
+    if exchange is not None:
+        answer["exchange"] = exchange
+    if task.series is not None and stored.status == WAITING:
+        answer["renewal"] = repeated_analyses.standing(state, task, lookup.maskings(state, task))
+    return answer
+
+
+def _keys(state: Reader, task: Task, head: Head, round_: Round) -> Iterator[str]:
+    """Yield the keys of all that the answer is made of, beside the votes."""
+    yield from (Reveal.key_of(task.id, round_.number, participant) for participant in round_.selected)
+    yield from (*lookup.update_keys(round_), *lookup.attestation_keys(round_), *cancellation.keys(task, round_))
+    for number in head.unsettled:
+        unsettled = lookup.round_record(state, task.id, number)
+        yield from lookup.settlement_keys(unsettled)
+        yield from lookup.voting_keys(unsettled, SETTLE, unsettled.attempt)
+
+
+def todo(state: Reader, caller: Caller) -> list[Action]:
+    """Return what the caller's organisation is to do now in every task that is not over, and what it may vote on."""
+    if not _active(state, caller):
+        return []
+    actions: list[Action] = []
+    for head in state.scan(Head):
+        if head.status == RUNNING or head.unsettled:
+            task = lookup.task(state, head.task)
+            stored = lookup.round_record(state, task.id, head.round)
+            cancelled = cancellation.in_force(state, task, stored)
+            exchange = mpc_messages.newest(state, task, lookup.effective(state, stored))
+            moment = _moment(state, task, head, stored, tuple(_reveals(state, stored)), cancelled, exchange)
+            actions += pending_actions.actions(moment, caller.msp_id)
+            actions += open_votes.in_task(state, task, head, stored, caller.msp_id)
+    return [*actions, *open_votes.in_consortium(state, caller.msp_id)]
+
+
+def _active(state: Reader, caller: Caller) -> bool:
+    participant = state.get(Participant, caller.msp_id)
+    return participant is not None and participant.status == ACTIVE
+
+
+def _state(moment: Moment) -> str:
+    """Return created, running, finished or cancelled; a task runs as soon as somebody has submitted to it."""
+    head = moment.head
+    fresh = head.status == RUNNING and head.round == 1 and not moment.submitted
+    return CREATED if fresh else head.status
+
+
+def _moment(
+    state: Reader,
+    task: Task,
+    head: Head,
+    stored: Round,
+    revealed: tuple[str, ...],
+    cancelled: bool,
+    exchange: Exchanging | None,
+) -> Moment:
+    submitted = lookup.submitted(state, stored)
+    round_ = stored.effective(submitted)
+    present = task.trainers if not task.joined or head.status != RUNNING else lookup.joined(state, task)
+    absent = tuple(trainer for trainer in task.trainers if trainer not in present)
+    unpaid = [lookup.round_record(state, task.id, number) for number in head.unsettled]
+    return Moment(
+        task=task,
+        head=head,
+        round=round_,
+        submitted=submitted,
+        revealed=revealed,
+        votes=_votes(state, round_),
+        attestations=lookup.attestations(state, round_),
+        unsettled=tuple(_unsettled(state, committed) for committed in unpaid),
+        agreeing={committed.number: _agreeing(state, committed) for committed in unpaid},
+        ending=cancelled or head.stopped is not None,
+        absent=absent,
+        barred=_barred(state, task, round_),
+        behind=() if exchange is None else exchange.missing,
+    )
+
+
+def _barred(state: Reader, task: Task, round_: Round) -> tuple[str, ...]:
+    """Return who was selected and cannot submit any more: its declaration is revoked, or its budget is spent."""
+    keys = [(participant, task.purpose or "", number) for participant, number in sorted(round_.declarations.items())]
+    revoked = [
+        declaration.participant
+        for declaration in state.get_many(Declaration, keys)
+        if declaration is not None and declaration.revoked
+    ]
+    payers = privacy_budgets.payers(state, task, round_.selected, round_.j)
+    return (*revoked, *(trainer for trainer in round_.selected if trainer not in payers))
+
+
+def _reveals(state: Reader, round_: Round) -> dict[str, Revealed]:
+    reveals = state.get_many(Reveal, [(round_.task, round_.number, participant) for participant in round_.selected])
+    return {
+        reveal.participant: Revealed(reveal.digest, reveal.size, reveal.num_examples)
+        for reveal in reveals
+        if reveal is not None
+    }
+
+
+def _votes(state: Reader, round_: Round) -> dict[str, dict[int, list[str]]]:
+    votes: dict[str, dict[int, list[str]]] = {}
+    for vote in state.scan(Vote, round_.task, round_.number):
+        if vote.organisation in round_.validators:
+            votes.setdefault(vote.kind, {}).setdefault(vote.attempt, []).append(vote.organisation)
+    return votes
+
+
+def _unsettled(state: Reader, round_: Round) -> Unsettled:
+    return Unsettled(
+        round=round_,
+        attestations=lookup.attestations(state, round_),
+        openings=lookup.openings(state, round_),
+        settle_votes=lookup.voters(state, round_, SETTLE, round_.attempt),
+    )
+
+
+def _agreeing(state: Reader, round_: Round) -> tuple[str, ...]:
+    evidence = settlement.gather(state, round_)
+    return tuple(sorted((*evidence.openings, *evidence.unopened)))

@@ -1,0 +1,105 @@
+"""The sum of a cross-industry round: four updates hold pieces of totals, each of which two of them have.
+
+Copies of a piece must agree. All pieces of one total add up to it modulo 2^64, and the model holds totals in digits.
+docs/crossing-protocol.md says what they are; here they are names with numbers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.aggregation.codec import MaskedUpdateBlob, ModelBlob, StateBlob, decode_masked_update
+from fabric_fl.aggregation.errors import HEADER, SIZE, AggregationError, BlobError
+from fabric_fl.aggregation.files import BlobFile, read_verified, write
+from fabric_fl.aggregation.inputs import AggregationResult, RoundInputs, UpdateInput
+from fabric_fl.aggregation.tensors import Tensors
+from fl_chaincode import hashes
+from fl_chaincode.specification import INCOMPLETE
+
+DIFFERENT = "FL-EXCHANGE-DIFFERS"
+"""Why the updates of two authors are left out that have different copies of one piece."""
+UInt64 = npt.NDArray[np.uint64]
+
+
+def aggregate_pieces(inputs: RoundInputs, directory: Path) -> AggregationResult:
+    """Add up the pieces of a round and write model and state into `directory`.
+
+    Raises:
+        AggregationError: FL-AGGREGATE-UNAVAILABLE where files are missing or differ from their digests,
+            FL-AGGREGATE-EMPTY where an update is missing or invalid.
+    """
+    updates = sorted(inputs.updates, key=lambda update: update.participant)
+    refused: dict[str, str] = {}
+    read = {update.participant: _read(inputs, update, refused) for update in updates}
+    kept: dict[str, dict[str, UInt64]] = {}
+    for participant, tensors in read.items():
+        for name, numbers in ({} if tensors is None else tensors).items():
+            kept.setdefault(name, {})[participant] = numbers
+    for copies in kept.values():
+        first = next(iter(copies.values()))
+        if any(not np.array_equal(first, other) for other in copies.values()):
+            refused |= dict.fromkeys(copies, DIFFERENT)
+    missing = [participant for participant in inputs.pieces if participant not in read]
+    if refused or missing:
+        told = ", ".join(f"{who} {why}" for who, why in refused.items()) or f"{', '.join(missing)} missing"
+        others = {participant: INCOMPLETE for participant in read if participant not in refused}
+        raise AggregationError(
+            f"the pieces of this round do not add up to a result ({told})",
+            code="FL-AGGREGATE-EMPTY",
+            refused=others | refused,
+        )
+    totals = _totals({name: next(iter(copies.values())) for name, copies in kept.items()})
+    digits = np.ascontiguousarray(totals.astype("<u8")).view(np.uint8)
+    model = write(ModelBlob(Tensors.in_order([("sums", digits.astype(np.float32))])), directory / "model.safetensors")
+    weights = Tensors.in_order([("sums", digits.astype(np.float64))])
+    state = write(StateBlob({"w": weights}), directory / "state.safetensors")
+    included = tuple(read)
+    result = hashes.result_digest(
+        inputs.task, inputs.round, inputs.attempt, inputs.base, included, {}, model.digest, state.digest
+    )
+    aggregate = hashes.aggregate_digest(totals.astype("<u8").tobytes())
+    return AggregationResult(aggregate, included, {}, model, state, result, sum(each.num_examples for each in updates))
+
+
+def _read(inputs: RoundInputs, update: UpdateInput, refused: dict[str, str]) -> Mapping[str, UInt64] | None:
+    """Return an update's numbers by name; None where it is invalid, which is noted."""
+    if update.path is None:
+        refused[update.participant] = SIZE
+        return None
+    try:
+        data = read_verified(BlobFile(update.path, update.digest, update.size, update.verified))
+    except BlobError as error:
+        raise AggregationError(
+            f"the update of {update.participant} is missing here, or is not the bytes that were published",
+            code="FL-AGGREGATE-UNAVAILABLE",
+            remedy="Fetch it again, from the author's store or from another validator's.",
+            participants=(update.participant,),
+        ) from error
+    if update.copy is not None:
+        update.copy.write_bytes(data)
+    try:
+        blob: MaskedUpdateBlob = decode_masked_update(data)
+    except BlobError:
+        refused[update.participant] = HEADER
+        return None
+    if blob.header != inputs.header(update) or blob.tensors.layout != inputs.pieces_layout(update.participant):
+        refused[update.participant] = HEADER
+        return None
+    return {name.partition(":")[2]: np.asarray(array).view(np.uint64) for name, array in blob.tensors.items()}
+
+
+def _totals(pieces: Mapping[str, UInt64]) -> UInt64:
+    """Return the totals in the order of their names; what has no authors in its name is taken as it is, at the end."""
+    sums: dict[str, UInt64] = {}
+    alone = []
+    for name in sorted(pieces):
+        total, _, authors = name.partition(".")
+        if authors:
+            sums[total] = sums[total] + pieces[name] if total in sums else pieces[name]
+        else:
+            alone.append(pieces[name])
+    return np.concatenate([*sums.values(), *alone])

@@ -1,0 +1,1 @@
+"""Gradient-boosted trees and scorecards, from histograms that are added over organisations."""

@@ -1,0 +1,75 @@
+"""The bins in which trees see a column."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from fractions import Fraction
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.analyses.regression.design_matrix import level_name
+from fabric_fl.data.parsing.chunk import missing_in
+from fabric_fl.data.schema import CELLS, Column, Number
+from fabric_fl.data.table import Table
+
+Integers = npt.NDArray[np.int64]
+
+
+@dataclass(frozen=True)
+class Feature:
+    """A number, yes or no, or whether the record has one level: in bins, of which bin 0 stands for no value.
+
+    Attributes:
+        level: Of a category, the one that it is about.
+        cells: Of a number, the last of the counted cells in each bin but the last one.
+    """
+
+    column: Column
+    level: int | None = None
+    cells: tuple[int, ...] = (0,)
+
+    @property
+    def name(self) -> str:
+        return self.column.name if self.level is None else f"{self.column.name}: {level_name(self.column, self.level)}"
+
+    @property
+    def is_number(self) -> bool:
+        return isinstance(self.column, Number)
+
+    def bins(self, table: Table) -> Integers:
+        """Return in which bin each record is."""
+        values = table.values[self.column.name]
+        wide = values.astype(np.int64)
+        if isinstance(self.column, Number):
+            low, high = self.column.bounds
+            places = np.searchsorted(np.array(self.cells), _cells(wide, low, high), side="left")
+        else:
+            places = (wide == (1 if self.level is None else self.level)).astype(np.int64)
+        return np.where(values == missing_in(values), 0, 1 + places)
+
+    def limit(self, last: int) -> float:
+        """Return the number, in the schema's unit, below which values are in bins up to `last`."""
+        if not isinstance(self.column, Number):
+            return last - 0.5
+        low, high = self.column.bounds
+        if last == 0:  # no value is below it
+            return float((Fraction(low) - Fraction(1, 2)) / 10**self.column.decimals)
+        above = low - (-(self.cells[last - 1] + 1) * (high - low) // CELLS)  # the first value of the next cell
+        return float((Fraction(above) - Fraction(1, 2)) / 10**self.column.decimals)
+
+
+def last_cells(counts: Sequence[int], bins: int) -> Iterator[int]:
+    """Yield the cells with which bins end: where the running total reaches another j/(bins - 1) of all."""
+    total, running, reached = sum(counts), 0, 0
+    for cell, count in enumerate(counts):
+        running += count
+        shares = min(running * (bins - 1) // max(1, total), bins - 2)
+        if shares > reached:
+            yield cell
+        reached = shares
+
+
+def _cells(values: Integers, low: int, high: int) -> Integers:
+    return np.asarray(np.clip((values - low) * CELLS // max(1, high - low), 0, CELLS - 1))

@@ -1,0 +1,122 @@
+"""Trees of depth 1 as a scorecard: what each value of each column adds, for people who add by hand."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any
+
+from fabric_fl.analyses.boosting.bins import Feature
+from fabric_fl.analyses.regression.design_matrix import Float64
+from fabric_fl.analyses.report import Report, counted, measured
+from fabric_fl.data.schema import Column, Number
+
+DOUBLING = 20
+"""How many more points double the odds of yes."""
+POINTS = (0.0, DOUBLING / math.log(2))
+"""The center and scale that turn the logarithm of the odds into points."""
+
+
+@dataclass(frozen=True)
+class Scorecard:
+    """What trees of depth 1 add up to.
+
+    Attributes:
+        target: What they predict.
+        features: What they predict it from.
+        added: What each bin of each feature adds, `[features, bins]`.
+        base: What is added for every record.
+        center: With `scale`, turns a sum into the target's unit or into points.
+    """
+
+    target: Column
+    features: tuple[Feature, ...]
+    added: Float64
+    base: float
+    center: float
+    scale: float
+
+    def report(self, trees: int, organisations: int) -> Report:
+        """Return the scorecard as a table."""
+        name, is_number, base = self.target.name, isinstance(self.target, Number), self.base
+        rows: list[dict[str, Any]] = []
+        for feature, values in zip(self.features, self.added, strict=True):
+            least = _least(feature, values)
+            base += least
+            rows += [{**row, "adds": row["adds"] * self.scale} for _, row in _rows(feature, values - least)]
+        spread = max((abs(row["adds"]) for row in rows), default=1.0)
+        rows.insert(
+            0, {"term": "base", "column": None, "from": None, "to": None, "adds": base * self.scale + self.center}
+        )
+        unit = self.target.unit if isinstance(self.target, Number) else None
+        note = f"0 points in all are odds of 1 to 1; each {DOUBLING} more double the odds of {name}."
+        return Report(
+            title=f"{name}: a scorecard of {counted(trees, 'tree')}, grown by {counted(organisations, 'organisation')}",
+            header=("", f"adds{f', {unit}' if unit else ''}" if is_number else "points"),
+            lines=[
+                (row["term"], measured(row["adds"], spread / 10) if is_number else f"{row['adds']:.0f}") for row in rows
+            ],
+            records=rows,
+            facts={"trees": trees},
+            notes=("Add the points for each of a record's values to the base.", *(() if is_number else (note,))),
+        )
+
+    def places(self) -> list[tuple[int, int]]:
+        """Return the feature and the bin of each row of the table, except the base."""
+        return [
+            (index, bin_)
+            for index, (feature, values) in enumerate(zip(self.features, self.added, strict=True))
+            for bin_, _ in _rows(feature, values - _least(feature, values))
+        ]
+
+
+def _least(feature: Feature, values: Float64) -> float:
+    """Return the part of a feature that goes into the base: the least of a number, and otherwise what "no" adds."""
+    return float(values.min() if feature.is_number else values[1])
+
+
+def _rows(feature: Feature, values: Float64) -> Iterator[tuple[int, dict[str, Any]]]:
+    """Yield a row for each range of values that add the same, with a bin of it; nothing of what never adds."""
+    if not values.any():
+        return
+    column = feature.column.name
+    if not feature.is_number:
+        name = f"{column}: yes" if feature.level is None else feature.name
+        yield 2, {"term": name, "column": column, "from": None, "to": None, "adds": float(values[2])}
+        if values[0] != values[1]:
+            yield (
+                0,
+                {"term": f"{column}: not known", "column": column, "from": None, "to": None, "adds": float(values[0])},
+            )
+        return
+    assert isinstance(feature.column, Number)
+    half = 0.5 * 10.0**-feature.column.decimals
+    bins = len(feature.cells) + 1  # without the one of missing values
+    ends = [place for place in range(1, bins) if values[place] != values[place + 1]]
+    start: float | None = None
+    for end in (*ends, bins):
+        limit = None if end == bins else feature.limit(end)
+        low = None if start is None else round(start + half, 12)
+        high = None if limit is None else round(limit - half, 12)
+        yield (
+            end,
+            {
+                "term": f"{column}: {_range(low, high)}",
+                "column": column,
+                "from": low,
+                "to": high,
+                "adds": float(values[end]),
+            },
+        )
+        start = limit
+    if values[0] != values[1]:
+        yield 0, {"term": f"{column}: not known", "column": column, "from": None, "to": None, "adds": float(values[0])}
+
+
+def _range(low: float | None, high: float | None) -> str:
+    if low == high and low is not None:
+        return f"{low:,.12g}"
+    if low is None:
+        return "any" if high is None else f"up to {high:,.12g}"
+    return f"{low:,.12g} or more" if high is None else f"{low:,.12g} to {high:,.12g}"

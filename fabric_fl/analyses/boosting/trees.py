@@ -1,0 +1,454 @@
+"""Boosted trees from histograms: each round adds up one level's, and everybody grows the same next level from them.
+
+The model begins with what has been grown, which every organisation writes alike: so many levels, the splits and
+leaves of each tree, and what each feature has gained. Behind it stand the histograms of the newest level. What follows
+from them is a pure function of the model, so the last level need not be sent.
+
+References:
+    Chen and Guestrin 2016, XGBoost: the gain of a split and the value of a leaf, from sums of slopes and curvatures.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+import numpy as np
+
+from fabric_fl.analyses import encoding
+from fabric_fl.analyses.boosting.bins import Feature, Integers, last_cells
+from fabric_fl.analyses.boosting.merge_bins import joined
+from fabric_fl.analyses.boosting.microaggregation import alike
+from fabric_fl.analyses.boosting.scorecard import POINTS, Scorecard
+from fabric_fl.analyses.computation import FLOW, Model, Secret, Study
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.options import COLUMNS, Options
+from fabric_fl.analyses.regression.design_matrix import Float64, in_units, levels
+from fabric_fl.analyses.report import Report, counted
+from fabric_fl.data.schema import CELLS, Category, Column, Number
+from fabric_fl.data.spec import Terms
+from fabric_fl.data.table import Table
+
+KIND = "trees"
+BITS = 20
+"""Slopes, curvatures and leaves are whole numbers of 2^-20."""
+
+_GROWN_WIDTH = 4  # digits of what all write alike
+_GAIN_BITS = 6  # gains are larger than what they are gains of
+_MOST = 4_000_000  # numbers of a model
+_TRIED = 30  # trees that say which columns matter
+
+
+@dataclass(frozen=True)
+class Grown:
+    """All that has been grown.
+
+    Attributes:
+        levels: How many levels, over all trees.
+        splits: `[trees, 2^depth - 1]`, breadth first: 0 for none, or 1 + feature * bins + the last bin that goes left.
+        leaves: `[trees, 2^depth]`, in steps of 2^-20.
+        gains: What each feature's splits have gained together, in steps of 2^-6.
+    """
+
+    levels: int
+    splits: Integers
+    leaves: Integers
+    gains: Integers
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Grown) and np.array_equal(self.numbers(), other.numbers())
+
+    __hash__ = None  # type: ignore[assignment]
+
+    def numbers(self) -> Integers:
+        """Return it as one list."""
+        parts = [np.array([self.levels]), self.splits.reshape(-1), self.leaves.reshape(-1), self.gains]
+        return np.asarray(np.concatenate(parts), np.int64)
+
+
+@dataclass
+class _Own:
+    """An organisation's records, and what the first `trees` trees say of them: a whole tree never changes."""
+
+    table: Table
+    binned: Integers
+    answers: Float64
+    margins: Integers
+    trees: int = 0
+
+
+class Trees(Study):
+    """Boosted trees: so many `trees` of this `depth`, with XGBoost's `rate` and `penalty`.
+
+    They learn from `columns`, all otherwise, whose numbers are told in `bins`.
+
+    In each histogram an organisation tells no group of fewer than `least`. In a `strict` task, as new ones are unless
+    they say otherwise, the same groups of `least` records stay together in all histograms. In others the difference of
+    two histograms can tell of fewer.
+    """
+
+    options = COLUMNS | {
+        "trees": "the number of trees; by default 50",
+        "depth": "the depth of each tree; by default 2, and 1 gives a scorecard",
+        "rate": "the learning rate; by default 0.3",
+        "penalty": "the L2 penalty on the leaves (XGBoost's lambda); by default 1",
+        "bins": "the number of ranges into which a number is divided; by default 32",
+        "strict": "`false`: better trees, but the difference of two sums can reveal single records",
+    }
+    width = 8
+    can_count_flow = True
+
+    def _read(self, options: Options) -> None:
+        self.trees = options.whole("trees", 50, 1, 1000)
+        self.depth = options.whole("depth", 2, 1, 8)
+        self.rate = options.number("rate", 0.3, 1e-4, 1)
+        self.penalty = options.number("penalty", 1, 0, 1e6)
+        self.bins = options.whole("bins", 32, 3, CELLS + 1)
+        self._names = options.names("columns")
+        self.strict = options.flag("strict")
+
+    def _prepare(self) -> None:
+        known = {column.name: column for column in self.terms.schema.features}
+        names = self._names or list(known)
+        if isinstance(self.target, Category):
+            raise StudyError(f"the target {self.target.name} has levels; trees predict yes or no, or a number")
+        if unknown := [name for name in names if name not in known]:
+            raise StudyError(f"trees cannot learn from {', '.join(unknown)}; they can from {', '.join(known)}")
+        self.rounds = self.trees * self.depth  # one for each level
+        self.features = tuple(feature for name in dict.fromkeys(names) for feature in self._features(known[name]))
+        given = {"columns": names, "trees": self.trees, "depth": self.depth, "rate": self.rate}
+        self.fields |= given | {"penalty": self.penalty, "bins": self.bins} | ({"strict": True} if self.strict else {})
+        self._own: _Own | None = None
+        if self.size > _MOST:
+            raise StudyError("these trees are too large", remedy="Take fewer trees, bins or levels, or less depth.")
+
+    def _features(self, column: Column) -> Iterator[Feature]:
+        if isinstance(column, Category):
+            yield from (Feature(column, level) for level in range(levels(column)))
+        elif not isinstance(column, Number):
+            yield Feature(column)
+        else:
+            counts = (self.terms.counts or {}).get(column.name, (0,) * (CELLS + 1))[1:]
+            yield Feature(column, cells=tuple(last_cells(counts, self.bins)))
+
+    @property
+    def _nodes(self) -> int:
+        return 1 << (self.depth - 1)
+
+    @property
+    def _shape(self) -> tuple[int, int, int, int]:
+        return self._nodes, len(self.features), self.bins, 3
+
+    @property
+    def _grown_count(self) -> int:
+        return 1 + self.trees * ((2 << self.depth) - 1) + len(self.features)
+
+    @property
+    def _added(self) -> int:
+        return math.prod(self._shape) + self.flow_count
+
+    @property
+    def count(self) -> int:
+        """Return how many totals an organisation sends."""
+        return self._grown_count + self._added
+
+    @property
+    def size(self) -> int:
+        """Return how many numbers the model has."""
+        return _GROWN_WIDTH * self._grown_count + self.width * self._added
+
+    @property
+    def secrets(self) -> int:
+        """Return how many secret bytes hide what an organisation's digits are."""
+        return self._added * (self.width - 1)
+
+    @cached_property
+    def _nothing(self) -> Grown:
+        splits, leaves = ((1 << self.depth) - 1, 1 << self.depth)
+        return Grown(
+            0,
+            np.zeros((self.trees, splits), np.int64),
+            np.zeros((self.trees, leaves), np.int64),
+            np.zeros(len(self.features), np.int64),
+        )
+
+    def written(self, model: Model) -> tuple[Grown, Integers]:
+        """Return what a committed model says was grown before its round, and the round's histograms.
+
+        Raises:
+            StudyError: The organisations did not write it alike (FL-MODEL-TREES).
+        """
+        border = _GROWN_WIDTH * self._grown_count
+        totals = encoding.totals(model[:border], self.organisations, _GROWN_WIDTH)
+        each, rest = np.divmod(totals, self.organisations)
+        if rest.any():
+            raise not_alike()
+        splits, leaves = (1 << self.depth) - 1, 1 << self.depth
+        parts = np.split(each, np.cumsum([1, self.trees * splits, self.trees * leaves]))
+        grown = Grown(int(parts[0][0]), parts[1].reshape(-1, splits), parts[2].reshape(-1, leaves), parts[3])
+        codes = len(self.features) * self.bins
+        if not 0 <= grown.levels < self.rounds or grown.splits.min() < 0 or grown.splits.max() > codes:
+            raise not_alike()
+        added = encoding.totals(model[border:], self.organisations, self.width)
+        return grown, added[: math.prod(self._shape)].reshape(self._shape)
+
+    def grown(self, model: Model | None) -> Grown:
+        """Return all that follows from a committed model; None for the initial one.
+
+        Raises:
+            StudyError: The organisations did not write it alike (FL-MODEL-TREES).
+        """
+        return self._nothing if model is None else self._grow(*self.written(model))
+
+    def follows(self, before: Model | None, model: Model) -> bool:
+        """Return whether all have written the trees that follow from the model before."""
+        try:
+            return self.written(model)[0] == self.grown(before)
+        except StudyError:
+            return False
+
+    def _grow(self, grown: Grown, histograms: Integers) -> Grown:
+        """Add one level."""
+        tree, level = divmod(grown.levels, self.depth)
+        splits, leaves, gains = grown.splits.copy(), grown.leaves.copy(), grown.gains.copy()
+        below = 1 << (self.depth - level - 1)  # leaves on each side of a node
+        for node in range(1 << level):
+            histogram = histograms[node]
+            split, gain, sides = self._split(histogram)
+            splits[tree, (1 << level) - 1 + node] = split
+            if split:
+                gains[(split - 1) // self.bins] += round(gain * 2.0 ** (_GAIN_BITS - BITS))
+            for side, (slope, curvature, count) in enumerate(sides):
+                if count:
+                    start = (2 * node + side) * below
+                    leaves[tree, start : start + below] = self._leaf(slope, curvature)
+        return Grown(grown.levels + 1, splits, leaves, gains)
+
+    def _split(self, histogram: Integers) -> tuple[int, float, list[tuple[int, int, int]]]:
+        """Return the best split of a node, its gain, and the sums `(g, h, n)` of both sides."""
+        penalty, least = self.penalty * 2.0**BITS, self.terms.schema.least
+        whole = histogram[0].sum(axis=0)
+        left = histogram.cumsum(axis=1)[:, :-1]
+        right = whole - left
+        g, h = (whole[part].astype(np.float64) for part in (0, 1))
+        with np.errstate(all="ignore"):
+            score = sum(
+                side[..., 0].astype(np.float64) ** 2 / (side[..., 1].astype(np.float64) + penalty)
+                for side in (left, right)
+            )
+            gain = np.asarray(score - g * g / (h + penalty))
+        allowed = (left[..., 2] >= max(1, least)) & (right[..., 2] >= max(1, least)) & np.isfinite(gain)
+        gain = np.where(allowed, gain, 0.0)
+        best = int(gain.argmax())  # the first of equals
+        if gain.reshape(-1)[best] <= 0:
+            return 0, 0.0, [_sums(whole), (0, 0, 0)]
+        feature, last = divmod(best, self.bins - 1)
+        code = 1 + feature * self.bins + last
+        return code, float(gain[feature, last]), [_sums(left[feature, last]), _sums(right[feature, last])]
+
+    def _leaf(self, slope: int, curvature: int) -> int:
+        return round(-self.rate * slope / (curvature + self.penalty * 2.0**BITS) * float(1 << BITS))
+
+    @property
+    def start(self) -> int:
+        """Return what is predicted without any tree, in steps: the logarithm of yes to no, or the mean."""
+        if isinstance(self.target, Number):
+            return 0
+        _, no, yes = (self.terms.counts or {self.target.name: (0, 1, 1)})[self.target.name]
+        return round(math.log(max(1, yes) / max(1, no)) * (1 << BITS))
+
+    @property
+    def required(self) -> tuple[str, ...]:
+        """Return the outcome's column."""
+        return (self.target.name,)
+
+    def usable(self, table: Table) -> Table:
+        """Return the records that take part: trees need the answer alone."""
+        return table.take(table.given(self.target.name))
+
+    def binned(self, table: Table) -> Integers:
+        """Return the bin of each record in each feature, `[features, records]`."""
+        return np.stack([feature.bins(table) for feature in self.features])
+
+    def paths(self, splits: Integers, binned: Integers, levels_: int) -> Integers:
+        """Return in which node of a level each record is, `[records]`."""
+        node = np.zeros(binned.shape[1], np.int64)
+        records = np.arange(binned.shape[1])
+        for level in range(levels_):
+            node = 2 * node + self._goes_right(splits[(1 << level) - 1 + node], binned, records)
+        return node
+
+    def _goes_right(self, code: Integers, binned: Integers, records: Integers) -> Integers:
+        feature, last = np.divmod(np.maximum(code - 1, 0), self.bins)
+        return np.asarray((code > 0) & (binned[feature, records] > last), np.int64)
+
+    def margins(self, grown: Grown, binned: Integers, first: int = 0, until: int | None = None) -> Integers:
+        """Return what some of the trees add up to for each record, in steps."""
+        sums = np.zeros(binned.shape[1], np.int64)
+        for tree in range(first, self.trees if until is None else until):
+            sums += grown.leaves[tree, self.paths(grown.splits[tree], binned, self.depth)]
+        return sums
+
+    def histograms(self, grown: Grown, binned: Integers, answers: Float64, margins: Integers) -> Integers:
+        """Return an organisation's histograms of the next level, `[node, feature, bin, (g, h, n)]`.
+
+        Args:
+            grown: What the trees are so far.
+            binned: Its records; see `binned`.
+            answers: 0 and 1, or scaled numbers.
+            margins: What is predicted for them by all whole trees, in steps.
+        """
+        sums = np.zeros(self._shape, np.int64)
+        if len(answers) < self.terms.schema.least:
+            return sums
+        tree, level = divmod(grown.levels, self.depth)
+        predicted = margins * 2.0**-BITS
+        if isinstance(self.target, Number):
+            slope, curvature = predicted - answers, np.ones_like(answers)
+        else:
+            yes = 0.5 * (1 + np.tanh(0.5 * predicted))
+            slope, curvature = yes - answers, yes * (1 - yes)
+        weights = [np.rint(part * 2.0**BITS) for part in (slope, curvature)] + [np.ones_like(answers)]
+        nodes = self._told_nodes(grown.splits[tree], binned, level)
+        size = self._nodes * self.bins
+        for feature, bins in enumerate(binned):
+            places = nodes * self.bins + bins
+            for part, weight in enumerate(weights):  # whole numbers below 2^53 add up exactly
+                added = np.bincount(places, weight, size).reshape(self._nodes, self.bins)
+                sums[:, feature, :, part] = added.astype(np.int64)
+        return joined(sums, self.terms.schema.least)
+
+    def _told_nodes(self, splits: Integers, binned: Integers, depth: int) -> Integers:
+        """Return the node in which each record is told: a side with too few of them goes with the other."""
+        node = np.zeros(binned.shape[1], np.int64)
+        records, least = np.arange(binned.shape[1]), self.terms.schema.least
+        for level in range(depth):
+            side = self._goes_right(splits[(1 << level) - 1 + node], binned, records)
+            sizes = np.bincount(2 * node + side, minlength=2 << level).reshape(-1, 2)
+            small = sizes < least
+            node = 2 * node + np.where(small[node, 0], 1, np.where(small[node, 1], 0, side))
+        return node
+
+    def totals(self, table: Table, before: Model | None = None) -> Integers:
+        """Return all that was grown, and an organisation's histograms of the next level."""
+        grown = self.grown(before)
+        if self._own is None or self._own.table is not table:
+            binned, answers = self.binned(table), self.answers(table)
+            if self.strict and len(table):
+                binned, answers = alike(binned, answers, self._weights(binned, answers), self.terms.schema.least)
+            self._own = _Own(table, binned, answers, np.full(len(table), self.start, np.int64))
+        own, whole = self._own, grown.levels // self.depth
+        own.margins += self.margins(grown, own.binned, own.trees, whole)
+        own.trees = whole
+        histograms = self.histograms(grown, own.binned, own.answers, own.margins)
+        return np.concatenate([grown.numbers(), histograms.reshape(-1), np.array(self.flow_totals(), np.int64)])
+
+    def _weights(self, binned: Integers, answers: Float64) -> Float64:
+        """Return how much each feature matters, by a few trees that an organisation grows alone and sends to nobody."""
+        fields = {name: value for name, value in self.fields.items() if name not in ("strict", FLOW)}
+        alone = Trees(self.kind, fields | {"organisations": 1, "trees": _TRIED}, without_privacy(self.terms))
+        grown, margins = alone._nothing, np.full(len(answers), self.start, np.int64)
+        for level in range(1, alone.rounds + 1):
+            grown = alone._grow(grown, alone.histograms(grown, binned, answers, margins))
+            if level % self.depth == 0:
+                tree = level // self.depth
+                margins += alone.margins(grown, binned, tree - 1, tree)
+        return np.asarray(np.sqrt(grown.gains / max(1.0, float(grown.gains.sum()))), np.float64)
+
+    def digits(self, totals: Integers, secret: Secret | None) -> Float64:
+        """Return the numbers to send: first the trees so far, which everybody writes alike, then the own histograms."""
+        grown, own = totals[: self._grown_count], totals[self._grown_count :]
+        hidden = None if secret is None else secret.reshape(len(own), -1)
+        return np.concatenate([encoding.digits(grown, _GROWN_WIDTH), encoding.digits(own, self.width, hidden)])
+
+    def answers(self, table: Table) -> Float64:
+        """Return what is to be predicted: 0 and 1, or scaled numbers."""
+        values = in_units(self.target, table.values[self.target.name])
+        if not isinstance(self.target, Number):
+            return values
+        center, scale = map(float, self.terms.scaling[self.target.name])
+        return (values - center) / scale
+
+    def margins_of(self, model: Model | None, table: Table) -> Float64:
+        """Return what a model adds up to for each record: the logarithm of the odds, or a scaled number."""
+        return np.asarray((self.start + self.margins(self.grown(model), self.binned(table))) * 2.0**-BITS)
+
+    def predictions(self, model: Model, table: Table) -> Float64:
+        """Return probabilities of yes, or numbers in the schema's unit."""
+        margins = self.margins_of(model, table)
+        if not isinstance(self.target, Number):
+            return np.asarray(0.5 * (1 + np.tanh(0.5 * margins)))
+        center, scale = map(float, self.terms.scaling[self.target.name])
+        return np.asarray(margins * scale + center)
+
+    def outputs(self, model: Model, table: Table) -> dict[str, Float64]:
+        """Return what the model says of each record, by name."""
+        answers = self.predictions(model, table)
+        return {self.target.name: answers} if isinstance(self.target, Number) else {"yes": answers, "no": 1 - answers}
+
+    def scorecard(self, grown: Grown) -> Scorecard:
+        """Return what each bin adds in trees of depth 1."""
+        added = np.zeros((len(self.features), self.bins))
+        base = self.start * 2.0**-BITS
+        for tree in range(grown.levels):
+            left, right = (float(leaf) * 2.0**-BITS for leaf in grown.leaves[tree])
+            if code := int(grown.splits[tree, 0]):
+                feature, last = divmod(code - 1, self.bins)
+                added[feature] += np.where(np.arange(self.bins) <= last, left, right)
+            else:
+                base += left
+        center, scale = map(float, self.terms.scaling[self.target.name]) if isinstance(self.target, Number) else POINTS
+        return Scorecard(self.target, self.features, added, base, center, scale)
+
+    def report(self, model: Model) -> Report:
+        """Return how much each column has helped; of trees of depth 1 a scorecard."""
+        grown = self.grown(model)
+        flow = self.flow(model, 0) if self.has_flow else None  # Earlier versions did not even count the records.
+        analysed = () if flow is None else (f"The trees were grown from {flow.summary}.", flow.sentence)
+        if self.depth == 1:
+            card = self.scorecard(grown).report(grown.levels, self.organisations)
+            return replace(card, notes=(*card.notes, *analysed), flow=flow or ())
+        gains: dict[str, float] = {}
+        uses: dict[str, int] = {}
+        for index, feature in enumerate(self.features):
+            name = feature.column.name
+            gains[name] = gains.get(name, 0.0) + float(grown.gains[index]) / 2**_GAIN_BITS
+            uses[name] = uses.get(name, 0) + int(((grown.splits - 1) // self.bins == index)[grown.splits > 0].sum())
+        whole = sum(gains.values()) or 1.0
+        records = [
+            {"column": name, "gain": gain, "share": gain / whole, "splits": uses[name]}
+            for name, gain in sorted(gains.items(), key=lambda pair: -pair[1])
+        ]
+        trees = grown.levels // self.depth
+        return Report(
+            title=f"{self.target.name}: {counted(trees, 'tree')} of depth {self.depth}, "
+            f"grown by {counted(self.organisations, 'organisation')}",
+            header=("", "importance", "splits"),
+            lines=[(str(row["column"]), f"{row['share']:.1%}", str(row["splits"])) for row in records],
+            records=records,
+            facts={"trees": trees},
+            notes=("Importance is the share of all that the splits have gained.", *analysed),
+            flow=flow or (),
+            picture="importance",
+        )
+
+
+def _sums(side: Integers) -> tuple[int, int, int]:
+    slope, curvature, count = side.tolist()
+    return slope, curvature, count
+
+
+def not_alike() -> StudyError:
+    """Return what to say where organisations have written different trees."""
+    return StudyError(
+        "the organisations did not write the same trees",
+        code="FL-MODEL-TREES",
+        remedy="`fabric-fl audit TASK` grows them again and names the round; ask who runs another version.",
+    )
+
+
+def without_privacy(terms: Terms) -> Terms:
+    """Return terms whose histograms tell of single records, to compare with other programs."""
+    return replace(terms, schema=replace(terms.schema, least=1))

@@ -1,0 +1,210 @@
+"""What a page needs to solve a study again in a browser, beside the committed sums: `static/recompute.js` reads it.
+
+It says what the sums are of, such as the names and scales of columns, and what the table says. No result is in it that
+the browser does not compute anew.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from fabric_fl.analyses.boosting.trees import BITS, Trees
+from fabric_fl.analyses.computation import Model, Study
+from fabric_fl.analyses.descriptive.summary import Description
+from fabric_fl.analyses.descriptive.summary_table import summed_rows
+from fabric_fl.analyses.legacy.regression import Regression
+from fabric_fl.analyses.legacy.summary import Summary
+from fabric_fl.analyses.legacy.survival import Survival
+from fabric_fl.analyses.regression.client import Rounds
+from fabric_fl.analyses.regression.coefficient_table import baseline
+from fabric_fl.analyses.regression.diagnostics import tested_columns
+from fabric_fl.analyses.regression.extra_sums import Additions
+from fabric_fl.analyses.regression.fit import fit_of
+from fabric_fl.analyses.regression.likelihood import LINEAR
+from fabric_fl.analyses.regression.stages import Known, Stages
+from fabric_fl.analyses.regression.standardised_means import LinearMeans
+from fabric_fl.analyses.report import Report
+from fabric_fl.analyses.survival.kaplanmeier import names_of
+from fabric_fl.analyses.survival.lifetable import LifeTable
+from fabric_fl.analyses.survival.pooled_km import Curves
+from fabric_fl.analyses.survival.standardised_curves import SameMix
+from fabric_fl.analyses.survival.weighted_km import WeightedCurves
+from fabric_fl.data.schema import Number
+
+GIVEN = ("per", "from", "to")
+"""Numbers of a table that say of what it tells; they do not follow from the sums."""
+
+
+def solvable(study: Study, model: Model, report: Report) -> dict[str, Any] | None:
+    """Return what a browser needs to solve a committed model; None of studies that other packages add.
+
+    Args:
+        study: Of the model.
+        model: Its committed numbers.
+        report: What it says.
+    """
+    made = next((make for kind, make in _HOW.items() if isinstance(study, kind)), None)
+    if made is None or not report.records:
+        return None
+    common = {"kind": study.kind, "organisations": study.organisations, "width": study.width, "length": 0}
+    told = {"records": list(report.records), "facts": dict(report.facts), "given": GIVEN}
+    return common | made(study, model, report) | told
+
+
+def _regression(study: Regression, _model: Model, report: Report) -> dict[str, Any]:
+    center, scale = _scaling(study)
+    return {
+        "how": "regression",
+        "rows": [{"per": record["per"], "told": record["why"] is None} for record in report.records],
+        "units": (study.predictors.in_units() * scale).tolist(),
+        "center": center,
+        "scale": scale,
+        "penalty": study.penalty,
+        "robust": study.robust,
+        "timed": study.time is not None,
+    }
+
+
+def _rounds(study: Rounds, model: Model, report: Report) -> dict[str, Any]:
+    fit = fit_of(study, model)
+    records = [record for record in report.records if record["term"] != "intercept"]
+    rows = [
+        {
+            "per": record["per"],
+            "told": record["why"] is None,
+            "alike": record["answers"] is not None,
+            "form": row.form.tolist(),
+            "crude": study.crude_row(row).tolist(),
+        }
+        for record, row in zip(records, fit.rows, strict=True)
+    ]
+    return {
+        "how": "rounds",
+        "rows": rows,
+        "length": study.length,
+        "columns": study.columns,
+        "common": study.common,
+        "levels": study.levels,
+        "base": baseline(study, fit).tolist(),
+        "center": study.center,
+        "scale": study.scale,
+        "penalty": study.penalty,
+        "robust": study.is_robust(fit.course),
+        "examined": study.is_examined,
+        "read": len(study.of_table),
+        "alone": study.alone.blocks,
+        "tested": list(tested_columns(study, fit)),
+        "room": study.fit_room,
+        "stages": _stages(study.stages),
+        "compared": _compared(Additions(study, fit.course), fit.known, report),
+    }
+
+
+def _stages(stages: Stages) -> list[list[tuple[str, int]]]:
+    return [list(stage.items()) for stage in stages.stages]
+
+
+def _compared(additions: Additions, known: Known, report: Report) -> dict[str, Any] | None:
+    """Return which totals hold the risks or means that a report has among its facts."""
+    about, risks, mix = additions.about, additions.risks, additions.mix
+    names = [name for name in report.facts if name.startswith("standardised ")]
+    if about is None or not names:
+        return None
+    if mix is not None:
+        return {"names": names, **_steps(mix, known)}
+    if risks is not None:
+        return {"names": names, "sets": risks.sets}
+    means = LinearMeans(additions.study, additions.course)
+    return {"names": names, "forms": [means.form({about.name: setting}).tolist() for setting in about.settings]}
+
+
+def _steps(mix: SameMix, known: Known) -> dict[str, Any]:
+    steps, grid = mix.steps(known), [time.value for time in mix.timeline.times]
+    squares = "adjusted squares" if mix.uses_model else "curve squares"
+    return {"grid": grid, "ends": steps.ends, "horizon": steps.horizon, "squares": squares}
+
+
+def _weighted(study: WeightedCurves, model: Model, _report: Report) -> dict[str, Any]:
+    known = study.known(model)
+    mix = study.mix(known)
+    layout = {"length": study.length, "stages": _stages(study.stages), "groups": mix.compared.groups}
+    return {"how": "weighted", **layout, **_steps(mix, known)}
+
+
+def _survival(study: Survival, _model: Model, _report: Report) -> dict[str, Any]:
+    return {"how": "curves", "groups": study.groups, "steps": study.steps, "step": study.step}
+
+
+def _curves(study: Curves, model: Model, report: Report) -> dict[str, Any]:
+    return {**_survival(study.told_by(model), model, report), "length": study.length}
+
+
+def _life_table(study: LifeTable, model: Model, _report: Report) -> dict[str, Any]:
+    alike, _ = study.parts_of(model)
+    ends = study.borders[study.steps(alike) + 1] / 10.0**study.time.decimals
+    return {
+        "how": "lifetable",
+        "length": study.length,
+        "groups": len(names_of(study.compared(alike))),
+        "ends": ends.tolist(),
+    }
+
+
+def _summary(study: Summary, _model: Model, _report: Report) -> dict[str, Any]:
+    rows = [
+        {"term": factor.name, "place": place, "sign": 1, "gap": None, "base": None}
+        | {"center": factor.center, "scale": factor.scale}
+        for place, factor in enumerate(study.factors)
+    ]
+    return {"how": "summary", "columns": len(rows), "rows": rows}
+
+
+def _description(study: Description, model: Model, _report: Report) -> dict[str, Any]:
+    return {
+        "how": "summary",
+        "length": study.length,
+        "columns": len(study.design),
+        "rows": summed_rows(study.counted(study.parts_of(model)[0])),
+    }
+
+
+def _trees(study: Trees, model: Model, report: Report) -> dict[str, Any]:
+    made: dict[str, Any] = {name: getattr(study, name) for name in ("trees", "depth", "bins", "rate", "penalty")}
+    made |= {
+        "how": "trees",
+        "least": study.terms.schema.least,
+        "features": [each.column.name for each in study.features],
+    }
+    if study.depth > 1:
+        return made | {"rows": [record["column"] for record in report.records]}
+    scorecard = study.scorecard(study.grown(model))
+    numbers = [feature.is_number for feature in study.features]
+    return made | {
+        "rows": [None, *scorecard.places()],
+        "numbers": numbers,
+        "start": study.start * 2.0**-BITS,
+        "center": scorecard.center,
+        "scale": scorecard.scale,
+    }
+
+
+def _scaling(study: Study) -> tuple[float, float]:
+    """Return by what the answers of a linear regression were scaled."""
+    if study.kind != LINEAR or not isinstance(study.target, Number):
+        return 0.0, 1.0
+    center, scale = map(float, study.terms.scaling[study.target.name])
+    return center, scale
+
+
+_HOW: Mapping[type[Study], Callable[..., dict[str, Any]]] = {
+    Regression: _regression,
+    Rounds: _rounds,
+    Survival: _survival,
+    Curves: _curves,
+    LifeTable: _life_table,
+    WeightedCurves: _weighted,
+    Summary: _summary,
+    Description: _description,
+    Trees: _trees,
+}

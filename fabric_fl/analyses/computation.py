@@ -1,0 +1,313 @@
+"""What every study has: options, the sums that an organisation sends, and what follows from everybody's."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Mapping
+from copy import copy
+from typing import Any, ClassVar
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.analyses import encoding
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.options import Options
+from fabric_fl.analyses.participant_flow import Flow, OwnFlow
+from fabric_fl.analyses.regression.design_matrix import Term, how_many
+from fabric_fl.analyses.report import Report
+from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.data.parsing.chunk import Mask
+from fabric_fl.data.random_rounding import Chance
+from fabric_fl.data.schema import YesNo, canonical
+from fabric_fl.data.spec import Terms
+from fabric_fl.data.table import Table
+
+Model = npt.NDArray[Any]
+"""The numbers that a round has committed: everybody's digits, `[size]`."""
+Secret = npt.NDArray[np.uint8]
+
+FLOW = "flow"
+"""The option with which new analyses count who was excluded. Analyses by earlier versions lack it."""
+STEP = "step"
+"""The metric by which an iterating analysis ends."""
+
+
+class Study(ABC):
+    """One study, as a task's `model` describes it.
+
+    Args:
+        kind: The task's kind of model.
+        fields: Its options. `organisations` says how many take part.
+        terms: Of everybody's tables.
+
+    Attributes:
+        options: What may stand under `model` in a task file besides `kind`, each with a line of help.
+        iterates: Whether it ends when `step`, one of its metrics, is at most a hundred-thousandth.
+        fields: The options as the task's record is to have them, without those that say nothing.
+        width: Digits of each total.
+        rounds: How many it takes at most.
+        can_count_flow: Whether the class has room for the counts of `flow.py`, which new analyses then add.
+        has_flow: Whether each model ends with the counts of `flow.py`. The option `flow` says so.
+        impossible: By column, the codes of the levels in which the plan calls the outcome impossible.
+
+    Raises:
+        StudyError: The options do not fit the schema.
+    """
+
+    options: ClassVar[Mapping[str, str]] = {}
+    iterates: ClassVar[bool] = False
+    width = 4
+    rounds = 1
+    can_count_flow: ClassVar[bool] = False
+    _chance: Chance | None = None
+    _table: Table | None = None
+    _own_flow: OwnFlow | None = None
+
+    def __init__(self, kind: str, fields: Mapping[str, Any], terms: Terms) -> None:
+        options = Options(kind, fields)
+        self.kind, self.terms = kind, terms
+        self.target = terms.schema.column(terms.schema.target)
+        self.organisations = options.organisations()
+        self.fields: dict[str, Any] = {"organisations": self.organisations}
+        self.has_flow = options.flag(FLOW) and self.can_count_flow
+        self.fields |= {FLOW: True} if self.has_flow else {}
+        self.impossible = impossible_levels(terms)
+        self._read(options)
+        options.end()
+        self._prepare()
+
+    @abstractmethod
+    def _read(self, options: Options) -> None:
+        """Take the options."""
+
+    @abstractmethod
+    def _prepare(self) -> None:
+        """Refuse what does not fit the schema, and prepare what follows from the options."""
+
+    @property
+    def architecture(self) -> str:
+        """Return the options as the task's record has them."""
+        return canonical(self.fields)
+
+    @property
+    @abstractmethod
+    def count(self) -> int:
+        """Return how many totals an organisation sends."""
+
+    @property
+    def size(self) -> int:
+        """Return how many numbers the model has."""
+        return self.width * self.count
+
+    @property
+    def secrets(self) -> int:
+        """Return how many secret bytes hide what an organisation's digits are."""
+        return (self.width - 1) * self.count
+
+    def at_home(self, table: Table, chance: Chance) -> Study:
+        """Return the study as an organisation takes part in it.
+
+        Args:
+            table: All its records, also those that do not take part.
+            chance: Its own, which decides how counts are told.
+        """
+        own = copy(self)
+        own._table, own._chance = table, chance
+        return own
+
+    @property
+    def chance(self) -> Chance:
+        """Return the organisation's own chance."""
+        if self._chance is None:
+            raise StudyError("an analysis counts in the name of an organisation: see Study.at_home")
+        return self._chance
+
+    @property
+    def required(self) -> tuple[str, ...]:
+        """Return the columns in which a missing value excludes a record."""
+        return ()
+
+    def missing(self, table: Table) -> dict[str, Mask]:
+        """Return for each of `required` which records have no usable value."""
+        return {name: ~table.given(name) for name in self.required}
+
+    def _ineligible(self, table: Table) -> dict[str, Mask]:
+        return {name: np.isin(table.values[name], codes) for name, codes in self.impossible.items()}
+
+    def eligible(self, table: Table) -> Table:
+        """Return a table without the records in which the plan calls the outcome impossible."""
+        return table.take(~np.any([*self._ineligible(table).values()], axis=0)) if self.impossible else table
+
+    def own_flow(self, table: Table, records: Table, held_out: Table | None = None) -> OwnFlow:
+        """Count an organisation's people exactly.
+
+        Args:
+            table: All its records, except those that are held out.
+            records: Those that are analysed.
+            held_out: Those with which the model is tested.
+        """
+        analysed = np.isin(table.rows, records.rows) & (len(records) >= self.terms.schema.least)
+        tested = 0 if held_out is None else len(np.unique(held_out.by_group()))
+        return OwnFlow.of(table, analysed, self.missing(table), tested, self._ineligible(table))
+
+    def with_flow(self, flow: OwnFlow) -> Study:
+        """Return the analysis with the organisation's flow, if the table of `at_home` is not all that it has."""
+        own = copy(self)
+        own._own_flow = flow
+        return own
+
+    @property
+    def flow_count(self) -> int:
+        """Return how many of the totals, at their end, are those of the flow."""
+        return Flow.size(self.required, self.impossible) if self.has_flow else 0
+
+    def flow_totals(self) -> list[int]:
+        """Return an organisation's part of them. It is the same in each round, so that the newest model has it."""
+        if not self.has_flow:
+            return []
+        chance = self.chance
+        if self._own_flow is None:
+            assert self._table is not None  # It comes with the chance.
+            self._own_flow = self.own_flow(self._table, self.usable(self._table))
+        return self._own_flow.totals(chance)
+
+    def flow(self, model: Model, records: int) -> Flow:
+        """Return who is in a committed model.
+
+        Args:
+            model: That model.
+            records: How many records it has. This is all that an analysis by an earlier version has recorded.
+        """
+        if not self.has_flow:
+            return Flow.not_recorded(records, self.organisations)
+        totals = encoding.totals(model[-self.width * self.flow_count :], self.organisations, self.width).tolist()
+        yes_no = isinstance(self.target, YesNo)
+        return Flow.from_totals(totals, self.required, self.organisations, yes_no=yes_no, impossible=self.impossible)
+
+    @property
+    def columns_read(self) -> tuple[str, ...]:
+        """Return the columns of the table of which its sums tell something, without the target and the time."""
+        known = [column.name for column in self.terms.schema.columns]
+        named = self.fields.get("columns")
+        if named is None:  # curves have groups at most, and trees learn from all
+            named = [self.fields.get("by")] if self.kind == "survival" else known
+        parts = [part for name in named if name for part in ([name] if name in known else name.split(":"))]
+        return tuple(name for name in dict.fromkeys(parts) if name not in (self.target.name, self.fields.get("time")))
+
+    @property
+    def left_out(self) -> str:
+        """Return why an organisation's other records take no part."""
+        return f"others lack a value, or are fewer than {self.terms.schema.least} of their group"
+
+    @abstractmethod
+    def usable(self, table: Table) -> Table:
+        """Return the records that take part: with all values, and in groups of which sums may tell."""
+
+    @abstractmethod
+    def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
+        """Return an organisation's totals for a round, `[count]`.
+
+        Args:
+            table: Its usable records.
+            before: The model from which the round starts; None for the initial one.
+        """
+
+    def digits(self, totals: encoding.Integers, secret: Secret | None) -> npt.NDArray[np.float64]:
+        """Return what the model is to hold of these totals; see `sums.digits`."""
+        return encoding.digits(totals, self.width, None if secret is None else secret.reshape(len(totals), -1))
+
+    def added_up(self, model: Model) -> encoding.Integers:
+        """Return the totals of all organisations together, `[count]`, which a committed model holds."""
+        return encoding.totals(model, self.organisations, self.width)
+
+    def check(self) -> None:
+        """Refuse a study of which what was counted can tell nothing: with fewer than `least` yes or no in all.
+
+        Raises:
+            StudyError: FL-DATA-TOO-FEW.
+        """
+        if self.terms.counts is None or not isinstance(self.target, YesNo):
+            return
+        for word, number in zip(("no", "yes"), self.terms.counts[self.target.name][1:], strict=True):
+            if number < self.terms.schema.least:
+                raise too_few(
+                    f"{self.target.name}: {number} {word} were counted, and an analysis needs {self.terms.schema.least}"
+                )
+
+    def evaluate(self, model: Model) -> dict[str, float]:
+        """Return metrics that say how far the study has come. They need no data."""
+        return {}
+
+    def follows(self, before: Model | None, model: Model) -> bool:
+        """Return whether a model holds what all have to write alike, as it follows from the model before."""
+        return True
+
+    @property
+    def needed(self) -> tuple[str, ...]:
+        """Return the columns without which the model says nothing of a record."""
+        return ()
+
+    def outputs(self, model: Model, table: Table) -> dict[str, npt.NDArray[np.float64]]:
+        """Return what a model says of each record, by name.
+
+        Raises:
+            StudyError: The analysis makes no prediction for single records.
+        """
+        remedy = "`fabric-fl results TASK` shows what it has found."
+        raise StudyError(f"a {self.kind} analysis makes no prediction for single records", remedy=remedy)
+
+    @abstractmethod
+    def report(self, model: Model) -> Report:
+        """Return what a committed model says.
+
+        Raises:
+            StudyError: It holds no records.
+        """
+
+
+def impossible_levels(terms: Terms) -> dict[str, list[int]]:
+    """Return by column the codes of the levels in which the plan calls the outcome impossible.
+
+    Raises:
+        StudyError: The schema lacks such a column or level, or nobody would be left to compare.
+    """
+    plan, known, codes = terms.plan or Plan(""), {each.name: each.answers for each in terms.schema.features}, {}
+    for name, levels in plan.impossible.items():
+        answers = known.get(name, ())
+        if name == plan.about or not set(levels) < set(answers):
+            raise StudyError(
+                f"`impossible` in the plan names {', '.join(levels)} of {name}; expected some, but not all, levels of "
+                "a category or yes-no column other than the outcome and `about`"
+            )
+        codes[name] = [answers.index(level) for level in levels]
+    return codes
+
+
+def require_records(terms: Terms, columns: Iterable[Term], smallest: int) -> None:
+    """Reject a regression for which fewer than `least` records were counted for each of its columns.
+
+    Args:
+        terms: The task's terms. Nothing is rejected before they have initial counts.
+        columns: The columns of numbers, without an intercept.
+        smallest: The column of a level counts only if at least this many records have the level.
+
+    Raises:
+        StudyError: FL-DATA-TOO-FEW.
+    """
+    counts, least = terms.counts, terms.schema.least
+    if counts is None:
+        return
+    records = sum(counts[terms.schema.target][1:])
+    kept = sum(
+        all(factor.kind == "number" or how_many(counts, factor) >= smallest for factor in column.factors)
+        for column in columns
+    )
+    if records < least * kept:
+        raise too_few(f"{records:,} records were counted, and a regression of {kept} columns needs {least * kept:,}")
+
+
+def too_few(message: str) -> StudyError:
+    """Return the error for a study that nothing can be told of."""
+    remedy = "Take fewer columns, or columns with larger groups; more organisations help, too."
+    return StudyError(message, code="FL-DATA-TOO-FEW", remedy=remedy)

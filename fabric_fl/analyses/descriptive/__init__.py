@@ -1,0 +1,1 @@
+"""Descriptive statistics: means, quantiles, correlations and Table 1."""

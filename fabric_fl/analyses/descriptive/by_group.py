@@ -1,0 +1,298 @@
+"""Groups beside each other, as in a journal's Table 1: means, quartiles and shares, and whether they differ.
+
+The first round counts who is in each group and has a value, and who is in each cell of a number. The second one adds up
+what describes enough people, and counts each group in new cells, which gives quartiles. In the third one, each
+organisation reads the ranks of its own patients from these cells, and adds their sums. Counts of cells are rounded.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.analyses import encoding
+from fabric_fl.analyses.computation import Model, too_few
+from fabric_fl.analyses.descriptive.per_patient import one_per_patient
+from fabric_fl.analyses.descriptive.quantile_bins import first_ends, next_ends
+from fabric_fl.analyses.descriptive.table1 import Found, table1
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.multiround import BITS, Reader, Repeating
+from fabric_fl.analyses.options import COLUMNS, Options
+from fabric_fl.analyses.regression.design_matrix import Float64, in_units, levels
+from fabric_fl.analyses.regression.shared import VERSION
+from fabric_fl.analyses.report import Report
+from fabric_fl.analyses.stats.min_cell_size import People, Told, of_enough_people
+from fabric_fl.data.parsing.chunk import Mask
+from fabric_fl.data.random_rounding import running
+from fabric_fl.data.schema import CELLS, Column, Number
+from fabric_fl.data.table import Table
+
+OF_PATIENTS = 3
+"""The version that counts patients instead of records, and whose cells lie where people are (`cells.py`)."""
+
+COUNTING, ADDING, RANKING = range(3)
+"""What a round opens."""
+
+
+class Groups(Repeating):
+    """A description of the groups of a column; `columns` says of which others, all of the schema's otherwise."""
+
+    options = COLUMNS | {"by": "the column whose groups are described"}
+    rounds = 3
+
+    def _read(self, options: Options) -> None:
+        self.version = options.whole("v", OF_PATIENTS, VERSION, OF_PATIENTS)
+        self._names, self._by = options.names("columns"), options.name("by")
+
+    def _prepare(self) -> None:
+        known = {column.name: column for column in self.terms.schema.columns}
+        by = known.get(self._by or "")
+        if by is None or not levels(by):
+            raise StudyError(f"by is {self._by!r}; expected a category or a yes-no column of the schema")
+        self.by: Column = by
+        names = self._names or [name for name in known if name != by.name]
+        if unknown := [name for name in names if name not in known or name == by.name]:
+            raise StudyError(f"the columns cannot have {', '.join(unknown)} beside the groups of {by.name}")
+        if len(set(names)) < len(names):
+            raise StudyError("the columns name one twice")
+        self.columns = tuple(known[name] for name in names)
+        self.numbers = tuple(column for column in self.columns if isinstance(column, Number))
+        self.values = tuple(
+            (column, level)
+            for column in self.columns
+            for level in ([None] if isinstance(column, Number) else range(levels(column)))
+        )
+        self.fields |= {"v": self.version, "columns": names, "by": by.name}
+
+    def check(self) -> None:
+        """Accept all that was counted."""
+
+    @property
+    def columns_read(self) -> tuple[str, ...]:
+        """Return the columns of which its sums tell something."""
+        read = {self.by.name, *(column.name for column in self.columns)}
+        return tuple(column.name for column in self.terms.schema.columns if column.name in read)
+
+    @property
+    def left_out(self) -> str:
+        """Return why an organisation's other records take no part."""
+        return f"others have no value of {self.by.name}, or are of an organisation with fewer than {self._least}"
+
+    @property
+    def _least(self) -> int:
+        return self.terms.schema.least
+
+    @property
+    def _told(self) -> int:
+        """Return how many groups, and values within them, the first round counts."""
+        return levels(self.by) * (len(self.values) + 1)
+
+    @property
+    def _sizes(self) -> tuple[int, int, int]:
+        """Return how many totals each round opens."""
+        groups, numbers = levels(self.by), len(self.numbers)
+        counted = self._told + (numbers * CELLS + 1 if self.version >= OF_PATIENTS else 0)
+        return counted, groups * (3 * numbers + len(self.values)) + numbers * groups * CELLS, numbers * (groups + 1)
+
+    @property
+    def length(self) -> int:
+        """Return how many numbers everybody writes alike: the round, and what earlier ones have opened."""
+        return 1 + sum(self._sizes[:2])
+
+    @property
+    def room(self) -> int:
+        """Return how many totals a round opens at most."""
+        return max(self._sizes)
+
+    def expected(self, before: Model | None) -> Float64:
+        """Return what everybody writes alike after the model before."""
+        if before is None:
+            return np.zeros(self.length)
+        alike, opened = self.parts_of(before)
+        counted, added, _ = self._sizes
+        after, phase = alike.copy(), int(alike[0])
+        if phase == COUNTING:
+            after[1 : 1 + counted] = [float(total) for total in opened[:counted].tolist()]
+        elif phase == ADDING:
+            after[1 + counted :] = encoding.from_steps(opened[:added], BITS)
+        after[0] = min(phase + 1, RANKING)
+        return after
+
+    @property
+    def required(self) -> tuple[str, ...]:
+        """Return the column of the groups."""
+        return (self.by.name,)
+
+    def usable(self, table: Table) -> Table:
+        """Return the records whose group is known, if there are enough of them."""
+        known = table.given(self.by.name)
+        records = table.take(known if np.count_nonzero(known) >= self._least else np.zeros_like(known))
+        return of_enough_people(records) if self.version >= OF_PATIENTS else records
+
+    def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
+        """Return what all write alike, and an organisation's own counts, sums or ranks."""
+        alike, plan = self.expected(before), self.terms.plan
+        if self.version >= OF_PATIENTS:
+            table = one_per_patient(table, self.by.name, None if plan is None else plan.model.get("time"))
+        if alike[0] == COUNTING:
+            return self.joint(alike, self._count(table))
+        there = self._there(alike)
+        own = self._add(table, there, alike) if alike[0] == ADDING else self._rank(table, there, alike)
+        return self.joint(alike, encoding.steps(own, BITS))
+
+    def _people(self, table: Table) -> People:
+        return People(table, self._least, self.chance)
+
+    def _groups(self, table: Table) -> list[Mask]:
+        return [np.asarray(table.values[self.by.name] == level) for level in range(levels(self.by))]
+
+    def _has(self, table: Table) -> list[tuple[str, Mask]]:
+        """Return who has each value: a number that is known, or a level."""
+        return [
+            (
+                f"{column.name} {level}",
+                table.given(column.name) if level is None else table.values[column.name] == level,
+            )
+            for column, level in self.values
+        ]
+
+    def _count(self, table: Table) -> encoding.Integers:
+        people, told = self._people(table), list[int]()
+        for number, group in enumerate(self._groups(table)):
+            label = f"{self.by.name} {number}"
+            told.append(people.told(group, label))
+            told += [people.told(group & has, f"{label}|{value}") for value, has in self._has(table)]
+        if self.version >= OF_PATIENTS:
+            for column in self.numbers:
+                told += self._in_cells(table, column, first_ends(self.terms, column), table.given(column.name), "all")
+            told.append(int(table.by_group().max(initial=-1) + 1 < len(table)))
+        return np.array(told, object)
+
+    def _in_cells(self, table: Table, column: Number, ends: Sequence[int], chosen: Mask, label: str) -> list[int]:
+        """Return rounded counts of some records in the cells with these ends."""
+        counts = np.bincount(np.searchsorted(ends[1:-1], table.values[column.name][chosen]), minlength=CELLS)
+        return running(counts.tolist(), f"{label}|{column.name} cells", self.chance)
+
+    def _ends(self, column: Number, alike: Float64) -> list[int]:
+        """Return the ends of a number's cells in the second round."""
+        start = 1 + self._told + self.numbers.index(column) * CELLS
+        return next_ends(first_ends(self.terms, column), [round(count) for count in alike[start : start + CELLS]])
+
+    def _edges(self, column: Number, alike: Float64) -> Float64:
+        """Return where a number's cells begin and where the last one ends, in its unit, `[CELLS + 1]`."""
+        if self.version < OF_PATIENTS:
+            return np.linspace(float(column.low), float(column.high), CELLS + 1)
+        ends = self._ends(column, alike)
+        return (np.pad(ends, (0, CELLS + 1 - len(ends)), "edge") + 0.5) / 10.0**column.decimals
+
+    def _there(self, alike: Float64) -> Mask:
+        """Return of which groups and values is told: whatever follows from it is of enough people, too."""
+        counted = alike[1 : 1 + self._told].astype(np.int64)
+        told = Told.of(counted.astype(object))
+        enough, sizes = (part.reshape(levels(self.by), -1) for part in (told.enough(self._least), told.sizes))
+        there = enough[:, 1:] & enough[:, :1]
+        for column in self.columns:
+            places = [place for place, (other, _) in enumerate(self.values) if other is column]
+            if len(places) == 1:
+                continue
+            groups = np.flatnonzero(enough[:, 0])
+            left = [place for place in places if there[groups, place].all()]
+            while left and len(left) < len(places):  # what the others have together follows from the group's size
+                rest = [place for place in places if place not in left]
+                if (sizes[groups][:, [place + 1 for place in rest]].sum(axis=1) >= 2 * self._least).all():
+                    break
+                left.remove(min(left, key=lambda place: int(sizes[groups, place + 1].min())))
+            for place in places:
+                there[:, place] &= place in left
+        return np.asarray(there)
+
+    def _scaled(self, column: Number, table: Table) -> Float64:
+        center, scale = map(float, self.terms.scaling[column.name])
+        return (in_units(column, table.values[column.name]) - center) / scale
+
+    def _of_cell(self, column: Number, table: Table) -> npt.NDArray[np.int64]:
+        low, high = float(column.low), float(column.high)
+        share = (in_units(column, table.values[column.name]) - low) / ((high - low) or 1.0)
+        return np.clip((share * CELLS).astype(np.int64), 0, CELLS - 1)
+
+    def _add(self, table: Table, there: Mask, alike: Float64) -> Float64:
+        people, groups, has = self._people(table), self._groups(table), dict(self._has(table))
+        moments = np.zeros((len(self.numbers), len(groups), 3))
+        cells = np.zeros((len(self.numbers), len(groups), CELLS))
+        counts = np.zeros((len(groups), len(self.values)))
+        for place, (column, level) in enumerate(self.values):
+            for number, group in enumerate(groups):
+                chosen = group & has[f"{column.name} {level}"]
+                if not there[number, place]:
+                    continue
+                if not isinstance(column, Number):
+                    counts[number, place] = np.count_nonzero(chosen)
+                    continue
+                index, x = self.numbers.index(column), self._scaled(column, table)[chosen]
+                moments[index, number] = len(x), x.sum(), (x * x).sum()
+                if self.version >= OF_PATIENTS:
+                    ends, label = self._ends(column, alike), f"{self.by.name} {number}"
+                    cells[index, number] = self._in_cells(table, column, ends, chosen, label)
+                    continue
+                of_cell = self._of_cell(column, table)
+                for cell in np.unique(of_cell[chosen]).tolist():
+                    label = f"{self.by.name} {number}|{column.name} cell {cell}"
+                    cells[index, number, cell] = people.about(chosen & (of_cell == cell), label)
+        return np.concatenate([moments.reshape(-1), counts.reshape(-1), cells.reshape(-1)])
+
+    def _cells(self, alike: Float64) -> Float64:
+        count = len(self.numbers) * levels(self.by) * CELLS
+        return alike[len(alike) - count :].reshape(len(self.numbers), levels(self.by), CELLS)
+
+    def _rank(self, table: Table, there: Mask, alike: Float64) -> Float64:
+        """Return the sums of the ranks, from 0 to 1, that an organisation reads for its records from all cells."""
+        groups, told = self._groups(table), np.zeros((len(self.numbers), levels(self.by) + 1))
+        for place, (column, _) in enumerate(self.values):
+            if not isinstance(column, Number):
+                continue
+            index, known = self.numbers.index(column), table.given(column.name)
+            whole = np.concatenate([[0.0], np.cumsum(self._cells(alike)[index].sum(axis=0))])
+            if not whole[-1]:
+                continue
+            ranks = np.interp(
+                in_units(column, table.values[column.name]), self._edges(column, alike), whole / whole[-1]
+            )
+            for number, group in enumerate(groups):
+                if there[number, place]:
+                    chosen = ranks[group & known]
+                    told[index, number] = chosen.sum()
+                    told[index, -1] += (chosen * chosen).sum()
+        return told.reshape(-1)
+
+    def report(self, model: Model) -> Report:
+        """Return the table of groups."""
+        alike, opened = self.parts_of(model)
+        if alike[0] != RANKING:
+            return Report("The groups are counted, and not described yet.", (), (), ())
+        described = self._found(alike, opened)
+        if not sum(described.sizes):
+            raise too_few("no records are left")
+        return table1(described, self.flow(model, sum(described.sizes)))
+
+    def _found(self, alike: Float64, opened: encoding.Integers) -> Found:
+        """Return what the rounds have opened, after the last one."""
+        groups, numbers = levels(self.by), len(self.numbers)
+        counted = Told.of(alike[1 : 1 + self._told].astype(np.int64).astype(object))
+        reader = Reader(alike[1 + self._sizes[0] :])
+        return Found(
+            terms=self.terms,
+            by=self.by,
+            columns=self.columns,
+            values=self.values,
+            is_of_patients=self.version >= OF_PATIENTS,
+            sizes=tuple(counted.sizes.reshape(groups, -1)[:, 0].tolist()),
+            there=self._there(alike),
+            moments=reader.take(3 * numbers * groups).reshape(numbers, groups, 3),
+            counts=reader.take(groups * len(self.values)).reshape(groups, -1),
+            cells=self._cells(alike),
+            ranks=encoding.from_steps(opened[: self._sizes[2]], BITS).reshape(numbers, groups + 1),
+            edges=tuple(self._edges(column, alike) for column in self.numbers),
+            are_independent=self.version < OF_PATIENTS or not alike[self._sizes[0]],
+        )

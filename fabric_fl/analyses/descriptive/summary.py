@@ -1,0 +1,164 @@
+"""Means, shares and correlations of columns, in which nobody is left out for being rare.
+
+The first round counts whom each column tells apart, the second one adds up those columns that tell of enough people.
+Where only a few lack a value, they count with the mean of their organisation, so that no two sums differ by them.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import cached_property
+from itertools import combinations
+
+import numpy as np
+
+from fabric_fl.analyses import encoding
+from fabric_fl.analyses.computation import Model, too_few
+from fabric_fl.analyses.descriptive.summary_table import Counted, described
+from fabric_fl.analyses.multiround import BITS, Reader, Repeating
+from fabric_fl.analyses.options import COLUMNS, Options
+from fabric_fl.analyses.regression.column_selection import Design
+from fabric_fl.analyses.regression.design_matrix import Float64, chosen_columns
+from fabric_fl.analyses.regression.likelihood import parts
+from fabric_fl.analyses.regression.shared import VERSION
+from fabric_fl.analyses.report import Report
+from fabric_fl.analyses.stats.min_cell_size import People, Told
+from fabric_fl.data.parsing.chunk import Mask
+from fabric_fl.data.table import Table
+
+
+class Description(Repeating):
+    """A description of the data; `columns` says of which, all of the schema's otherwise."""
+
+    options = COLUMNS | {"by": "a column whose groups are described side by side, as in a journal's Table 1"}
+    rounds = 2
+
+    def _read(self, options: Options) -> None:
+        options.whole("v", VERSION, VERSION, VERSION)
+        self._names = options.names("columns")
+
+    def _prepare(self) -> None:
+        self.columns = chosen_columns(self.terms.schema, self._names)
+        names = [column.name for column in self.columns]
+        told = tuple(replace(column, flagged=False) for column in self.terms.schema.columns)  # gaps are counted anyway
+        schema = replace(self.terms.schema, columns=told)
+        self.design = Design(replace(self.terms, schema=schema), names, {}, ())
+        self.fields |= {"v": VERSION, "columns": names}
+
+    def check(self) -> None:
+        """Accept all that was counted."""
+
+    @property
+    def left_out(self) -> str:
+        """Return why an organisation's other records take no part."""
+        return f"an organisation takes part with {self.terms.schema.least} or more"
+
+    @cached_property
+    def _pairs(self) -> tuple[tuple[int, int], ...]:
+        return tuple(combinations(range(len(self.columns)), 2))
+
+    @cached_property
+    def _of(self) -> tuple[int, ...]:
+        """Return of which column of the table each column of numbers is made."""
+        names = [column.name for column in self.columns]
+        return tuple(names.index(term.factors[0].column.name) for term in self.design.terms.terms)
+
+    @property
+    def length(self) -> int:
+        """Return how many numbers everybody writes alike: what the first round has counted."""
+        return 1 + self.design.groups + len(self.columns) + 2 * len(self._pairs)
+
+    @property
+    def room(self) -> int:
+        """Return how many totals a round opens at most."""
+        count = len(self.design)
+        return max(self.length, count * (count + 1) + 2 * count * count)
+
+    def usable(self, table: Table) -> Table:
+        """Return all records, if there are enough of them."""
+        return table if len(table) >= self.terms.schema.least else table.take(np.zeros(len(table), np.bool_))
+
+    def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
+        """Return what all write alike, and an organisation's own counts or sums."""
+        alike = self.expected(before)
+        return self.joint(alike, self._sums(table, self.counted(alike)) if before is not None else self._count(table))
+
+    def _count(self, table: Table) -> encoding.Integers:
+        people, known = People(table, self.terms.schema.least, self.chance), self._known(table)
+        told = [len(table), *self.design.count(table, people, any_sums=True)]
+        names = [column.name for column in self.columns]
+        told += [
+            people.told(~given, f"{name} lacking", exactly_none=True) for name, given in zip(names, known, strict=True)
+        ]
+        for first, second in self._pairs:
+            for one, other in ((first, second), (second, first)):
+                label = f"{names[one]} known, {names[other]} lacking"
+                told.append(people.told(known[one] & ~known[other], label, exactly_none=True))
+        return np.array(told, object)
+
+    def _known(self, table: Table) -> list[Mask]:
+        return [table.given(column.name) for column in self.columns]
+
+    def counted(self, alike: Float64) -> Counted:
+        """Return what the counts say."""
+        reader, least = Reader(alike.astype(np.int64)), self.terms.schema.least
+        records = int(reader.take(1)[0])
+        verdicts = self.design.judge(reader.take(self.design.groups), least)
+        gaps = Told.of(reader.take(len(self.columns)))
+        filled = (gaps.sizes > 0) & (gaps.sizes < 2 * least)
+        fine = gaps.enough(least) | (gaps.sizes == 0)
+        cells = Told.of(reader.take(2 * len(self._pairs)))
+        cells_fine = iter((cells.enough(least) | (cells.sizes == 0)).tolist())
+        together = np.ones((len(self.columns), len(self.columns)), np.bool_)
+        for first, second in self._pairs:
+            for one, other in ((first, second), (second, first)):  # whom sums of the first have, and of both have not
+                cell = next(cells_fine)
+                if not (filled[other] or (fine[other] if filled[one] else cell)):
+                    together[first, second] = together[second, first] = False
+        lacking = gaps.sizes.astype(np.float64)
+        return Counted(self.terms, self.columns, self.design, records, verdicts, lacking, filled, together)
+
+    def _sums(self, table: Table, counts: Counted) -> encoding.Integers:
+        """Return the sums of those columns that are left, over the records that have a value in both of each two."""
+        count, of = len(self.design), list(self._of)
+        upper = np.triu_indices(count)
+        known, values, squares, products = (np.zeros((count, count)) for _ in range(4))
+        table = self.design.joined(table, counts.verdicts.why)
+        means = self._means(table)
+        for rows in parts(len(table)):
+            x = self.design.terms.matrix(table, rows)
+            given = np.column_stack([mask[rows] for mask in self._known(table)])[:, of]
+            x = np.where(given, x, means)
+            there = (given | counts.filled[of]).astype(np.float64)
+            x *= there
+            known += there.T @ there
+            values += x.T @ there
+            squares += (x * x).T @ there
+            products += x.T @ x
+        kept = counts.verdicts.kept
+        told = counts.together[np.ix_(of, of)] & kept & kept[:, np.newaxis]
+        for part in (known, values, squares, products):
+            part[~told] = 0.0
+        return encoding.steps(
+            np.concatenate([known[upper], values.reshape(-1), squares.reshape(-1), products[upper]]), BITS
+        )
+
+    def _means(self, table: Table) -> Float64:
+        """Return the organisation's own mean of each column of numbers."""
+        total, number = np.zeros(len(self.design)), np.zeros(len(self.design))
+        for rows in parts(len(table)):
+            given = np.column_stack([mask[rows] for mask in self._known(table)])[:, list(self._of)]
+            total += np.where(given, self.design.terms.matrix(table, rows), 0.0).sum(axis=0)
+            number += given.sum(axis=0)
+        means: Float64 = total / np.maximum(number, 1)
+        return means
+
+    def report(self, model: Model) -> Report:
+        """Return the table of columns, with the correlation of each with each."""
+        alike, opened = self.parts_of(model)
+        if not alike.any():
+            return Report("The data are counted, and not added up yet (round 1).", (), (), ())
+        counts = self.counted(alike)
+        if not counts.records:
+            raise too_few("no records are left")
+        return described(counts, encoding.from_steps(opened, BITS), self.flow(model, counts.records))

@@ -1,0 +1,192 @@
+"""The table of a description: a row for each number, for yes, and for each level."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.analyses.multiround import Reader
+from fabric_fl.analyses.participant_flow import Flow
+from fabric_fl.analyses.regression.column_selection import BASE, KEPT, PLACES, SAME, Design, Verdicts
+from fabric_fl.analyses.regression.design_matrix import Float64, level_name, levels
+from fabric_fl.analyses.report import Report, measured
+from fabric_fl.data.parsing.chunk import Mask
+from fabric_fl.data.schema import Column, Number, YesNo
+from fabric_fl.data.spec import Terms
+
+
+@dataclass(frozen=True)
+class Counted:
+    """The combined counts of a description's first round.
+
+    Attributes:
+        terms: The task's terms.
+        columns: The columns of the table that are described.
+        design: Their encoding as numbers.
+        records: The number of records.
+        verdicts: Which columns of numbers are added up.
+        lacking: For each column, the number of missing values, rounded to a multiple of three; 0 only if none is.
+        filled: For each column, whether so few values are missing that the mean replaces them.
+        together: For each pair of columns, whether their joint sums may be published, `[columns, columns]`.
+    """
+
+    terms: Terms
+    columns: tuple[Column, ...]
+    design: Design
+    records: int
+    verdicts: Verdicts
+    lacking: Float64
+    filled: Mask
+    together: Mask
+
+
+def described(counts: Counted, totals: Float64, flow: Flow) -> Report:
+    """Return what the counts of the first round and the totals of the second say of each column."""
+    records = list(_records(counts, totals))
+    target = counts.terms.schema.column(counts.terms.schema.target)
+    name = f"{target.name}: yes" if isinstance(target, YesNo) else target.name
+    told = name if any(record["term"] == name for record in records) else None
+    return Report(
+        title=f"{flow.summary}. {flow.sentence}",
+        flow=flow,
+        header=("", "known", "mean or share", "deviation", *([f"correlation with {told}"] if told else [])),
+        lines=[_line(counts, record, told) for record in records],
+        records=records,
+        facts={"records": counts.records},
+        notes=tuple(_notes(counts)),
+    )
+
+
+def _records(counts: Counted, numbers: Float64) -> Iterator[dict[str, Any]]:
+    """Yield what is told of each number, of yes, and of each level."""
+    count = len(counts.design)
+    reader, upper = Reader(numbers), np.triu_indices(count)
+    known, products = np.zeros((count, count)), np.zeros((count, count))
+    known[upper] = reader.take(len(upper[0]))
+    values, squares = (reader.take(count * count).reshape(count, count) for _ in range(2))
+    products[upper] = reader.take(len(upper[0]))
+    known, products = (part + np.triu(part, 1).T for part in (known, products))
+    with np.errstate(all="ignore"):
+        means = values / known
+        variances = squares / known - means * means
+        correlations = (products / known - means * means.T) / np.sqrt(variances * variances.T)
+    rows = [(column, level) for column in counts.columns for level in _levels(column)]
+    signs = [_place(counts, column, level) for column, level in rows]
+    names = [column.name if level is None else f"{column.name}: {level_name(column, level)}" for column, level in rows]
+    for name, (column, level), (place, sign) in zip(names, rows, signs, strict=True):
+        index = counts.columns.index(column)
+        lacking = round(counts.lacking[index])
+        if place is not None and not counts.filled[index]:
+            lacking = counts.records - round(known[place, place])
+        record: dict[str, Any] = {"term": name, "known": counts.records - lacking, "missing": lacking}
+        record |= {"mean": None, "deviation": None, **{f"r {other}": None for other in names}}
+        if place is not None:
+            number, mean = known[place, place], means[place, place]
+            deviation = math.sqrt(max(0.0, variances[place, place] * number / max(1, number - 1)))
+            if isinstance(column, Number):
+                center, scale = map(float, counts.terms.scaling[column.name])
+                mean, deviation = mean * scale + center, deviation * scale
+            record |= {"mean": _none(mean if sign > 0 else 1 - mean), "deviation": _none(deviation)}
+            for other, (there, way) in zip(names, signs, strict=True):
+                if there is not None:
+                    record[f"r {other}"] = _none(sign * way * correlations[place, there])
+        elif level is not None and (share := _base_share(counts, means, column, level)) is not None:
+            record |= {"mean": share, "deviation": math.sqrt(share * (1 - share))}
+        yield record | {"why": None if record["mean"] is not None else _why(counts, name)}
+
+
+def summed_rows(counts: Counted) -> list[dict[str, Any]]:
+    """Return for each row from which sums it follows, and from which count how many lack a value.
+
+    `place` is its column of numbers, with `sign` -1 where that is of the other one of two levels. The largest level of
+    a category has none, and is what the levels in `base` leave.
+    """
+    rows: list[dict[str, Any]] = []
+    for index, column in enumerate(counts.columns):
+        for level in _levels(column):
+            place, sign = _place(counts, column, level)
+            name = column.name if level is None else f"{column.name}: {level_name(column, level)}"
+            center, scale = map(float, counts.terms.scaling[column.name]) if level is None else (0.0, 1.0)
+            counted_gap = place is None or bool(counts.filled[index])
+            base = None if place is not None or level is None else _kept_beside(counts, column, level)
+            row = {"term": name, "place": place, "sign": sign, "center": center, "scale": scale, "base": base}
+            rows.append(row | {"gap": 1 + counts.design.groups + index if counted_gap else None})
+    return rows
+
+
+def _kept_beside(counts: Counted, column: Column, level: int) -> list[int] | None:
+    """Return the columns of numbers of a category's other levels, where this one is the largest; None otherwise."""
+    places = counts.design.alternatives.get(column.name, ())
+    if not places or counts.verdicts.why[places[level]] != BASE:
+        return None
+    return [place for place in places if counts.verdicts.why[place] == KEPT]
+
+
+def _why(counts: Counted, name: str) -> str:
+    """Return why nothing is told of a row."""
+    verdicts, place = counts.verdicts, counts.design.places.get((name,))
+    least = counts.terms.schema.least
+    if place is not None and verdicts.why[place] == SAME:
+        return f"nearly the same as {counts.design.terms.terms[int(verdicts.about[place])].name}"
+    if place is not None and verdicts.why[place] == PLACES:
+        return f"too few organisations have {least} of each"
+    if place is None or verdicts.sizes[place] >= 2 * least:  # there are two levels, and the other one is small
+        return f"all but fewer than {2 * least}"
+    return f"fewer than {2 * least}"
+
+
+def _levels(column: Column) -> tuple[int | None, ...]:
+    """Return of which levels there is a row: of a number one for itself, of yes and no one for yes."""
+    if isinstance(column, Number):
+        return (None,)
+    return (1,) if isinstance(column, YesNo) else tuple(range(levels(column)))
+
+
+def _place(counts: Counted, column: Column, level: int | None) -> tuple[int | None, int]:
+    """Return the column of numbers for a row; -1 with it where that is of the other one of two levels."""
+    name = column.name if level is None else f"{column.name}: {level_name(column, level)}"
+    place, sign = counts.design.places.get((name,)), 1
+    if place is None and level is not None:
+        place, sign = counts.design.places[(f"{column.name}: {level_name(column, 1 - level)}",)], -1
+    return (place, sign) if place is not None and counts.verdicts.why[place] == KEPT else (None, sign)
+
+
+def _base_share(counts: Counted, means: Float64, column: Column, level: int) -> float | None:
+    """Return the share of a category's largest level, which the sums have no column for; None of a small one."""
+    kept = _kept_beside(counts, column, level)
+    return None if kept is None else 1 - math.fsum(float(means[place, place]) for place in kept)
+
+
+def _none(value: float) -> float | None:
+    return float(value) if math.isfinite(value) else None
+
+
+def _line(counts: Counted, record: Mapping[str, Any], target: str | None) -> tuple[str, ...]:
+    name, mean, deviation = record["term"], record["mean"], record["deviation"]
+    column = next((column for column in counts.columns if column.name == name), None)
+    if mean is None:
+        cells = ["-", record["why"]]
+    elif isinstance(column, Number):
+        name = f"{name}, {column.unit}" if column.unit else name
+        cells = [measured(mean, deviation / 10), measured(deviation, deviation / 10)]
+    else:
+        cells = [f"{mean:.1%}", ""]
+    if target is not None:
+        value = record[f"r {target}"]
+        cells.append("" if value is None or record["term"] == target else f"{value:.3f}")
+    return name, f"{record['known']:,}", *cells
+
+
+def _notes(counts: Counted) -> Iterator[str]:
+    yield "--format csv has the correlation of each column with each; a pair counts where both are known."
+    filled = [column.name for column, few in zip(counts.columns, counts.filled, strict=True) if few]
+    if filled:
+        yield (
+            f"Fewer than {2 * counts.terms.schema.least} records lack a value in {', '.join(filled)}. "
+            "They count with the mean of their organisation."
+        )
+    yield from counts.design.includes(counts.verdicts)

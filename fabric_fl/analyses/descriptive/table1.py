@@ -1,0 +1,258 @@
+"""The table of groups, with the tests that journals print beside it; after a randomised trial there are none.
+
+References:
+    Welch 1951, On the Comparison of Several Mean Values; of two groups this is his t-test.
+    Kruskal and Wallis 1952; of two groups this is the test of Mann and Whitney.
+    Pearson 1900 without Yates's correction, and Fisher's exact test where there are two groups and two levels.
+    CONSORT 2010, item 15: groups that were drawn by lot are not tested against each other.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any
+
+import numpy as np
+
+from fabric_fl._text import listed
+from fabric_fl.analyses.participant_flow import Flow
+from fabric_fl.analyses.regression.design_matrix import Float64, level_name, levels
+from fabric_fl.analyses.report import Report, measured, p_value
+from fabric_fl.analyses.stats.distributions import chi_squared_p, f_p
+from fabric_fl.data.parsing.chunk import Mask
+from fabric_fl.data.schema import Column, Number, YesNo
+from fabric_fl.data.spec import Terms
+
+_QUARTERS = (0.25, 0.5, 0.75)
+
+
+@dataclass(frozen=True)
+class Found:
+    """The combined totals from which the table of groups is made.
+
+    Attributes:
+        terms: The task's terms.
+        by: The column whose levels are the groups.
+        columns: The columns that are described.
+        values: Each number with None, and each other column with each of its levels.
+        is_of_patients: Whether patients were counted; earlier versions counted records.
+        sizes: How many people each group has, rounded.
+        there: Whether a group has enough people with a value for it to be published, `[groups, values]`.
+        moments: For each number and group, the count, Σx and Σx² of scaled values, `[numbers, groups, 3]`.
+        counts: How many of each group have each level, `[groups, values]`; 0 of numbers.
+        cells: For each number and group, the rounded count in each cell, `[numbers, groups, cells]`.
+        ranks: For each number, the sum of ranks in each group, then of all squared ranks, `[numbers, groups + 1]`.
+        edges: For each number, where its cells begin and where the last one ends, in its unit.
+        are_independent: False if it is known that some patients are in more than one group.
+    """
+
+    terms: Terms
+    by: Column
+    columns: tuple[Column, ...]
+    values: tuple[tuple[Column, int | None], ...]
+    is_of_patients: bool
+    sizes: tuple[int, ...]
+    there: Mask
+    moments: Float64
+    counts: Float64
+    cells: Float64
+    ranks: Float64
+    edges: tuple[Float64, ...]
+    are_independent: bool
+
+
+def table1(found: Found, flow: Flow) -> Report:
+    """Return the table of groups."""
+    names = [level_name(found.by, level) for level in range(levels(found.by))]
+    plan = found.terms.plan
+    trial = plan is not None and plan.trial and plan.about == found.by.name
+    is_tested, records, lines = found.are_independent and not trial, [], []
+    for column in found.columns:
+        for told, record in _rows(found, column, names, tested=is_tested):
+            lines.append(told)
+            records += record
+    groups = [f"{found.by.name}: {name} (about {size:,})" for name, size in zip(names, found.sizes, strict=True)]
+    return Report(
+        title=f"{'' if flow.is_recorded else 'About '}{flow.summary}, by {found.by.name}",
+        flow=flow,
+        header=("", *groups, *(["p"] if is_tested else [])),
+        lines=lines,
+        records=records,
+        facts={"records": sum(found.sizes)},
+        notes=(*_notes(found, trial=trial), *_missing(found, flow), *flow.notes),
+    )
+
+
+def _notes(found: Found, *, trial: bool) -> Iterator[str]:
+    cells = "rounded counts" if found.is_of_patients else "64 cells"
+    yield f"Numbers: mean (standard deviation), and median (quartiles), which are read from {cells}. Others: how many."
+    if found.is_of_patients and found.terms.schema.group is not None:
+        which = "first period" if found.terms.schema.start else "mean of each number and the first value of the others"
+        yield f"A patient with several records counts once in a group, with the {which}."
+    if trial:
+        yield f"There are no tests, because {found.by.name} was randomised (CONSORT)."
+    elif not found.are_independent:
+        yield "There are no tests, because some patients are in more than one group."
+    else:
+        yield "Tests: Welch's, of ranks (Kruskal and Wallis), and of shares Pearson's or, for two by two, Fisher's."
+
+
+def _missing(found: Found, flow: Flow) -> Iterator[str]:
+    """Yield how many people lack each value. That follows from the cells and the flow, so it reveals nothing more."""
+    if not flow.is_recorded or not found.is_of_patients or not found.are_independent:
+        return
+    numbers, lacking, hidden = iter(found.moments[:, :, 0]), [], []
+    for column in found.columns:
+        places = [place for place, (other, _) in enumerate(found.values) if other is column]
+        people = flow.analysed - round((next(numbers) if isinstance(column, Number) else found.counts[:, places]).sum())
+        if people and found.there[:, places].all():
+            lacking.append(f"{column.name} {people:,}")
+        elif people:
+            hidden.append(column.name)
+    if lacking:
+        yield f"People with a missing value: {', '.join(lacking)}."
+    if hidden:
+        yield f"Missing values of {listed(hidden)} are not counted, because a cell has too few people."
+    elif not lacking:
+        yield "No value in this table is missing."
+
+
+def _rows(
+    found: Found, column: Column, names: list[str], *, tested: bool
+) -> Iterator[tuple[tuple[str, ...], list[dict[str, Any]]]]:
+    """Yield the lines of a column, each with its records for programs."""
+    if isinstance(column, Number):
+        yield from _of_number(found, column, names, tested=tested)
+        return
+    places = [place for place, (other, _) in enumerate(found.values) if other is column]
+    counts, there = found.counts[:, places], found.there[:, places]
+    known = there.any(axis=0)
+    p = _shares_p(counts[:, known][there.any(axis=1)]) if known.any() and tested else None
+    totals = counts.sum(axis=1)
+    shown = places[1:] if isinstance(column, YesNo) else places
+    for number, place in enumerate(shown):
+        level = level_name(column, int(found.values[place][1] or 0))
+        inside = places.index(place)
+        cells, made = [], []
+        for group, name in enumerate(names):
+            count = float(counts[group, inside]) if there[group, inside] else None
+            share = None if count is None or not _whole(known) else count / totals[group]
+            cells.append(
+                _few(found) if count is None else f"{count:,.0f}" + ("" if share is None else f" ({share:.1%})")
+            )
+            made.append(_record(f"{column.name}: {level}", name, people=count, share=share, p=p))
+        yield (f"{column.name}: {level}", *cells, *([p_value(p) if not number else ""] if tested else [])), made
+
+
+def _whole(known: np.ndarray[tuple[int], np.dtype[np.bool_]]) -> bool:
+    """Return whether all levels are told, so that shares add up to 1."""
+    return bool(known.all())
+
+
+def _few(found: Found) -> str:
+    return f"fewer than {2 * found.terms.schema.least} in a group"
+
+
+def _record(term: str, group: str, **values: float | None) -> dict[str, Any]:
+    names = ("people", "mean", "deviation", "lower_quartile", "median", "upper_quartile", "share", "p", "rank_p")
+    return {"term": term, "group": group} | {name: values.get(name) for name in names}
+
+
+def _of_number(
+    found: Found, column: Number, names: list[str], *, tested: bool
+) -> Iterator[tuple[tuple[str, ...], list[dict[str, Any]]]]:
+    index = [each for each in found.columns if isinstance(each, Number)].index(column)
+    people, total, squares = found.moments[index].T
+    there = people > 1
+    center, scale = map(float, found.terms.scaling[column.name])
+    with np.errstate(all="ignore"):
+        means = total / people
+        deviations = np.sqrt(np.maximum(squares - total * means, 0) / (people - 1))
+    p = _means_p(people[there], means[there], deviations[there]) if tested else None
+    rank_p = _ranks_p(people[there], found.ranks[index, :-1][there], float(found.ranks[index, -1])) if tested else None
+    first, second, made = [], [], []
+    for group, name in enumerate(names):
+        if not there[group]:
+            first.append(_few(found))
+            second.append("")
+            made.append(_record(column.name, name))
+            continue
+        mean, deviation = float(means[group]) * scale + center, float(deviations[group]) * scale
+        quarters = _quarters(found.edges[index], found.cells[index, group])
+        if found.is_of_patients:
+            quarters = tuple(round(value, column.decimals) for value in quarters)
+        first.append(f"{measured(mean, deviation / 10)} ({measured(deviation, deviation / 10)})")
+        low, middle, high = (measured(value, deviation / 10) for value in quarters)
+        second.append(f"{middle} ({low} to {high})")
+        values = dict(zip(("lower_quartile", "median", "upper_quartile"), quarters, strict=True))
+        made.append(
+            _record(column.name, name, people=float(people[group]), mean=mean, deviation=deviation, p=p, rank_p=rank_p)
+            | values
+        )
+    label = f"{column.name}, {column.unit}" if column.unit else column.name
+    yield (label, *first, *([p_value(p)] if tested else [])), made
+    yield (f"{column.name}, median (quartiles)", *second, *([p_value(rank_p)] if tested else [])), []
+
+
+def _quarters(edges: Float64, cells: Float64) -> tuple[float, ...]:
+    """Return the quartiles of a group whose values are known by cell."""
+    if not cells.sum():
+        return (math.nan,) * 3
+    whole = np.concatenate([[0.0], np.cumsum(cells)]) / cells.sum()
+    return tuple(float(np.interp(quarter, whole, edges)) for quarter in _QUARTERS)
+
+
+def _means_p(people: Float64, means: Float64, deviations: Float64) -> float | None:
+    """Return the p of Welch's test of whether these means are equal."""
+    if len(people) < 2 or (deviations <= 0).any():
+        return None
+    groups, weights = len(people), people / deviations**2
+    total = float(weights.sum())
+    middle = float(weights @ means) / total
+    odd = float((((1 - weights / total) ** 2) / (people - 1)).sum())
+    value = float(weights @ (means - middle) ** 2) / (groups - 1) / (1 + 2 * (groups - 2) / (groups**2 - 1) * odd)
+    return f_p(value, groups - 1, (groups**2 - 1) / 3 / odd)
+
+
+def _ranks_p(people: Float64, ranks: Float64, squares: float) -> float | None:
+    """Return the p of the test of whether ranks differ, by everybody's sums of them."""
+    total = float(people.sum())
+    if len(people) < 2 or not total:
+        return None
+    middle = float(ranks.sum()) / total
+    spread = squares - total * middle**2
+    if spread <= 0:
+        return None
+    between = float((people * (ranks / people - middle) ** 2).sum())
+    return chi_squared_p((total - 1) * between / spread, len(people) - 1)
+
+
+def _shares_p(counts: Float64) -> float | None:
+    """Return the p of the test of whether groups, `[groups, levels]`, have the same shares."""
+    counts = counts[:, counts.any(axis=0)]
+    if len(counts) < 2 or counts.shape[1] < 2:
+        return None
+    if counts.shape == (2, 2):
+        return _fisher(counts)
+    expected = np.outer(counts.sum(axis=1), counts.sum(axis=0)) / counts.sum()
+    value = float(((counts - expected) ** 2 / expected).sum())
+    return chi_squared_p(value, (len(counts) - 1) * (counts.shape[1] - 1))
+
+
+def _fisher(counts: Float64) -> float:
+    """Return the two-sided p of Fisher's exact test: of all tables with these sums, those that are no likelier."""
+    first, second = (round(float(number)) for number in counts.sum(axis=1))
+    yes, here = round(float(counts[:, 0].sum())), round(float(counts[0, 0]))
+
+    def likely(number: int) -> float:
+        return _ways(first, number) + _ways(second, yes - number) - _ways(first + second, yes)
+
+    limit = likely(here) + 1e-7
+    numbers = range(max(0, yes - second), min(first, yes) + 1)
+    return min(1.0, math.fsum(math.exp(value) for value in map(likely, numbers) if value <= limit))
+
+
+def _ways(total: int, chosen: int) -> float:
+    return math.lgamma(total + 1) - math.lgamma(chosen + 1) - math.lgamma(total - chosen + 1)

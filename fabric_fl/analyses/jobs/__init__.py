@@ -1,0 +1,1 @@
+"""The parts of an organisation's job that only analyses need: trainers, roles and checks."""

@@ -1,0 +1,314 @@
+"""A seat's part in a cross-industry task: post digests, hand messages over, read the others', and publish the result.
+
+`fabric_fl.analyses.linked` defines the messages. Everything follows from the masking key and the table, so that a
+process that was killed begins again, sends the same, and goes on where the others wait for it.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+import time
+
+import numpy as np
+
+from fabric_fl.aggregation import MaskedUpdateBlob, Tensors, UpdateHeader
+from fabric_fl.analyses.linked.errors import CrossingError, MessageError
+from fabric_fl.analyses.linked.mpc import Exchange, Received, UInt64, writers
+from fabric_fl.analyses.linked.party import SUMS, Brought, Outcome, Seat, Seating, Steps
+from fabric_fl.analyses.linked.tasks import joint_of
+from fabric_fl.blobs import BlobUnavailableError
+from fabric_fl.errors import FabricFLError
+from fabric_fl.jobs.context import Participation
+from fabric_fl.jobs.roles.masked_trainer import MaskedRole
+from fabric_fl.jobs.roles.update_file import hand_over
+from fabric_fl.jobs.wait_notices import with_names
+from fabric_fl.learning import DataError
+from fabric_fl.learning.trainer import offered
+from fabric_fl.ledger import LedgerRefused
+from fabric_fl.ledger.display_names import all_of, called, joined
+from fabric_fl.ledger.status import Exchanged, TaskStatus
+from fl_chaincode.records import ABORT, CANCELLED, OPEN, Round
+from fl_chaincode.training.mpc_messages import seats
+
+logger = logging.getLogger(__name__)
+
+_HANDED_OVER_S = 10.0
+"""How long a message may be missing in its author's store: it is there right after the ledger has its digest."""
+_LOOK_S = 0.02
+_READ_S = 5.0
+"""For how long messages stay once a task has ended without a result: who is slower reads from them why."""
+_MOST_DISPUTES = 2
+
+
+class CrossingRole:
+    """Act for an organisation that has a seat in a cross-industry task.
+
+    Attributes:
+        awaited: How many have not posted the present exchange.
+        fault: Why the task cannot go on; None while it can.
+
+    Args:
+        participation: The organisation's means.
+        masked: Joins with a key, and hands the final update over.
+    """
+
+    def __init__(self, participation: Participation, masked: MaskedRole) -> None:
+        self._part = participation
+        self._masked = masked
+        self._read: tuple[Brought | None] | None = None
+        self._round = 0
+        self._steps: Steps | None = None
+        self._exchange: Exchange | None = None
+        self._posted = 0
+        self._told = ""
+        self._disputed = 0
+        self.awaited = 0
+        self.fault: FabricFLError | None = None
+
+    def act(self, status: TaskStatus) -> bool:
+        """Take the steps that the others wait for; return whether there was one."""
+        round_, me = status.round, self._part.msp_id
+        self.awaited = 0
+        if status.finished:
+            self._end(status)
+            return False
+        if status.due("masks:Join"):
+            self._part.trainer.check(self._part.training, self._part.models.read(status.head.j))
+            self._brought()  # what does not fit is told before the others wait for it
+            self._masked.join(status)
+            return True
+        published = status.reveals.get(me)
+        if published is not None:
+            return hand_over(self._part, round_.number, published.digest)
+        if round_.status != OPEN or me not in round_.selected:
+            return False
+        if self.fault is not None or self._disputed == round_.number:
+            return self._stop(status)
+        try:
+            return self._go_on(round_)
+        except CrossingError as error:
+            self.fault = error
+            self._tell(f"{status.task.id} cannot continue: {error.message}")
+        except MessageError as error:
+            authors = [seats(round_)[seat] for seat in error.seats]
+            self._dispute(round_, f"{error.message}: the fault is with " + all_of(authors))
+        return self._stop(status)
+
+    # ---------------------------------------------------------------- exchanges
+
+    def _go_on(self, round_: Round) -> bool:
+        """Do all that can be done without the others; return whether anything was."""
+        if self._round != round_.number and not self._begin(round_):
+            return False
+        acted = False
+        while self._exchange is not None:
+            exchange = self._exchange
+            answer = self._part.ledger.exchange(round_.task, round_.number, exchange.number)
+            if self._posted < exchange.number:
+                answer = self._post(round_, exchange, answer)
+                acted = True
+            if answer.missing:
+                self.awaited = len(answer.missing)
+                return acted
+            if answer.differs:
+                self._dispute(round_, joined("; ", (_told(name, who) for name, who in answer.differs.items())))
+                return True
+            self._take(round_, exchange, answer)
+            acted = True
+        return acted
+
+    def _begin(self, round_: Round) -> bool:
+        """Sit down for a round: with a key that is in this folder, and with the table."""
+        masking = self._masked.members()
+        if masking is None:
+            return False
+        part, me = self._part, self._part.msp_id
+        opened = self._masked.opened(round_.number)
+        entry = part.journal.update(round_.number)
+        self._round, self._posted, self._exchange = round_.number, 0, None
+        if entry is not None and entry.opened == opened:  # killed when all was computed
+            self._publish(round_)
+            return True
+        joint = joint_of(part.task.model.kind, part.task.model.architecture, part.task.data)
+        names = tuple(seats(round_))
+        publics = {name: member.public for name, member in masking.members.items() if name != me}
+        seating = Seating(part.task.id, round_.number, opened, names, names.index(me))
+        self._steps = Seat(joint.plan, seating, masking.key, publics, self._brought()).run()
+        self._exchange = next(self._steps)
+        return True
+
+    def _brought(self) -> Brought | None:
+        """Return what this organisation brings; its table is read once."""
+        if self._read is None:
+            brought = offered(self._part.trainer, "brought")
+            self._read = (brought(self._part.training, self._part.msp_id),)
+        return self._read[0]
+
+    def _post(self, round_: Round, exchange: Exchange, answer: Exchanged) -> Exchanged:
+        """Post the digests of an exchange, then hand its messages over; those of before a restart must be the same."""
+        part, me = self._part, self._part.msp_id
+        written = {name: np.ascontiguousarray(numbers.astype("<u8")) for name, numbers in exchange.written.items()}
+        digests = {name: hashlib.sha256(numbers.data).hexdigest() for name, numbers in written.items()}
+        sizes = {name: numbers.nbytes for name, numbers in written.items()}
+        before = next((record for record in answer.records if record.organisation == me), None)
+        if before is None:
+            part.ledger.post_exchange(round_.task, round_.number, exchange.number, digests, sizes)
+        elif dict(before.digests) != digests:
+            raise DataError(
+                f"{me} has already sent different messages in exchange {exchange.number}",
+                code="FL-DATA-CHANGED",
+                remedy="Use the same table and the same private folder as before.",
+            )
+        folder = part.journal.folder(round_.number)
+        for name, numbers in written.items():
+            if not part.store.has(digests[name]):
+                message = folder / f"{name}.message"
+                message.write_bytes(numbers.data)
+                part.store.adopt(message, digests[name], durable=False)  # it can be made again
+        self._posted = exchange.number
+        if exchange.progress != self._told:
+            self._told = exchange.progress
+            part.done(exchange.progress, round_.number)
+        return answer if before is not None else part.ledger.exchange(round_.task, round_.number, exchange.number)
+
+    def _take(self, round_: Round, exchange: Exchange, answer: Exchanged) -> None:
+        """Read what this seat needs of an exchange, and go on to the next one, or publish the result."""
+        names = seats(round_)
+        digests = {name: digest for record in answer.records for name, digest in record.digests.items()}
+        sizes = {name: size for record in answer.records for name, size in record.sizes.items()}
+        for name in sorted(digests.keys() ^ exchange.names):
+            what = "does not belong in" if name in digests else "is missing in"
+            raise MessageError(f"{name} {what} exchange {exchange.number}", name, writers(name))
+        messages = {
+            name: self._fetch(digests[name], sizes[name], [names[seat] for seat in writers(name)])
+            for name in exchange.wanted
+        }
+        assert self._steps is not None  # an exchange comes from there
+        try:
+            self._exchange = self._steps.send(Received(messages, sizes, digests))
+        except StopIteration as end:
+            self._exchange = self._steps = None
+            self._record(round_, end.value)
+            self._publish(round_)
+
+    def _fetch(self, digest: str, size: int, authors: list[str]) -> UInt64:
+        deadline = time.monotonic() + _HANDED_OVER_S
+        while True:
+            try:
+                path = self._part.reader.fetch(digest, size, authors)
+                return np.frombuffer(path.read_bytes(), "<u8").astype(np.uint64, copy=False)
+            except BlobUnavailableError:
+                if time.monotonic() >= deadline:
+                    raise
+            time.sleep(_LOOK_S)
+
+    # ---------------------------------------------------------------- the result
+
+    def _record(self, round_: Round, outcome: Outcome) -> None:
+        """Write the update into the journal before the ledger hears of it."""
+        part = self._part
+        tensors = [(name, outcome.pieces[name].view(np.int64)) for name in sorted(outcome.pieces)]
+        if outcome.beta is not None:
+            tensors.append(("beta", outcome.beta.view(np.int64)))
+        header = UpdateHeader(part.task.id, round_.number, part.msp_id, round_.base, 1, part.task.quantisation.f)
+        blob = MaskedUpdateBlob(header, Tensors.in_order(tensors))
+        part.journal.record_update(round_.number, round_.base, blob, self._masked.opened(round_.number))
+        part.done("journaled", round_.number)
+
+    def _publish(self, round_: Round) -> None:
+        part = self._part
+        entry = part.journal.update(round_.number)
+        assert entry is not None  # written just before, or by an earlier process
+        part.ledger.publish_update(part.task.id, round_.number, digest=entry.digest, size=entry.size)
+        part.done("submitted", round_.number)
+        hand_over(self._part, round_.number, entry.digest)
+
+    # ---------------------------------------------------------------- lies, and the end
+
+    def _dispute(self, round_: Round, told: str) -> None:
+        """Note that this round cannot come to a result, and say whose fault it can be."""
+        self._disputed = round_.number
+        self._exchange = self._steps = None
+        self._tell(f"{round_.task}: " + told)
+
+    def _stop(self, status: TaskStatus) -> bool:
+        """Vote for the end of a round in which somebody lies, or of a task that cannot go on."""
+        part, round_ = self._part, status.round
+        if part.msp_id not in round_.validators:
+            return False
+        if self.fault is not None or round_.number >= _MOST_DISPUTES:
+            # each disputed round has shown a liar sums of other columns
+            if part.msp_id in status.cancel_wanted_by:
+                return False
+            part.ledger.cancel_task(part.task.id)
+            part.done("asked for the task's end", round_.number)
+            return True
+        voted = status.votes.get(ABORT, {}).get(round_.attempt, ())
+        if part.msp_id not in voted:
+            part.ledger.vote(part.task.id, round_.number, ABORT, round_.attempt)
+            part.done("voted to abort", round_.number)
+            return True
+        if len(voted) >= round_.q:
+            part.ledger.abort(part.task.id, round_.number)
+            part.done("aborted", round_.number)
+            return True
+        return False
+
+    def _end(self, status: TaskStatus) -> None:
+        """Say why a task has ended without a result, and remove the messages, which nobody needs any more."""
+        if status.head.status == CANCELLED:
+            if self.fault is None:
+                self.fault = self._why(status)
+            else:
+                time.sleep(_READ_S)
+        if self._round or self._read is not None:
+            forget_messages(self._part, status.round.number)
+            self._round, self._read = 0, None
+
+    def _why(self, status: TaskStatus) -> FabricFLError | None:
+        """Return why the others have ended the task, as far as that can be seen here."""
+        task, exchange = status.task.id, self._exchange
+        if self._disputed:
+            return CrossingError(
+                f"{task} has ended, because messages differed in {self._disputed} rounds",
+                code="FL-EXCHANGE-DIFFERS",
+                remedy=f"`fabric-fl audit {task}` names their authors.",
+            )
+        if exchange is None or self._posted < exchange.number:
+            return None
+        answer = self._part.ledger.exchange(task, status.round.number, exchange.number)
+        if exchange.number == SUMS and answer.missing and self._read != (None,):
+            return CrossingError(
+                "the other parties ended the task after checking your organisation's yes-no columns",
+                code="FL-CROSS-GROUPS",
+                remedy="One of these columns singles out some of the people in common. "
+                "Combine its levels, or leave it out.",
+            )
+        try:
+            if not (answer.missing or answer.differs):
+                self._take(status.round, exchange, answer)  # from which they have seen it
+        except CrossingError as error:
+            return error
+        except (MessageError, BlobUnavailableError, LedgerRefused) as error:
+            logger.info("cannot find out why %s has ended: %s", task, error)
+        return None
+
+    def _tell(self, text: str) -> None:
+        self._part.tell(with_names(text, self._part.ledger))
+
+
+def forget_messages(part: Participation, rounds: int) -> None:
+    """Remove the messages of a task's rounds from the own store."""
+    for number in range(1, rounds + 1):
+        following = 1
+        while records := part.ledger.exchange(part.task.id, number, following).records:
+            for digest in {digest for record in records for digest in record.digests.values()}:
+                part.store.delete(digest)
+            following += 1
+
+
+def _told(name: str, authors: tuple[str, ...]) -> str:
+    if len(authors) == 1:
+        return called(authors[0]) + f" has left out {name}"
+    return all_of(authors) + f" have computed {name} differently"

@@ -1,0 +1,205 @@
+"""Take part in a cross-industry task: with columns of one's own, or with none."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import logging
+from pathlib import Path
+
+import numpy as np
+
+from fabric_fl.aggregation import ModelBlob, Tensors
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.jobs.disclosure_preview import changed_since, name_of
+from fabric_fl.analyses.jobs.model_kind import committed_numbers
+from fabric_fl.analyses.linked.columns import Joint, used
+from fabric_fl.analyses.linked.party import Brought
+from fabric_fl.analyses.linked.report import BYTES, Layout, report_of
+from fabric_fl.analyses.linked.tasks import KIND, joint_of
+from fabric_fl.analyses.report import Report
+from fabric_fl.data import Table, TableError, Terms
+from fabric_fl.data.schema import canonical
+from fabric_fl.learning.disclosure.differencing_guard import Studies
+from fabric_fl.learning.disclosure.populations import patients_of
+from fabric_fl.learning.disclosure.record_hashes import Read
+from fabric_fl.learning.errors import DataError, ModelError
+from fabric_fl.learning.models.description import ModelDescription, ModelRequest
+from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, offered
+from fabric_fl.tabular.local_table import OwnTable
+from hlf.osutil.atomic_write import write_whole
+
+logger = logging.getLogger(__name__)
+
+
+class NoData:
+    """Take part without data: an organisation that brings no columns to a cross-industry task computes along.
+
+    Example:
+        >>> from fabric_fl import Participant
+        >>> with Participant.connect(".network/org4", trainer=NoData()) as me:  # doctest: +SKIP
+        ...     me.run("default")
+    """
+
+    def check(self, task: TrainingTask, model: ModelBlob) -> None:
+        """Refuse any other task."""
+        raise _no_data(task)
+
+    def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
+        """Refuse: there is nothing to train on."""
+        raise _no_data(task)
+
+    def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
+        """Refuse: there is nothing to measure on. A validator then recomputes results, and scores nobody."""
+        raise _no_data(task, "FL-DATA-HOLDOUT")
+
+    def close(self) -> None:
+        """Nothing was started."""
+
+
+def _no_data(task: TrainingTask, code: str = "FL-DATA-TYPE") -> DataError:
+    return DataError(
+        f"{task.id or 'this task'} needs data from each organisation, and none was given",
+        code=code,
+        remedy="Name the table: `--data FILE.csv`, or `me.train(task, data)` in a program.",
+    )
+
+
+class CrossingTrainer:
+    """Bring an organisation's columns into a cross-industry task.
+
+    Args:
+        trainer: Whose table is read; a `NoData` where the organisation brings none.
+        private: The organisation's private folder.
+    """
+
+    def __init__(self, trainer: Trainer, private: Path) -> None:
+        self.table: OwnTable | None = offered(trainer, "table")
+        self._folder = private / "studies"
+        self._studies = Studies(private)
+
+    def check(self, task: TrainingTask, model: ModelBlob) -> None:
+        """Refuse a model that is not of this regression."""
+        if model.tensors.size != BYTES * Layout.of(_joint(task)).size:
+            raise ModelError("the model does not have the totals of its regression", code="FL-MODEL-SHAPE")
+
+    def num_examples(self, _task: TrainingTask) -> int:
+        """Return 1: all seats weigh the same."""
+        return 1
+
+    def brought(self, task: TrainingTask, owner: str) -> Brought | None:
+        """Return what this organisation brings; None for one that computes along.
+
+        Raises:
+            DataError: Its table is missing, does not fit, or is another than before (FL-DATA-CHANGED).
+            CrossingError: Its columns cannot take part.
+        """
+        joint = _joint(task)
+        part = joint.crossing.part(owner)
+        if part is None:
+            if self.table is not None:
+                logger.warning("%s provides no columns for %s, so the table is not read", owner, task.id)
+            return None
+        if self.table is None:
+            columns = ", ".join(name for name, known in joint.crossing.owners.items() if known == owner)
+            raise DataError(
+                f"{owner} provides {columns} for {task.id}, but no table was given",
+                code="FL-DATA-TYPE",
+                remedy="Name it: `--data FILE.csv`, or NumpyTrainer('FILE.csv') in a program.",
+            )
+        dates = [word for word, kind in joint.crossing.words.items() if kind == "date"]
+        try:
+            whole, people = self.table.with_people(
+                joint.crossing.schema_of(joint.whole, owner),
+                part.people,
+                dates,
+                lambda table: self._taking_part(task, joint.usable(table)),
+            )
+        except TableError as error:
+            raise DataError(error.message, code=error.code, remedy=error.remedy) from error
+        if len(whole) > part.records:
+            raise DataError(
+                f"the table has {len(whole):,} records, but the task allows {owner} at most {part.records:,}",
+                code="FL-CROSS-MANY",
+                remedy="Name the right file, or have the creator raise `records` in this organisation's part.",
+            )
+        brought = joint.brought(owner, whole, people)
+        without = len(whole) - used(brought.keys)
+        if without:
+            text = "%d of %d records are excluded: they have no key, or share it with another record"
+            logger.warning(text, without, len(whole))
+        self._require_same(task, brought)
+        return brought
+
+    def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
+        """Refuse: four seats compute the result together."""
+        raise ModelError(f"no organisation can train its own model for {task.id}", code="FL-MODEL-KIND")
+
+    def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
+        """Return nothing: nobody has the columns to measure the result on."""
+        return {}
+
+    def close(self) -> None:
+        """Nothing was started."""
+
+    def _taking_part(self, task: TrainingTask, records: Table) -> Table:
+        """Return the records without those whom the difference to an earlier study would show.
+
+        Raises:
+            DataError: The table has changed since the task began (FL-DATA-CHANGED), or differs too little from that of
+                an earlier study (FL-DATA-EARLIER).
+        """
+        study, least = name_of(task), records.schema.least
+        read = Read.of_table(self._studies.keyed, records, [column.name for column in records.schema.columns])
+        assert self.table is not None
+        terms = Terms(records.schema, plan=Terms.from_text(task.data or "").plan)
+        with self._studies.locked():
+            if (begun := self._studies.begun(study)) is not None:
+                same = read.again(begun.read)
+                if same is None:
+                    raise changed_since()
+                return records.take(same)
+            patients = patients_of(terms, self.table, self._studies)
+            patients.require_answers()
+            patients.remember(self._studies.private)
+            studies = self._studies.about(patients)
+            choice = studies.choose(study, read, least)
+            studies.begin(study, task.id, read.take(choice.taken), least, compare=False)
+        if choice.why:
+            logger.warning("%s", choice.why)
+        return records.take(choice.taken)
+
+    def _require_same(self, task: TrainingTask, brought: Brought) -> None:
+        """Refuse other records than those with which the task began, in whatever order the file has them."""
+        rows = np.ascontiguousarray(brought.columns.T.astype("<u8"))
+        records = sorted(repr((keys, row.tobytes())) for keys, row in zip(brought.keys, rows, strict=True))
+        digest = hashlib.sha256("\n".join(records).encode()).hexdigest()
+        about = hashlib.sha256(f"{task.id}\n{task.data}".encode()).hexdigest()
+        file = self._folder / f"{about}.json"
+        if not file.exists():
+            self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            write_whole(file, json.dumps({"records": digest}), durable=True)
+        elif json.loads(file.read_text(encoding="utf-8"))["records"] != digest:
+            raise changed_since()
+
+
+def _joint(task: TrainingTask) -> Joint:
+    return joint_of(task.kind, task.architecture, task.data)
+
+
+def describe_crossing(request: ModelRequest) -> ModelDescription:
+    """Describe the regression that a task file asks for.
+
+    Raises:
+        StudyError: It does not fit the schema.
+    """
+    if request.terms is None or request.terms.crossing is None:
+        raise StudyError("the task file does not say which organisation holds each column", code="FL-TASK-CROSSING")
+    joint = Joint(request.kind.removeprefix(KIND), request.fields, request.terms)
+    initial = ModelBlob(Tensors.in_order([("sums", np.zeros(BYTES * Layout.of(joint).size, np.float32))]))
+    return ModelDescription(request.kind, canonical(joint.fields), "none", initial)
+
+
+def crossing_results(task: TrainingTask, model: ModelBlob) -> Report:
+    """Return what a committed model says."""
+    return report_of(_joint(task), committed_numbers(model))

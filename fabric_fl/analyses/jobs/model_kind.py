@@ -1,0 +1,153 @@
+"""Studies as kinds of models: what a task file asks for, and what a committed model says."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.aggregation import ModelBlob, Tensors
+from fabric_fl.analyses.boosting.trees import Trees
+from fabric_fl.analyses.computation import Model, Study
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.registry import STUDIES, analysis_class, new_study, read_study
+from fabric_fl.analyses.report import Report
+from fabric_fl.data import Table, Terms
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.models.description import ModelDescription, ModelRequest
+from fabric_fl.learning.trainer import TrainingTask
+from fabric_fl.tasks.taskgroup import has_rounded_counts
+from fl_chaincode.records import Task
+
+
+def describe_study(request: ModelRequest) -> ModelDescription:
+    """Describe the study that a task file asks for. What was counted is checked as soon as it is there.
+
+    Raises:
+        StudyError: The study does not fit the schema, or too few people were counted for it.
+    """
+    if request.terms is None:
+        raise StudyError(
+            f"a task of the kind {request.kind} needs `data`, the schema of all tables",
+            remedy="Write one: docs/data.md shows how.",
+        )
+    study = requested_study(request.kind, request.fields, request.terms, request.trainers)
+    study.check()
+    loss = "none"
+    if isinstance(study, Trees):
+        loss = "mean_squared_error" if study.target.kind == "number" else "binary_crossentropy"
+    task: dict[str, Any] = {"rounds": study.rounds}
+    return ModelDescription(request.kind, study.architecture, loss, _nothing_yet(study), task)
+
+
+def requested_study(kind: str, options: Mapping[str, Any], terms: Terms, organisations: int) -> Study:
+    """Return the analysis that a task file or a plan asks for, with the defaults of new tasks.
+
+    Raises:
+        StudyError: It does not fit the schema.
+    """
+    defaults = analysis_class(kind).defaults if kind in STUDIES else {}
+    return new_study(kind, {**defaults, **options, "organisations": organisations}, terms)
+
+
+def describe_again(task: Task, organisations: int) -> ModelDescription:
+    """Describe the same study for another number of organisations.
+
+    Raises:
+        StudyError: An earlier version has made it, whose programs kept no notes of whom it has read; or it may have.
+    """
+    options = {**json.loads(task.model.architecture), "organisations": organisations}
+    terms = Terms.from_text(task.data or "")
+    study = read_study(task.model.kind, json.dumps(options), terms)
+    if isinstance(study, Trees):  # those of earlier versions look like new ones with `strict: false`
+        noted, made = study.strict, f"the trees of {task.id} are not strict, as in earlier versions"
+    else:
+        noted, made = "v" in options or has_rounded_counts(terms.counted), f"{task.id} was made by an earlier version"
+    if not noted:
+        raise StudyError(
+            f"{made}, which did not record the patients of an analysis, so new ones cannot be recognised",
+            remedy="Start a new analysis with a task file: `fabric-fl task create FILE`. "
+            "That one can be repeated, unless it says `strict: false`.",
+        )
+    return ModelDescription(task.model.kind, study.architecture, task.model.loss, _nothing_yet(study))
+
+
+def _nothing_yet(study: Study) -> ModelBlob:
+    return ModelBlob(Tensors.in_order([("sums", np.zeros(study.size, np.float32))]))
+
+
+def study_of(task: TrainingTask) -> Study:
+    """Return the study that a task is.
+
+    Raises:
+        ModelError: The task does not say what the columns of a table mean, or others take part than the study counts
+            with.
+        StudyError: It does not fit them.
+    """
+    if task.data is None:
+        raise ModelError("this task has no schema, so it cannot read a table", code="FL-MODEL-SHAPE")
+    study = read_study(task.kind, task.architecture, Terms.from_text(task.data))
+    if task.organisations not in (None, study.organisations):
+        raise ModelError(
+            f"the analysis is for {study.organisations} organisations, but {task.organisations} take part",
+            code="FL-MODEL-SHAPE",
+            remedy="Ask the task's creator to create it from a task file, not as a copy of another task.",
+        )
+    return study
+
+
+def numbers_of(model: ModelBlob) -> Model | None:
+    """Return the numbers of a committed model; None for the initial model, which has none."""
+    numbers = model.tensors.flat()
+    return numbers if numbers.any() else None
+
+
+def committed_numbers(model: ModelBlob) -> Model:
+    """Return the numbers of a committed model.
+
+    Raises:
+        StudyError: It is the initial one (FL-MODEL-EMPTY).
+    """
+    numbers = numbers_of(model)
+    if numbers is None:
+        raise StudyError(
+            "there are no totals yet",
+            code="FL-MODEL-EMPTY",
+            remedy="Ask again when the first round is committed.",
+        )
+    return numbers
+
+
+def study_outputs(task: TrainingTask, model: ModelBlob, terms: Terms, table: Table) -> dict[str, Array]:
+    """Return what a study says of a table's records, by name."""
+    return dict(study_of(task).outputs(committed_numbers(model), table))
+
+
+def study_needs(task: TrainingTask) -> tuple[str, ...]:
+    """Return the columns without which a study says nothing of a record."""
+    return study_of(task).needed
+
+
+def study_reads(task: TrainingTask) -> tuple[str, ...]:
+    """Return the columns that a study reads of a new record: nobody knows yet how long a patient will be watched."""
+    study = study_of(task)
+    return tuple(dict.fromkeys((*study.columns_read, *study.needed)))
+
+
+def study_results(task: TrainingTask, model: ModelBlob) -> Report:
+    """Return what a committed model says."""
+    return study_of(task).report(committed_numbers(model))
+
+
+def save_xgboost(place: Path, task: Task, number: int, model: ModelBlob, state: object) -> Path:
+    """Write trees as the JSON that XGBoost loads."""
+    from fabric_fl.analyses.boosting.xgboost import to_xgboost
+
+    study = study_of(TrainingTask.from_spec(task))
+    assert isinstance(study, Trees)
+    place.write_text(to_xgboost(study, committed_numbers(model)), encoding="utf-8")
+    return place

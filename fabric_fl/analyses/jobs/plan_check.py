@@ -1,0 +1,103 @@
+"""What a participant checks before it joins: that a task is still what its people were asked."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from fabric_fl.analyses.computation import FLOW
+from fabric_fl.analyses.jobs.model_kind import requested_study
+from fabric_fl.analyses.registry import STUDIES, read_study
+from fabric_fl.data import Terms
+from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.display_names import date_in_words, organisations
+from fabric_fl.tasks.taskgroup import BENEFIT, COUNTS, CURVES, counted_task, follows_result, name_of
+from fl_chaincode.records import Task
+
+
+class PlanError(FabricFLError):
+    """A task is not (any more) what its participants were asked."""
+
+    code = "FL-PLAN-CHANGED"
+    remedy = (
+        "Do not take part until your organisation has reviewed the new plan: ask the task's creator what has changed."
+    )
+
+
+def require_plan(ledger: FLLedger, task: Task) -> None:
+    """Refuse a task that differs from the plan to which this organisation agreed, or whose last day to join is over.
+
+    Raises:
+        PlanError: FL-PLAN-CHANGED names what differs; FL-PLAN-LAPSED.
+    """
+    terms = None if task.data is None else Terms.from_text(task.data)
+    if terms is None:
+        return
+    agreed = _counted_for(ledger, terms, task)
+    before = None if agreed is None or agreed.data is None else Terms.from_text(agreed.data).plan
+    if terms.plan is None and before is None:
+        return
+    _require_unchanged(task, _changes(terms, before, task, agreed))
+    assert terms.plan is not None  # or it would differ
+    if terms.plan.has_lapsed and agreed is None and not follows_result(task) and ledger.status(task.id).absent:
+        raise PlanError(
+            f"{name_of(task)} was to begin by {date_in_words(terms.plan.until)}, and not all had joined by then",
+            code="FL-PLAN-LAPSED",
+            remedy="Ask its creator to ask the question again, with a later deadline.",
+        )
+
+
+def require_planned_model(task: Task) -> None:
+    """Reject a task whose model is not the one in its own plan.
+
+    Raises:
+        PlanError: FL-PLAN-CHANGED.
+    """
+    if task.data is not None:
+        _require_unchanged(task, _changes(Terms.from_text(task.data), None, task, None))
+
+
+def _require_unchanged(task: Task, changes: Iterator[str]) -> None:
+    if changed := "; ".join(changes):
+        raise PlanError(f"{name_of(task)} is not what was planned: {changed}")
+
+
+def _counted_for(ledger: FLLedger, terms: Terms, task: Task) -> Task | None:
+    """Return the task in which data was counted for this one: everybody agreed to the plan there."""
+    counted = terms.counted or ""
+    return ledger.find_task(counted) if counted and counted_task(counted) == name_of(task) else None
+
+
+def _changes(terms: Terms, before: Plan | None, task: Task, agreed: Task | None) -> Iterator[str]:
+    """Yield what differs from the plan, in words."""
+    plan = terms.plan
+    if agreed is not None and plan != before:
+        old, new = ({} if each is None else each.to_json() for each in (before, plan))
+        yield f"the plan now has another {', '.join(name for name in {**old, **new} if old.get(name) != new.get(name))}"
+    if agreed is not None and sorted(task.trainers) != sorted(agreed.trainers):
+        yield "now take part " + organisations(task.trainers)
+    if plan is None or not plan.model or task.model.kind in (COUNTS, BENEFIT):
+        return
+    model = plan.model if name_of(task) == task.id else {"kind": CURVES, **plan.curves}
+    if not _is_planned(model, task, terms):
+        yield f"it computes a model of the kind {task.model.kind} with other options"
+
+
+def _is_planned(model: Mapping[str, Any], task: Task, terms: Terms) -> bool:
+    """Return whether a task has the model of its plan."""
+    kind = str(model.get("kind"))
+    if kind != task.model.kind.removeprefix("crossed-"):
+        return False
+    if kind not in STUDIES or task.model.kind != kind:
+        return True
+    options = {name: value for name, value in model.items() if name != "kind"}
+    planned = requested_study(kind, options, terms, len(task.trainers)).fields
+    computed = read_study(kind, task.model.architecture, terms).fields
+    return _without_version(planned) == _without_version(computed)
+
+
+def _without_version(fields: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a study's options without what says which version of its program computes it."""
+    return {name: value for name, value in fields.items() if name not in ("v", FLOW)}

@@ -1,0 +1,37 @@
+"""Copies of tables that an organisation keeps while a study runs: they go when it has ended."""
+
+from __future__ import annotations
+
+from functools import partial
+from pathlib import Path
+
+from fabric_fl.data.subject_ids import fingerprint
+from fabric_fl.learning.disclosure.differencing_guard import Studies
+from fabric_fl.ledger import FLLedger, LedgerRefused
+from fl_chaincode.records import RUNNING, Head
+
+
+def forget_ended_copies(ledger: FLLedger, private: Path) -> None:
+    """Delete the tables of studies that the ledger does not call running, but for the newest one."""
+    Studies(private).forget_copies(partial(_is_running, ledger))
+
+
+def forget_patient(ledger: FLLedger, private: Path, name: str) -> tuple[str, ...]:
+    """Erase a patient from what is kept of earlier analyses; return the tasks that included the patient.
+
+    Args:
+        ledger: Says which tasks run.
+        private: The organisation's private folder.
+        name: The patient's name or number in the tables' column `group`.
+
+    Raises:
+        DataError: A running analysis includes the patient.
+    """
+    return Studies(private).forget_patient(fingerprint(name), partial(_is_running, ledger))
+
+
+def _is_running(ledger: FLLedger, task: str) -> bool:
+    try:
+        return bool(Head.from_json(ledger.record(Head.key_of(task))).status == RUNNING)
+    except LedgerRefused:  # a task of another ledger
+        return False

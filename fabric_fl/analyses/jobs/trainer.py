@@ -1,0 +1,153 @@
+"""Take part in a study: send sums over an organisation's own table, in digits that a round adds up exactly."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping
+from pathlib import Path
+
+import numpy as np
+from threadpoolctl import ThreadpoolController
+
+from fabric_fl.aggregation import ModelBlob, Tensors
+from fabric_fl.analyses.boosting.trees import Trees
+from fabric_fl.analyses.computation import Study
+from fabric_fl.analyses.jobs.disclosure_preview import OwnPart, name_of, own_part
+from fabric_fl.analyses.jobs.model_kind import numbers_of, study_of
+from fabric_fl.analyses.regression.design_matrix import Float64
+from fabric_fl.data import Table
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.disclosure.differencing_guard import Studies
+from fabric_fl.learning.errors import DataError, ModelError
+from fabric_fl.learning.metrics import measure
+from fabric_fl.learning.privacy.keys import secret_bytes
+from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, offered
+from fabric_fl.tabular.local_table import OwnTable
+
+logger = logging.getLogger(__name__)
+
+
+class SumsTrainer:
+    """Send an organisation's sums instead of an update, for all kinds of studies.
+
+    The same call sends the same bytes, also after a restart: their secret part follows from a key in the private
+    folder. The records stay the same for the whole task, because the difference of two rounds would tell of those that
+    changed. Whose records take part depends on earlier studies, too: see `earlier`.
+
+    Args:
+        trainer: Whose table is read. One that was given arrays has none.
+        private: The organisation's private folder.
+    """
+
+    def __init__(self, trainer: Trainer, private: Path) -> None:
+        self.table: OwnTable | None = offered(trainer, "table")
+        self._private = private
+        self._read: tuple[TrainingTask, OwnPart] | None = None
+        self._studies = Studies(private)
+        self._told: set[str] = set()
+
+    def check(self, task: TrainingTask, model: ModelBlob) -> None:
+        """Refuse arrays, a table that does not fit, and one that has changed since the task began."""
+        study, _, _ = self._records(task)
+        if model.tensors.size != study.size:
+            raise ModelError("the model does not have the totals of its analysis", code="FL-MODEL-SHAPE")
+
+    def num_examples(self, _task: TrainingTask) -> int:
+        """Return 1: all organisations' sums weigh the same."""
+        return 1
+
+    def table_number(self, task: TrainingTask, tables: Mapping[str, int]) -> int:
+        """Return the number of the organisation's table; see `Studies.number`."""
+        part = self._own_part(task)
+        studies = self._studies.about(part.patients)
+        return studies.number(name_of(task), part.read, part.study.terms.schema.least, tables)
+
+    def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
+        """Return the sums at the model's coefficients as an update: initial minus final weights."""
+        self.check(task, model)
+        self._begin(task)
+        study, records, _ = self._records(task)
+        with ThreadpoolController().limit(limits=1, user_api="blas"):  # more threads add in another order
+            totals = study.totals(records, numbers_of(model))
+        digits = study.digits(totals, secret_bytes(self._private, seed, study.secrets))
+        (name,) = model.tensors.names
+        return TrainResult(Tensors({name: model.tensors[name].astype(np.float64) - digits}), 1)
+
+    def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
+        """Return how far a study has come; of trees, what they are worth on the holdout."""
+        study = study_of(task)
+        if not isinstance(study, Trees):
+            numbers = numbers_of(model)
+            return {} if numbers is None else study.evaluate(numbers)
+        outputs, answers = self._held_out(task, model, study)
+        if task.loss == "mean_squared_error":
+            measured = measure(task.loss, outputs[:, np.newaxis], answers[:, np.newaxis], task.metrics)
+            return {"loss": float(np.mean((outputs - answers) ** 2)), **measured}
+        against = np.where(answers > 0, -outputs, outputs)
+        measured = measure("binary_crossentropy_from_logits", outputs[:, np.newaxis], answers, ("auc", *task.metrics))
+        return {"loss": float(np.logaddexp(0.0, against).mean()), **measured}
+
+    def holdout_answers(self, task: TrainingTask, model: ModelBlob) -> tuple[Array, Array]:
+        """Return what trees say of each complete held-out record, and the answers: other models need all values."""
+        study = study_of(task)
+        if not isinstance(study, Trees):
+            raise DataError("this analysis uses all records", code="FL-DATA-HOLDOUT")
+        outputs, answers = self._held_out(task, model, study, complete=True)
+        if task.loss != "mean_squared_error":
+            outputs = 0.5 * (1 + np.tanh(0.5 * outputs))
+        return outputs[:, np.newaxis], answers
+
+    def _held_out(
+        self, task: TrainingTask, model: ModelBlob, study: Trees, *, complete: bool = False
+    ) -> tuple[Float64, Float64]:
+        """Return what trees add up to for each held-out record, and the answers."""
+        _, _, kept = self._records(task)
+        if complete and kept is not None:
+            kept = kept.take(kept.complete())
+        if kept is None or not len(kept):
+            raise DataError("this trainer was given no holdout", code="FL-DATA-HOLDOUT")
+        return study.margins_of(numbers_of(model), kept), study.answers(kept)
+
+    def close(self) -> None:
+        """Nothing was started."""
+
+    def _records(self, task: TrainingTask) -> tuple[Study, Table, Table | None]:
+        """Return the study, the records that take part in it, and those that are held out."""
+        part = self._own_part(task)
+        return part.study, part.records, part.kept
+
+    def _own_part(self, task: TrainingTask) -> OwnPart:
+        """Return the organisation's part; the first time, tell it what it should know."""
+        if self._read is not None and self._read[0] == task:
+            return self._read[1]
+        if self.table is None:
+            raise DataError(
+                "this task adds up the columns of a table, and the trainer was given arrays",
+                code="FL-DATA-TYPE",
+                remedy="Name the table: `--data FILE.csv`, or NumpyTrainer('FILE.csv') in a program.",
+            )
+        part = own_part(task, self.table, self._private, self._studies)
+        if self._studies.begun(name_of(task)) is None:
+            self.table.rules.require_alone(part.alone, task.id or "this study")
+            part.patients.remember(self._private)
+        for sentence in part.told:
+            if sentence not in self._told:
+                logger.warning("%s", sentence)
+        self._told.update(part.told)
+        self._read = (task, part)
+        return part
+
+    def _begin(self, task: TrainingTask) -> None:
+        """Record whom the analysis reads, before its first totals are sent."""
+        with self._studies.locked():
+            if not self._record(task):  # Another analysis has begun meanwhile.
+                self._read = None
+                self._record(task, compare=False)
+
+    def _record(self, task: TrainingTask, *, compare: bool = True) -> bool:
+        part = self._own_part(task)
+        assert self.table is not None
+        copy = part.whole if self.table.rules.copies and not part.whole.is_packed else None
+        studies, least = self._studies.about(part.patients), part.study.terms.schema.least
+        compare = compare and not part.has_begun
+        return studies.begin(name_of(task), task.id, part.read, least, copy, compare=compare, flow=part.flow)

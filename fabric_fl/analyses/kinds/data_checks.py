@@ -1,0 +1,103 @@
+"""What an organisation is asked about its own table before it takes part: errors that no regression corrects."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+import numpy as np
+
+from fabric_fl._text import capitalised
+from fabric_fl.analyses.kinds.sentences import Scale, with_level
+from fabric_fl.analyses.report import counted
+from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.data.clarifications import POSSIBLE, RECORDED, SEVERAL_ROWS, Question
+from fabric_fl.data.errors import TableError
+from fabric_fl.data.labels import spoken
+from fabric_fl.data.spec import Terms
+from fabric_fl.data.table import Table
+
+_UNLIKELY = 0.001
+_EXPECTED = 10
+
+
+def several_rows(table: Table) -> Iterator[Question]:
+    """Yield the question whether a patient's rows are periods, which bias a time to an event if they count from 0."""
+    if table.groups is not None and (people := int(np.count_nonzero(np.bincount(table.by_group()) > 1))):
+        have = f"{counted(people, 'patient')} {'has' if people == 1 else 'have'}"
+        text = f"{have} several rows. Are these successive periods, or parallel observations, such as two eyes?"
+        yield Question.of(SEVERAL_ROWS, text, assumed="parallel")
+
+
+def no_outcome(table: Table, terms: Terms, columns: Sequence[str]) -> Iterator[Question]:
+    """Yield questions about a yes-or-no outcome that never occurs: in the whole table, or in one category.
+
+    Until the others' counts are known, every table without the outcome is asked about, so that none is asked later.
+    """
+    target = terms.schema.target
+    outcome, known, occurred = capitalised(spoken(target)), table.given(target), table.values[target] == 1
+    people, outcomes = int(known.sum()), int(occurred.sum())
+    if not outcomes:
+        _, no, yes = (0, 0, 0) if terms.counts is None else terms.counts[target]
+        risk = yes / max(yes, yes + no - people, 1)
+        if people >= terms.schema.least and (not risk or (1 - risk) ** people < _UNLIKELY):
+            others = f", but in {Scale.of_risks([risk]).value(risk)} elsewhere" if risk else ""
+            text = f"{outcome} occurred in none of your {people:,} people{others}. Was it recorded?"
+            yield Question.of(f"{target}:{RECORDED}", text, assumed="yes")
+        return
+    for name in columns:
+        if levels := levels_without_outcome(table, name):
+            column, whom = terms.schema.column(name), sum(levels.values())
+            text = f"{outcome} occurred in none of your {whom:,} people {with_level(column, ' or '.join(levels))}."
+            yield Question.of(f"{name}:{POSSIBLE}", f"{text} Is it possible in them?", assumed="yes")
+
+
+def levels_without_outcome(table: Table, name: str) -> dict[str, int]:
+    """Return a column's levels in which ten outcomes are expected and none occurred, each with its records."""
+    known, occurred = table.given(table.schema.target), table.values[table.schema.target] == 1
+    members = {
+        level: known & (table.values[name] == code) for code, level in enumerate(table.schema.column(name).answers)
+    }
+    return {
+        level: int(mask.sum())
+        for level, mask in members.items()
+        if mask.sum() * occurred.sum() >= _EXPECTED * known.sum() and not (mask & occurred).any()
+    }
+
+
+def contradictions(table: Table, plan: Plan) -> Iterator[str]:
+    """Yield a warning for each level in which the plan calls the outcome impossible, although it occurred there."""
+    target = table.schema.target
+    for name, levels in plan.impossible.items():
+        column = table.schema.column(name)
+        for level in levels:
+            members = table.values[name] == column.answers.index(level)
+            if records := int(np.count_nonzero(table.values[target][members] == 1)):
+                yield (
+                    f"The plan calls {spoken(target)} impossible in people {with_level(column, level)}, but your table "
+                    f"has it in {counted(records, 'such record')}. They are excluded. Check them."
+                )
+
+
+def require_acceptable(question: Question, answers: Mapping[str, str]) -> None:
+    """Reject a table if its owner's answer shows that it would bias the result.
+
+    Raises:
+        TableError: FL-DATA-DESIGN.
+    """
+    column, _, kind = question.key.rpartition(":")
+    message, remedy = {
+        (SEVERAL_ROWS, "periods"): (
+            "your rows are successive periods, but this analysis counts each row from time 0",
+            "Add a table with one row per patient, or ask the creator to name each row's start with `from`.",
+        ),
+        (RECORDED, "no"): (
+            f"your table does not record {column}, so all of your people would count as free of it",
+            "Add a table that records it, or do not take part.",
+        ),
+        (POSSIBLE, "no"): (
+            f"the outcome is impossible in one category of {column}, so these people would distort all risks",
+            f"Ask the creator to exclude them in all organisations: `impossible: {{{column}: LEVEL}}` in the plan.",
+        ),
+    }.get((kind, answers[question.key]), ("", ""))
+    if message:
+        raise TableError(message, code="FL-DATA-DESIGN", remedy=remedy)

@@ -1,0 +1,375 @@
+"""Which sentence states a result. The first rule that applies decides, and docs/results.md lists them in order."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from statistics import NormalDist
+
+from fabric_fl._text import capitalised, in_words
+from fabric_fl.analyses.findings import ALMOST_THE_SAME, ColumnFindings, Comparison, Effect, Estimate, Findings
+from fabric_fl.analyses.kinds.sentences import Scale, duration, excludes_zero, names, p_text, who, with_level
+from fabric_fl.analyses.presentation import Headline
+from fabric_fl.analyses.stats.sequential_testing import SIGNIFICANT
+from fabric_fl.analyses.survival.kaplanmeier import NOT_KNOWN
+from fabric_fl.data.labels import spoken
+from fabric_fl.data.schema import Column, Number, Schema
+
+FEW = 10
+"""The least number of outcomes for a comparison, and for each coefficient of a model that can be trusted."""
+
+
+@dataclass(frozen=True)
+class Measure:
+    """What an analysis compares.
+
+    Attributes:
+        outcome: Its name in a sentence.
+        effect: What a coefficient is called.
+        is_risk: Whether groups have risks; otherwise they have means.
+        is_timed: Whether the outcome is a time to an event.
+        is_ratio: Whether coefficients are ratios; otherwise they are differences.
+        unit: The unit of a mean, such as "kg" or "per year".
+        time_unit: The unit of the time to the event.
+    """
+
+    outcome: str
+    effect: str
+    is_risk: bool = False
+    is_timed: bool = False
+    is_ratio: bool = True
+    unit: str = ""
+    time_unit: str = ""
+
+    def subject(self, comparison: Comparison | None = None) -> str:
+        """Return what is compared, such as "the risk of death within three years"."""
+        within = f" within {duration(comparison.time)}" if comparison and comparison.time else ""
+        return f"the {'risk' if self.is_risk else 'mean'} of {self.outcome}{within}"
+
+    def scale(self, *comparisons: Comparison, difference: Estimate | None = None, is_shown: bool = False) -> Scale:
+        """Return how the numbers of these comparisons are rounded if they stand side by side."""
+        estimates = [group.estimate for comparison in comparisons for group in comparison.groups]
+        if self.is_risk:
+            return Scale.of_risks([estimate.value for estimate in estimates], difference, is_shown=is_shown)
+        return Scale.of_means(estimates, difference, self.unit)
+
+    def outcomes(self, findings: Findings) -> int | None:
+        """Return how many records have the rarer outcome, or the event; None for means, or if that is not known."""
+        if not self.is_risk or findings.outcomes is None:
+            return None
+        return findings.outcomes if self.is_timed else min(findings.outcomes, findings.records - findings.outcomes)
+
+
+@dataclass(frozen=True)
+class Wording:
+    """Chooses the sentence for some findings.
+
+    Attributes:
+        findings: The numbers.
+        measure: What is compared.
+        schema: What the columns mean.
+        limit: The p-value below which a difference counts.
+        is_causal: Whether the sentence may name the column in question as the cause.
+        predicts: Whether the question is how likely the outcome is for a new person.
+    """
+
+    findings: Findings
+    measure: Measure
+    schema: Schema
+    limit: float = SIGNIFICANT
+    is_causal: bool = False
+    predicts: bool = False
+
+    def headline(self) -> Headline:
+        """Return the sentence, and what directly follows it."""
+        column = self.findings.column
+        if without_estimate := self._too_few() or self._same_outcome(column) or self._almost_the_same():
+            return replace(without_estimate, shows_ratio=False)
+        if self.predicts and self.measure.is_risk and self.findings.overall is not None:
+            return self._next_one(self.findings.overall)
+        if column is None:
+            return self._columns()
+        if column.p is None:
+            why = next((f": {effect.why}" for effect in column.effects if effect.why), "")
+            counted = f"People count only in organisations where {spoken(column.name)} is not the same for all."
+            return Headline(f"There is no result for {spoken(column.name)}{why}.", counted, shows_ratio=False)
+        return _OneColumn(self, self.schema.column(column.name), column, column.p).headline()
+
+    @property
+    def _people(self) -> str:
+        return "people" if self.findings.people in (None, self.findings.records) else "records"
+
+    def _too_few(self) -> Headline | None:
+        outcomes, name = self.measure.outcomes(self.findings), self.measure.outcome
+        if outcomes is None or outcomes >= FEW:
+            return None
+        few = f"fewer than {2 * FEW} of {self.findings.records:,} {self._people}"
+        if outcomes == self.findings.outcomes:
+            return Headline(f"{capitalised(name)} occurred in {few}: too few to compare.")
+        return Headline(f"In {few}, {name} did not occur: too few to compare.")
+
+    def _same_outcome(self, column: ColumnFindings | None) -> Headline | None:
+        effect = next((effect for effect in _compared(column) if effect.same_outcome), None) if column else None
+        if column is None or effect is None or effect.same_outcome is None:
+            return None
+        yes, no = effect.same_outcome
+        yes = min(yes, self.findings.outcomes or yes)  # It is rounded, and the number of all outcomes is not.
+        other_yes = max(0, (self.findings.outcomes or 0) - yes)
+        other_no = max(0, self.findings.records - yes - no - other_yes)
+        if yes and no:  # then all others have the same outcome, whatever rounding has left
+            other_yes, other_no = (0, other_yes + other_no) if other_yes < other_no else (other_yes + other_no, 0)
+        named = self.schema.column(column.name)
+        others = with_level(named, effect.against) if len(_compared(column)) == 1 else "others"
+        return Headline(
+            f"{capitalised(self.measure.outcome)} occurred in {_of(yes, no)} {self._people} "
+            f"{with_level(named, effect.level)}, and in {_of(other_yes, other_no)} {others}.",
+            "The data do not show how much the risk differs.",
+        )
+
+    def _almost_the_same(self) -> Headline | None:
+        pair = self.findings.most_alike
+        if pair is None or self.findings.highest_vif < ALMOST_THE_SAME:
+            return None
+        return Headline(f"{capitalised(names(pair))} contain almost the same information.", "Which one should stay?")
+
+    def _next_one(self, overall: float) -> Headline:
+        findings, name = self.findings, self.measure.outcome
+        prediction, p = findings.prediction, findings.joint_p
+        sentence = f"Overall, the risk of {name} was {Scale.of_risks([overall]).value(overall)}."
+        is_enough = (self.measure.outcomes(findings) or 0) >= FEW * findings.coefficients
+        if prediction is None or p is None:
+            return Headline(sentence)
+        if p >= self.limit or not is_enough:
+            return Headline(sentence, "The data do not support a more specific prediction from these columns.", p=p)
+        more = []
+        if prediction.low is not None and prediction.high is not None:
+            scale = Scale.of_risks([overall, prediction.low])
+            sentence = f"Overall, the risk of {name} was {scale.value(overall)}."
+            more.append(
+                f"For eight in ten people, the model predicts a risk of {scale.digits(prediction.low)} to "
+                f"{scale.value(prediction.high)}, depending on "
+                f"{names(column.name for column in findings.columns if column.has_estimate)}."
+            )
+        if prediction.auc is not None:
+            more.append(
+                f"In {100 * prediction.auc.value:.0f} of 100 pairs from one organisation, one person with {name} and "
+                f"one without, the model gives the one with {name} the higher risk; by chance, it would be 50."
+            )
+        more.append("The model was fitted to these same people, so it is likely to do worse for others.")
+        return Headline(sentence, " ".join(more), p=p, claims=True, associated=self._associated())
+
+    def _associated(self) -> tuple[str, ...]:
+        """Return the columns that remain after Holm's correction, the clearest first."""
+        tested = sorted((each.holm_p, each.name) for each in self.findings.columns if each.holm_p is not None)
+        return tuple(name for p, name in tested if p < self.limit)
+
+    def _columns(self) -> Headline:
+        name = self.measure.outcome
+        tested = [column.holm_p for column in self.findings.columns if column.holm_p is not None]
+        if not tested:
+            return Headline(f"No column has enough data to show whether it is associated with {name}.")
+        joint, many, associated = self.findings.joint_p, in_words(len(tested)), self._associated()
+        p, test = (min(tested), "Holm's correction") if joint is None else (joint, "joint test")
+        if p >= self.limit:
+            which = {1: "the column", 2: "either column"}.get(len(tested), f"any of the {many} columns")
+            return Headline(f"The data do not show that {which} is associated with {name} ({test}: {p_text(p)}).", p=p)
+        if not associated:
+            together = f"The {many} columns together are associated with {name} ({p_text(p)})."
+            return Headline(together, "The data do not show which of them are.", p=p, claims=True)
+        count = "all" if len(associated) == len(tested) else in_words(len(associated))
+        are = "is" if len(associated) == 1 else "are"
+        sentence = f"Of {many} columns, {count} {are} associated with {name}: {names(associated)}."
+        if len(tested) == 1:
+            sentence = f"{capitalised(names(associated))} is associated with {name}."
+        return Headline(sentence, p=p, claims=True, associated=associated)
+
+
+@dataclass(frozen=True)
+class _OneColumn:
+    """Chooses the sentence about the column in question, whose planned test has the p-value `p`."""
+
+    wording: Wording
+    column: Column
+    findings: ColumnFindings
+    p: float
+
+    def headline(self) -> Headline:
+        rules: Sequence[Callable[[], Headline | None]] = (self._changes, self._subgroups, self._levels, self._curved)
+        headline = next(filter(None, (rule() for rule in rules)), None) or self._two_groups(self._is_significant)
+        return headline if headline.p is not None else replace(headline, p=self.p)
+
+    @property
+    def _measure(self) -> Measure:
+        return self.wording.measure
+
+    @property
+    def _comparison(self) -> Comparison | None:
+        return self.wording.findings.comparison
+
+    @property
+    def _is_significant(self) -> bool:
+        return self.p < self.wording.limit
+
+    @property
+    def _association(self) -> str:
+        return f"The association between {spoken(self.column.name)} and {self._measure.subject()}"
+
+    def _is_clear(self, second: float) -> bool:
+        """Return whether a second test and the planned one together have p < 0.01.
+
+        Each further test at 0.05 would add 5 false claims in 100 analyses. This adds fewer than 1.
+        """
+        chi_squared = sum(NormalDist().inv_cdf(max(p, 1e-300) / 2) ** 2 for p in (self.p, second))
+        return math.exp(-chi_squared / 2) < self.wording.limit / 5
+
+    def _changes(self) -> Headline | None:
+        p = self.findings.hazards_p
+        if p is None or p >= SIGNIFICANT:
+            return None
+        together = self.findings.changes_p
+        if not (self._is_clear(p) if together is None else together < self.wording.limit / 5):
+            undecided = self._by_level(is_significant=False) if self._has_levels else self._two_groups(False)
+            return replace(undecided, shows_ratio=False)
+        curves, more = self.wording.findings.curves, []
+        for comparison in (curves and curves.early, self._comparison):
+            if comparison and comparison.time:
+                risks = self._measure.scale(comparison).groups(self.column, comparison)
+                more.append(f"After {duration(comparison.time)}: {risks}.")
+        if more and curves and curves.mean_time and curves.mean_time.difference:
+            more.append(self._mean_time(curves.mean_time, curves.mean_time.difference))
+        sentence = f"{self._association} changes over time ({p_text(p)})."
+        return Headline(sentence, " ".join(more), p=p, claims=True, shows_ratio=False)
+
+    def _mean_time(self, comparison: Comparison, difference: Estimate) -> str:
+        scale = Scale.of_means([difference], difference, self._measure.time_unit, ("shorter", "longer"))
+        subject, group = f"the mean time without {self._measure.outcome}", who(self.column, comparison.groups[-1])
+        if not excludes_zero(difference):
+            interval = f"95% interval: {scale.span(difference)} {group}"
+            return f"Until then, the data do not show a difference in {subject} ({interval})."
+        size = scale.change(difference.value)
+        return f"Until then, {subject} was {size} {group} (95% interval: {scale.span(difference)})."
+
+    def _subgroups(self) -> Headline | None:
+        subgroups = self.wording.findings.subgroups
+        p = None if subgroups is None else subgroups.interaction_p
+        if subgroups is None or p is None or p >= SIGNIFICANT or not self._is_clear(p):
+            return None
+        depends = f"depends on {spoken(subgroups.column)} ({p_text(p)})."
+        if not subgroups.comparisons:  # Ratios can differ although the differences in risk are equal.
+            measured = f", measured by the {self._measure.effect}," if self._measure.is_ratio else ""
+            return Headline(f"{self._association}{measured} {depends}", p=p, claims=True, shows_ratio=False)
+        if subgroups.differences_p is None or subgroups.differences_p >= SIGNIFICANT:
+            return None
+        other, comparisons = self.wording.schema.column(subgroups.column), dict(subgroups.comparisons)
+        scale, time = self._measure.scale(*comparisons.values()), subgroups.comparisons[0][1].time
+        within = f", within {duration(time)}" if time else ""
+        each = (
+            f"{capitalised(with_level(other, level))}{within}: {scale.groups(self.column, comparison)}."
+            for level, comparison in comparisons.items()
+        )
+        return Headline(f"{self._association} {depends}", " ".join(each), p=p, claims=True, shows_ratio=False)
+
+    @property
+    def _has_levels(self) -> bool:
+        """Return whether no single pair of groups describes the column."""
+        pairs = sum(effect.estimate is not None for effect in _compared(self.findings))
+        return self.findings.has_square or pairs > 1 or len(self._comparison.groups if self._comparison else ()) > 2
+
+    def _levels(self) -> Headline | None:
+        return self._by_level(is_significant=self._is_significant) if self._has_levels else None
+
+    def _by_level(self, *, is_significant: bool) -> Headline:
+        comparison, by = self._comparison, f"by {spoken(self.column.name)}"
+        subject = self._measure.subject(comparison)
+        groups = f": {self._measure.scale(comparison).groups(self.column, comparison)}" if comparison else ""
+        if is_significant:
+            sentence = f"{capitalised(subject)} differs {by} ({p_text(self.p)}){groups}."
+        else:
+            p = "" if self._is_significant else f" ({p_text(self.p)})"
+            sentence = f"The data do not show a difference in {subject} {by}{p}{groups}."
+        return Headline(sentence, claims=is_significant, shows_ratio=not self.findings.has_square)
+
+    def _curved(self) -> Headline | None:
+        p = self.wording.findings.link_p
+        if not isinstance(self.column, Number) or p is None or p >= SIGNIFICANT:
+            return None
+        if not (self._is_significant or self._is_clear(p)):
+            return None
+        return Headline(f"{self._association} may not be linear ({p_text(p)}).", p=p, claims=True, shows_ratio=False)
+
+    def _two_groups(self, is_significant: bool) -> Headline:
+        comparison = self._comparison
+        if comparison is None or comparison.difference is None or comparison.difference.low is None:
+            return self._without_groups(is_significant)
+        difference, measure = comparison.difference, self._measure
+        is_clear, subject = excludes_zero(difference), measure.subject(comparison)
+        scale = measure.scale(comparison, difference=difference, is_shown=is_significant and is_clear)
+        both, span = scale.groups(self.column, comparison), scale.span(difference)
+        group, direction = who(self.column, comparison.groups[1]), self._direction
+        agrees = direction is None or (direction < 0) == (difference.value < 0)
+        if is_significant and is_clear:
+            if not self.wording.is_causal:
+                both = scale.groups(self.column, comparison, ", compared with ")
+            sentence = self._claim(subject, comparison.groups[1].level, is_lower=difference.value < 0)
+            gap = scale.gap(comparison) + (f" per {scale.base:,}" if scale.base else "")
+            if not self.wording.is_causal and not isinstance(self.column, Number):
+                both = both.replace(f" {group}, compared", ", compared", 1)  # the claim has just named this group
+            return Headline(
+                f"{sentence}: {both}.", f"That is {gap} (95% interval: {span}).", claims=True, shows_ratio=agrees
+            )
+        per = f"Per {scale.base:,} people {group}, the data"
+        if is_significant and comparison.time and direction is not None and agrees:
+            sentence = f"{self._timing(comparison.groups[1].level, is_later=direction < 0)} ({p_text(self.p)})."
+            risks = f"Risk within {duration(comparison.time)}: {both}."
+            return Headline(sentence, f"{risks} {per} at this one time point are compatible with {span}.", claims=True)
+        compatible = (
+            f"{per} are compatible with {span}." if scale.base else f"The data are compatible with {span} {group}."
+        )
+        if is_significant or is_clear:
+            sentence = f"The evidence for a difference in {subject} is borderline ({p_text(self.p)}): {both}."
+        else:
+            sentence = f"The data do not show a difference in {subject}: {both}."
+        return Headline(sentence, compatible, shows_ratio=agrees or not is_significant or not measure.is_timed)
+
+    def _without_groups(self, is_significant: bool) -> Headline:
+        """Return the sentence if the totals give a coefficient or a test, but no risks or means."""
+        subject, direction, p = self._measure.subject(), self._direction, p_text(self.p)
+        if not is_significant or direction is None:
+            return self._by_level(is_significant=is_significant)
+        level = next(effect.level for effect in _compared(self.findings) if effect.estimate)
+        if self._measure.is_timed:
+            return Headline(f"{self._timing(level, is_later=direction < 0)} ({p}).", claims=True)
+        return Headline(f"{self._claim(subject, level, is_lower=direction < 0)} ({p}).", claims=True)
+
+    @property
+    def _direction(self) -> float | None:
+        """Return a number that is below 0 if the coefficient lowers the outcome; None without a coefficient."""
+        estimate = next((effect.estimate for effect in _compared(self.findings) if effect.estimate), None)
+        return None if estimate is None else estimate.value - self._measure.is_ratio
+
+    def _exposed(self, level: str) -> str:
+        if isinstance(self.column, Number):
+            return f"with a higher {spoken(self.column.name)}"
+        return with_level(self.column, level)
+
+    def _claim(self, subject: str, level: str, *, is_lower: bool) -> str:
+        exposed = self._exposed(level)
+        if not self.wording.is_causal:
+            return f"{capitalised(subject)} was {'lower' if is_lower else 'higher'} {exposed}"
+        cause = exposed.removeprefix("with ") if exposed.startswith("with ") else f"going {exposed}"
+        return f"{capitalised(cause)} {'lowered' if is_lower else 'raised'} {subject}"
+
+    def _timing(self, level: str, *, is_later: bool) -> str:
+        when = "later" if is_later else "sooner"
+        return f"{capitalised(self._measure.outcome)} tended to occur {when} {self._exposed(level)}"
+
+
+def _compared(column: ColumnFindings) -> list[Effect]:
+    """Return a column's effects without that of a missing value, which no question is about."""
+    return [effect for effect in column.effects if effect.level != NOT_KNOWN]
+
+
+def _of(yes: int, no: int) -> str:
+    """Return in how many of a group an outcome occurred."""
+    return f"about {yes:,} of {yes + no:,}" if yes and no else f"{'all' if yes else 'none'} of about {yes + no:,}"

@@ -1,0 +1,84 @@
+"""Sentences about survival curves that pool the records of all organisations, as those of earlier versions do."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+import numpy as np
+
+from fabric_fl._text import listed
+from fabric_fl.analyses.findings import Time
+from fabric_fl.analyses.kinds.sentences import duration, with_level
+from fabric_fl.analyses.report import Report
+from fabric_fl.data.labels import had_none
+from fabric_fl.data.spec import Terms
+
+Steps = Sequence[Mapping[str, Any]]
+
+_OBSERVED = 20  # Fewer people say little about a group's risk.
+_YEARS = {"days": 365.25, "weeks": 52.18, "months": 12.0, "years": 1.0}
+
+
+def is_pooled(report: Report) -> bool:
+    """Return whether the report of a survival analysis has pooled curves."""
+    findings = report.findings
+    return findings is None or (findings.curves is not None and findings.curves.is_pooled)
+
+
+def pooled_risks(terms: Terms, report: Report) -> str:
+    """Return how many had no event at the latest round time at which enough were observed; "" if there is none."""
+    groups = _groups(report)
+    time = latest_time(list(groups.values()), report.header[-1].partition(", ")[2])
+    if time is None:
+        return ""
+    order = sorted(groups, key=lambda group: not group.endswith(": yes"))
+    shares = [f"{100 * _share(groups[group], time.value):.0f} in 100{_whose(terms, group)}" for group in order]
+    return f"After {duration(time)}, {listed(shares)} {had_none(terms.schema.target)}."
+
+
+def pooled_warning(report: Report) -> Iterator[str]:
+    """Yield why pooled curves of several groups can mislead."""
+    if len(_groups(report)) > 1:
+        yield (
+            "The curves pool all organisations, so each group has another mix of organisations. If these differ, the "
+            "curves can even show the wrong direction."
+        )
+
+
+def latest_time(groups: Sequence[Steps], unit: str) -> Time | None:
+    """Return the latest round time until which enough people of each group were observed."""
+    last = min(
+        max((step["time"] for step in steps if step.get("watched", step["at_risk"]) >= _OBSERVED), default=0.0)
+        for steps in groups
+    )
+    for name, length in (("years", _YEARS.get(unit, 0.0)), ("months", _YEARS.get(unit, 0.0) / 12)):
+        if length and last >= length:
+            return Time(int(last / length) * length, int(last / length), name)
+    if last <= 0:
+        return None
+    power = 10.0 ** math.floor(math.log10(last))
+    time = max(step * power for step in (1, 2, 5) if step * power <= last)
+    return Time(time, time, unit)
+
+
+def _groups(report: Report) -> dict[str, list[Mapping[str, Any]]]:
+    groups: dict[str, list[Mapping[str, Any]]] = {}
+    for record in report.records:
+        groups.setdefault(record["group"], []).append(record)
+    return groups
+
+
+def _whose(terms: Terms, group: str) -> str:
+    """Return who is in a group, which the table calls "therapy: yes" or "all"."""
+    column = next((column for column in terms.schema.features if group.startswith(f"{column.name}: ")), None)
+    return "" if column is None else f" {with_level(column, group.removeprefix(f'{column.name}: '))}"
+
+
+def _share(steps: Steps, time: float) -> float:
+    """Return the share without an event at a time. Within a step of a life table, events are taken to be even."""
+    if "watched" in steps[0]:
+        times, shares = zip((0.0, 1.0), *((step["time"], step["survival"]) for step in steps), strict=True)
+        return float(np.interp(time, times, shares))
+    return next((float(step["survival"]) for step in reversed(steps) if step["time"] <= time), 1.0)

@@ -1,0 +1,538 @@
+"""Linear, logistic, Poisson and Cox regression from sums, equal to the analysis of pooled records.
+
+A round adds up every organisation's sums at the coefficients that follow from the model before. The model holds these
+sums and nothing else: the next coefficients, their errors and every test are computed from it, by anybody and with the
+same result.
+
+References:
+    Pregibon 1980, Goodness of Link Tests for Generalized Linear Models: the square of the prediction, as one more
+        column, must not add anything. It is sent along, and tested by its score.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.analyses import encoding
+from fabric_fl.analyses.computation import STEP, Model, Study, require_records, too_few
+from fabric_fl.analyses.options import Options
+from fabric_fl.analyses.regression.design_matrix import (
+    Factor,
+    Float64,
+    Predictors,
+    Term,
+    complete,
+    how_many,
+    in_large_groups,
+    in_units,
+    predictors,
+)
+from fabric_fl.analyses.regression.formula import cell, effect, exponential, prediction
+from fabric_fl.analyses.regression.likelihood import (
+    COX,
+    LINEAR,
+    LOGISTIC,
+    POISSON,
+    Sums,
+    check_answer,
+    generalised,
+    normal_likelihood,
+    partial,
+    parts,
+)
+from fabric_fl.analyses.report import Report, counted, equals_p, measured, p_value, ratio
+from fabric_fl.analyses.stats.distributions import chi_squared_p, f_p, normal_p, quantile, t_p
+from fabric_fl.analyses.stats.sweep import DEPENDENT, FOLLOWS, NOTHING, sweep
+from fabric_fl.data.schema import Number
+from fabric_fl.data.table import Table
+
+KINDS = (LINEAR, LOGISTIC, POISSON, COX)
+ROUNDS = 25
+"""At most. A study ends earlier when no coefficient moves by a hundred-thousandth of its standard error."""
+SETTLED = 1e-5
+
+_BITS = 40  # sums are sent in steps of 2^-40
+_BEYOND = 30.0  # standard errors of a scaled column; no data short of separation give such
+_STUCK = 300.0  # a coefficient that grows without end stays where its error is so large
+_SCALARS = 5  # records, log-likelihood, its constant, sums of answers and of their squares
+_FIELDS = ("coefficient", "standard_error", "ratio", "low", "high", "p")
+
+EMPTY, ALIKE = "too few in it", "alike"
+
+
+@dataclass(frozen=True)
+class Fit:
+    """The coefficients of scaled columns.
+
+    Attributes:
+        records: How many went in.
+        total: The sum of the answers.
+        beta: Coefficients, `[columns]`; 0 where a column has none.
+        covariance: Of them.
+        why: By index, why a column has no coefficient.
+        rank: How many have one.
+        log_likelihood: At these coefficients; NaN where it is not known yet.
+        null: The same without any columns.
+        step: By how many standard errors the last round has moved the coefficients.
+        residual: Of a linear regression, the sum of squares that is left; of scaled answers.
+        squares: The sum of squares about the mean, likewise.
+        link: The p-value of the test whether the square of the prediction adds something; NaN where it is not known.
+    """
+
+    records: int
+    total: float
+    beta: Float64
+    covariance: Float64
+    why: Mapping[int, str]
+    rank: int
+    log_likelihood: float
+    null: float
+    step: float
+    residual: float
+    squares: float
+    link: float
+
+
+class Regression(Study):
+    """A linear, logistic, Poisson or Cox regression; `kind` is one of `KINDS`.
+
+    Its options are `columns`, `reference`, `penalty`, `robust`, and `time` of a Cox or Poisson regression; see
+    docs/statistics.md.
+    """
+
+    width = 12
+
+    def _read(self, options: Options) -> None:
+        self.time = options.name("time") if self.kind in (COX, POISSON) else None
+        self._names = options.names("columns")
+        self._reference = options.words("reference")
+        self.penalty = options.number("penalty", 0, 0, 1e6)
+        self.robust = options.flag("robust")
+
+    def _prepare(self) -> None:
+        schema = self.terms.schema
+        check_answer(self.kind, self.target, self.time, schema)
+        taken = (schema.target, *([self.time] if self.time else []))
+        names = self._names or [column.name for column in schema.features if column.name not in taken]
+        self.predictors: Predictors = predictors(
+            self.terms, names, self._reference, intercept=self.kind != COX, without=taken
+        )
+        self.rounds = ROUNDS if self.kind != LINEAR else 1 + self.robust  # its residuals are known after the first
+        given = {"reference": self._reference, "time": self.time, "penalty": self.penalty, "robust": self.robust}
+        self.fields |= {"columns": names} | {name: value for name, value in given.items() if value}
+
+    def usable(self, table: Table) -> Table:
+        """Return the records that take part: with all values, and in groups of which sums may tell."""
+        needed = [self.target.name, *([self.time] if self.time else [])]
+        kept = complete(table, self.predictors.columns, needed)
+        if self.time is not None and self.kind == POISSON:
+            kept &= table.values[self.time] > 0  # whoever was not observed cannot have been counted
+        return table.take(in_large_groups(table, self.predictors.columns, kept))
+
+    def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
+        """Return an organisation's sums at the coefficients of the model before; None for the initial one."""
+        beta = None if before is None else self.fit(before).beta
+        total, answers = self._sums(table, beta)
+        columns = len(self.predictors)
+        information, slope = total.information, total.slope
+        if self.penalty:
+            share = self.penalty / self.organisations
+            chosen = np.array([bool(term.factors) for term in self.predictors.terms])
+            information[np.arange(columns), np.arange(columns)] += share * chosen
+            if beta is not None:
+                slope[:columns] -= share * chosen * beta
+        moved = slope[:columns].copy()
+        if beta is not None:
+            moved += information[:columns, :columns] @ beta
+        triangles = [information[np.triu_indices(len(information))], moved, slope]
+        if self.robust:
+            triangles.append(total.spread[np.triu_indices(columns)])
+        scalars = [len(table), total.log_likelihood, total.constant, answers.sum(), (answers * answers).sum()]
+        return encoding.steps(np.concatenate([*triangles, scalars]), _BITS)
+
+    @property
+    def _linked(self) -> int:
+        """Return how many columns the sums have: one more for the square of the prediction."""
+        return len(self.predictors) + (self.kind != LINEAR)
+
+    @property
+    def count(self) -> int:
+        """Return how many totals an organisation sends."""
+        linked, columns = self._linked, len(self.predictors)
+        robust = columns * (columns + 1) // 2 if self.robust else 0
+        return linked * (linked + 1) // 2 + columns + linked + robust + _SCALARS
+
+    def _sums(self, table: Table, beta: Float64 | None) -> tuple[Sums, Float64]:
+        """Return the sums over all records, and the answers."""
+        values = table.values[self.target.name]
+        answers = in_units(self.target, values)
+        if self.kind == LINEAR:
+            answers = (answers - self._center) / self._scale
+        time = np.zeros(len(table))
+        if self.time is not None:
+            time = in_units(self.terms.schema.column(self.time), table.values[self.time])
+        if self.kind == COX:
+            x, predicted = self._predicted(table, slice(None), beta, np.zeros(len(table)))
+            return partial(x, time, values > 0, predicted) if len(table) else self._nothing, answers
+        offset = np.log(time) if self.time is not None else time
+        total = self._nothing
+        for rows in parts(len(table)):
+            x, predicted = self._predicted(table, rows, beta, offset[rows])
+            total += generalised(self.kind, x, answers[rows], predicted, offset[rows], first=beta is None)
+        return total, answers
+
+    @property
+    def _nothing(self) -> Sums:
+        square = np.zeros((self._linked, self._linked))
+        return Sums(square, np.zeros(self._linked), square)
+
+    def _predicted(self, table: Table, rows: slice, beta: Float64 | None, offset: Float64) -> tuple[Float64, Float64]:
+        """Return the columns, with the square of the prediction as the last, and the prediction."""
+        x = self.predictors.matrix(table, rows)
+        predicted = np.zeros(len(x)) if beta is None else x @ beta
+        if self._linked > len(self.predictors):
+            x = np.column_stack([x, predicted * predicted])
+        return x, predicted + offset
+
+    @cached_property
+    def _center(self) -> float:
+        return float(self.terms.scaling[self.target.name][0]) if self.kind == LINEAR else 0.0
+
+    @cached_property
+    def _scale(self) -> float:
+        return float(self.terms.scaling[self.target.name][1]) if self.kind == LINEAR else 1.0
+
+    def fit(self, model: Model) -> Fit:
+        """Return the coefficients that follow from a committed model.
+
+        Raises:
+            StudyError: It holds no sums, as the initial one.
+        """
+        numbers = encoding.from_steps(encoding.totals(model, self.organisations, self.width), _BITS)
+        columns, linked = len(self.predictors), self._linked
+        reader = _Reader(numbers)
+        whole = reader.triangle(linked)
+        moved, slope = reader.take(columns), reader.take(linked)
+        spread = reader.triangle(columns) if self.robust else None
+        count, likelihood, constant, total, squares = reader.take(_SCALARS).tolist()
+        records = round(count)
+        if not records:
+            raise too_few("no records are left")
+        information = whole[:columns, :columns]
+        inverse, beta, residual, kept = sweep(information, moved, squares)
+        why = {index: FOLLOWS if information[index, index] > 0 else EMPTY for index in np.flatnonzero(~kept).tolist()}
+        first = self.kind != LINEAR and likelihood == 0  # no coefficients were there to be judged
+        errors, free = np.sqrt(inverse.diagonal()), inverse
+        stuck = errors > _STUCK
+        if self.kind != LINEAR and stuck.any():  # else its records' weights vanish, and with them other columns
+            free, moves, _, _ = sweep(information, slope[:columns], 0.0, kept & ~stuck)
+            beta = beta - inverse @ slope[:columns] + moves
+        step = math.sqrt(max(0.0, float(slope[:columns] @ free @ slope[:columns])))
+        if self.kind != LINEAR:
+            why |= dict.fromkeys(np.flatnonzero(errors > _BEYOND).tolist(), ALIKE)
+        rank = int(np.count_nonzero(kept))
+        covariance = inverse
+        if spread is not None:
+            covariance = inverse @ spread @ inverse
+            if self.kind == LINEAR:
+                covariance = covariance * (records / max(1, records - rank))
+        elif self.kind == LINEAR:
+            covariance = inverse * (residual / max(1, records - rank))
+        if first:
+            likelihood = math.nan
+        elif self.kind == LINEAR:
+            likelihood = normal_likelihood(residual * self._scale**2, records)
+        else:
+            likelihood += step * step / 2  # from where the last round began to where it has led
+        about_mean = squares - total * total / records
+        return Fit(
+            records=records,
+            total=total,
+            beta=beta,
+            covariance=covariance,
+            why=why,
+            rank=rank,
+            log_likelihood=likelihood,
+            null=self._null(records, total, constant, about_mean),
+            step=step,
+            residual=residual,
+            squares=about_mean,
+            link=math.nan if first or self.kind == LINEAR or self.penalty else _link(whole, slope, inverse),
+        )
+
+    def _null(self, records: int, total: float, constant: float, squares: float) -> float:
+        """Return the log-likelihood without any columns."""
+        if self.kind == COX:
+            return constant
+        if self.kind == LINEAR:
+            return normal_likelihood(squares * self._scale**2, records)
+        if self.kind == POISSON:  # with a time it needs the sum of times, which nobody sends
+            return math.nan if self.time else constant + _times_log(total, total / records) - total
+        return _times_log(total, total / records) + _times_log(records - total, 1 - total / records)
+
+    def report(self, model: Model) -> Report:
+        """Return the table of coefficients."""
+        fit = self.fit(model)
+        records = list(_records(self, fit))
+        return Report(
+            title=_title(self, fit),
+            header=("", effect(self.kind, self.target), "95 % interval", "p"),
+            lines=[_line(self, record) for record in records if record["term"] != "intercept" or self.kind == LINEAR],
+            records=records,
+            facts=dict(_facts(self, fit)),
+            notes=tuple(_notes(self, fit)),
+            formula=_formula(self, fit),
+            picture="differences" if self.kind == LINEAR else "ratios",
+        )
+
+    def check(self) -> None:
+        """Reject a regression with too few outcomes, or too few records for its columns."""
+        super().check()
+        require_records(self.terms, [term for term in self.predictors.terms if term.factors], 1)
+
+    def evaluate(self, model: Model) -> dict[str, float]:
+        """Return by how much the last round has moved the coefficients, and the loss; no data are needed for it."""
+        fit = self.fit(model)
+        metrics = {STEP: fit.step}
+        if self.kind == LINEAR:
+            metrics["loss"] = fit.residual / fit.records
+        elif not math.isnan(fit.log_likelihood):
+            metrics["loss"] = -fit.log_likelihood / fit.records
+        return metrics
+
+    def in_units(self, fit: Fit) -> tuple[Float64, Float64]:
+        """Return coefficients and their covariance in the schema's units."""
+        matrix = self.predictors.in_units() * self._scale
+        beta = matrix @ fit.beta
+        if self.kind == LINEAR:
+            beta[0] += self._center
+        return beta, matrix @ fit.covariance @ matrix.T
+
+    def average(self, *, in_units: bool = False) -> Float64:
+        """Return the columns of the average patient by everybody's counts, scaled or in the schema's units."""
+        counts = self.terms.counts
+
+        def value(factor: Factor) -> float:
+            if factor.kind == "number":
+                return factor.center if in_units else 0.0
+            total = 0 if counts is None else sum(counts[factor.column.name])
+            return how_many(counts, factor) / total if counts is not None and total else 0.0
+
+        return np.array([math.prod(map(value, term.factors)) for term in self.predictors.terms])
+
+    @property
+    def needed(self) -> tuple[str, ...]:
+        """Return the columns without which the model says nothing of a record."""
+        columns = [column.name for column in self.predictors.columns if not column.flagged]
+        return (*columns, *([self.time] if self.time is not None and self.kind == POISSON else []))
+
+    def outputs(self, model: Model, table: Table) -> dict[str, Float64]:
+        """Return what the model says of each record: probabilities, a number in its unit, or a ratio of hazards."""
+        predicted = self.predictors.matrix(table) @ self.fit(model).beta
+        if self.kind == LINEAR:
+            return {self.target.name: predicted * self._scale + self._center}
+        if self.kind == COX:
+            return {"hazard ratio": np.exp(predicted - self.average() @ self.fit(model).beta)}
+        if self.kind == POISSON:
+            column = self.terms.schema.column(self.time or self.target.name)
+            time = in_units(column, table.values[column.name]) if self.time else 1.0
+            return {self.target.name: np.exp(predicted) * time}
+        yes = 0.5 * (1 + np.tanh(0.5 * predicted))
+        return {"yes": yes, "no": 1 - yes}
+
+
+class _Reader:
+    """Take one part of the numbers after the other."""
+
+    def __init__(self, numbers: Float64) -> None:
+        self._numbers = numbers
+        self._place = 0
+
+    def take(self, count: int) -> Float64:
+        numbers = self._numbers[self._place : self._place + count]
+        self._place += count
+        return numbers
+
+    def triangle(self, columns: int) -> Float64:
+        """Return the symmetric matrix whose upper triangle comes next, by rows."""
+        matrix = np.zeros((columns, columns))
+        upper = np.triu_indices(columns)
+        matrix[upper] = self.take(len(upper[0]))
+        return matrix + np.triu(matrix, 1).T
+
+
+def _link(whole: Float64, slope: Float64, inverse: Float64) -> float:
+    """Return the p-value of the last column's score, given all others."""
+    others = inverse @ whole[:-1, -1]
+    variance = float(whole[-1, -1] - whole[:-1, -1] @ others)
+    if variance <= max(NOTHING, DEPENDENT * float(whole[-1, -1])):
+        return math.nan
+    return chi_squared_p(float(slope[-1] - slope[:-1] @ others) ** 2 / variance, 1)
+
+
+def _times_log(count: float, share: float) -> float:
+    return count * math.log(share) if count > 0 else 0.0
+
+
+def _records(study: Regression, fit: Fit) -> Iterator[dict[str, Any]]:
+    """Yield each term's numbers per so many units, or why there are none."""
+    beta, covariance = study.in_units(fit)
+    freedom = float(max(1, fit.records - fit.rank)) if study.kind == LINEAR else None
+    reach = quantile(freedom)
+    for index, term in enumerate(study.predictors.terms):
+        record: dict[str, Any] = {"term": term.name, "per": float(term.per)}
+        about = {"label": term.told}
+        if index in fit.why:
+            yield record | dict.fromkeys(_FIELDS) | about | {"why": _reason(study, fit, index, term)}
+            continue
+        value = float(beta[index]) * term.per
+        error = math.sqrt(max(0.0, float(covariance[index, index]))) * term.per
+        low, high = value - reach * error, value + reach * error
+        p = None
+        if not study.penalty and error > 0:
+            p = normal_p(value / error) if freedom is None else t_p(value / error, freedom)
+        is_ratio = study.kind != LINEAR
+        yield record | {
+            "coefficient": value,
+            "standard_error": error,
+            "ratio": exponential(value) if is_ratio else None,
+            "low": exponential(low) if is_ratio else low,
+            "high": exponential(high) if is_ratio else high,
+            "p": p,
+            **about,
+            "why": None,
+        }
+
+
+def _reason(study: Regression, fit: Fit, index: int, term: Term) -> str:
+    """Return why a column has no coefficient; of separation also what helps."""
+    if fit.why[index] != ALIKE:
+        return fit.why[index]
+    terms = study.predictors.terms
+    splitting = [
+        terms[place].name
+        for place, why in fit.why.items()
+        if why == ALIKE and any(factor.kind == "number" for factor in terms[place].factors)
+    ]
+    if term.name in splitting:
+        return "tells the answers apart without exception: leave it out, or take penalty: 1"
+    if splitting:
+        return f"has no end because of {splitting[0]}"
+    others = [
+        place
+        for place, other in enumerate(terms)
+        if len(other.factors) == len(term.factors) == 1
+        and other.factors[0].column == term.factors[0].column
+        and other.factors[0].kind == "level"
+    ]
+    if fit.why.get(0) == ALIKE and not terms[0].factors and all(place in fit.why for place in others) and others:
+        return f"all in {term.factors[0].against} answer alike: take another reference, or penalty: 1"
+    return "all in it answer alike: leave it out, or take penalty: 1"
+
+
+def _line(study: Regression, record: dict[str, Any]) -> tuple[str, ...]:
+    if record["why"] is not None:
+        return record["label"], "-", record["why"], ""
+    if study.kind == LINEAR:
+        value, low, high = (measured(record[name], record["standard_error"]) for name in ("coefficient", "low", "high"))
+    else:
+        value, low, high = (ratio(record[name]) for name in ("ratio", "low", "high"))
+    return record["label"], value, f"{low} to {high}", p_value(record["p"])
+
+
+def _title(study: Regression, fit: Fit) -> str:
+    name = study.target.name
+    text = f"{name}: {counted(fit.records, 'record')} of {counted(study.organisations, 'organisation')}"
+    if study.kind == LINEAR and isinstance(study.target, Number):
+        center, scale = map(float, study.terms.scaling[name])
+        mean = fit.total / fit.records * scale + center
+        spread = math.sqrt(fit.squares / max(1, fit.records - 1)) * scale
+        unit = f" {study.target.unit}" if study.target.unit else ""
+        text += f", mean {measured(mean, spread / 10)}{unit}"
+    elif study.kind == POISSON:
+        text += f", {round(fit.total):,} in all"
+    else:
+        text += f", {round(fit.total):,} yes"
+    if study.kind != LINEAR and fit.step > SETTLED * 1.05:  # the ledger rounds to millionths
+        text += f"; NOT SETTLED: the last round still moved it by {fit.step:.2g} standard errors"
+    return text
+
+
+def _facts(study: Regression, fit: Fit) -> Iterator[tuple[str, float]]:
+    """Yield what describes the whole model; nothing of a penalised one, whose likelihood is not a maximum."""
+    yield "records", fit.records
+    if study.kind != LINEAR:
+        yield "step", fit.step
+    if study.penalty or math.isnan(fit.log_likelihood):
+        return
+    likelihood, null, records = fit.log_likelihood, fit.null, fit.records
+    columns = fit.rank - (study.kind != COX)
+    parameters = fit.rank + (study.kind == LINEAR)  # the spread of the residuals is one, too
+    yield "log_likelihood", likelihood
+    yield "aic", 2 * parameters - 2 * likelihood
+    if study.kind != COX:  # how many records count for a Cox model is disputed
+        yield "bic", parameters * math.log(records) - 2 * likelihood
+    if study.kind == LINEAR:
+        freedom = records - fit.rank
+        yield "r_squared", 1 - fit.residual / fit.squares
+        if freedom > 0:
+            yield "adjusted_r_squared", 1 - (fit.residual / freedom) / (fit.squares / (records - 1))
+            yield "residual_error", math.sqrt(fit.residual / freedom) * float(study.terms.scaling[study.target.name][1])
+        if freedom > 0 and columns and fit.residual > 0:
+            f = (fit.squares - fit.residual) / columns / (fit.residual / freedom)
+            yield "f", f
+            yield "f_p", f_p(f, columns, freedom)
+    elif not math.isnan(null):
+        yield "likelihood_ratio", 2 * (likelihood - null)
+        yield "likelihood_ratio_p", chi_squared_p(2 * (likelihood - null), columns)
+        if study.kind == LOGISTIC and null:
+            yield "mcfadden_r_squared", 1 - likelihood / null
+            yield (
+                "nagelkerke_r_squared",
+                -math.expm1(2 * (null - likelihood) / records) / -math.expm1(2 * null / records),
+            )
+    yield "degrees_of_freedom", columns
+    if not math.isnan(fit.link):
+        yield "link_p", fit.link
+
+
+def _notes(study: Regression, fit: Fit) -> Iterator[str]:
+    facts = dict(_facts(study, fit))
+    columns = round(facts.get("degrees_of_freedom", 0))
+    if "f" in facts:
+        text = (
+            f"All columns together: F({columns}, {fit.records - fit.rank}) = {facts['f']:.2f}, {equals_p(facts['f_p'])}"
+        )
+        yield f"{text}. R² = {facts['r_squared']:.3f}, AIC = {facts['aic']:.1f}."
+    elif "likelihood_ratio" in facts:
+        text = f"All columns together: χ²({columns}) = {facts['likelihood_ratio']:.1f}, "
+        text += f"{equals_p(facts['likelihood_ratio_p'])}. "
+        if "nagelkerke_r_squared" in facts:
+            text += f"Pseudo-R² = {facts['nagelkerke_r_squared']:.3f} (Nagelkerke), "
+        yield f"{text}AIC = {facts['aic']:.1f}."
+    if "link_p" in facts:
+        yield f"Link test: {equals_p(fit.link)}. Where it is small, a square (age:age) or a product may be missing."
+    if study.kind == COX:
+        yield "Each organisation has a baseline of its own (strata); ties by Efron's method."
+    if study.robust:
+        yield f"Standard errors are robust ({'HC1' if study.kind == LINEAR else 'HC0'})."
+    if study.penalty:
+        yield f"Coefficients are drawn to 0 by penalty {study.penalty:g} (ridge), so there are no p-values."
+
+
+def _formula(study: Regression, fit: Fit) -> str:
+    """Return the prediction as a formula for spreadsheets: beside a table whose columns are called as in the schema."""
+    beta, _ = study.in_units(fit)
+    parts = []
+    if study.kind == COX:  # against the average patient
+        parts.append(f"{-float(study.average(in_units=True) @ beta):+.12g}")
+    for index, term in enumerate(study.predictors.terms):
+        if index not in fit.why:
+            parts.append("*".join([f"{float(beta[index]):+.12g}", *map(cell, term.factors)]))
+    return prediction(study.kind, study.time, parts)

@@ -1,0 +1,502 @@
+"""One seat's part in a round, exchange by exchange; it talks to nobody itself.
+
+Whoever runs it posts what an exchange has written, waits for the others, and sends what came. So the same program runs
+in a task and in memory, and a restart that sends the same from the beginning ends where it had stopped.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Generator, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import count
+
+import numpy as np
+
+from fabric_fl.aggregation.masking.keys import MaskingKey
+from fabric_fl.analyses.linked import record_linkage
+from fabric_fl.analyses.linked.errors import CrossingError
+from fabric_fl.analyses.linked.mpc import (
+    PAIRS,
+    SEATS,
+    Exchange,
+    Parts,
+    Received,
+    UInt64,
+    constant,
+    hashed,
+    known,
+    mapped,
+    nothing,
+    opened_alone,
+    opened_product,
+    others,
+    stream,
+)
+from fabric_fl.analyses.linked.record_linkage import Key, Places
+from fabric_fl.analyses.linked.regressions import (
+    Products,
+    apart,
+    columns_with,
+    logistic,
+    people_for,
+    signed,
+    singles_out,
+)
+from fabric_fl.analyses.linked.sigmoid import factors, waves
+from fabric_fl.analyses.regression.design_matrix import Float64
+
+PAIR = "fl/cross/pair/v1"
+"""What the secrets of a pair are for."""
+
+HASHES, SUMS = 2, 6
+"""The exchanges in which holders send the hashes of their people, and in which products across holders are opened."""
+
+_BLOCK = 1 << 17  # people whose sines are sent together
+_HALVES = 64
+_MOST_PEOPLE, _MOST_NUMBERS = 1 << 20, 1 << 24
+_REACH, _PERIOD, _ROOM = 64, 32, 12
+_USUAL_STEPS = 8
+
+Steps = Generator[Exchange, Received, "Outcome"]
+
+
+@dataclass(frozen=True)
+class Plan:
+    """What all know of the columns, from the task's record.
+
+    Attributes:
+        is_logistic: Whether the regression is logistic; else it is linear.
+        owners: Whose each column is, by MSP id: in the order of the model, the target last.
+        bits: By how many bits each is scaled up.
+        records: How many records each holder may bring.
+        rules: How many ways there are to know a person.
+        least: So many people must have each column of 0 and 1, and so many not.
+    """
+
+    is_logistic: bool
+    owners: tuple[str, ...]
+    bits: tuple[int, ...]
+    records: Mapping[str, int]
+    rules: int
+    least: int
+
+    def of(self, holder: str) -> tuple[int, ...]:
+        """Return which columns are a holder's."""
+        return tuple(place for place, owner in enumerate(self.owners) if owner == holder)
+
+
+@dataclass(frozen=True)
+class Seating:
+    """A round, and who sits where in it.
+
+    Attributes:
+        opened: Id of the transaction that opened the round.
+        names: MSP ids by seat.
+        me: The own seat.
+    """
+
+    task: str
+    number: int
+    opened: str
+    names: tuple[str, ...]
+    me: int
+
+
+@dataclass(frozen=True)
+class Brought:
+    """What a holder brings.
+
+    Attributes:
+        keys: Of each record and rule, the words by which a person is known.
+        columns: Whole numbers, `[columns, records]`.
+    """
+
+    keys: Sequence[Sequence[Key]] = field(repr=False)
+    columns: UInt64 = field(repr=False)
+
+    def ordered(self, own: bytes, opened: str) -> Brought:
+        """Return the records in an order that nobody else knows, and that does not follow from the file's."""
+        rows = np.ascontiguousarray(self.columns.T.astype("<u8"))
+        ranks = [
+            hashed("fl/cross/order/v1", own, opened, *(word for key in keys for word in key or ("",)), row.tobytes())
+            for keys, row in zip(self.keys, rows, strict=True)
+        ]
+        order = sorted(range(len(ranks)), key=ranks.__getitem__)
+        return Brought([self.keys[place] for place in order], np.ascontiguousarray(self.columns[:, order]))
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """What a seat publishes at the end.
+
+    Attributes:
+        pieces: The messages of the final sums that it has written, by name.
+        beta: The coefficients at which slope and weight were taken; None for a linear regression.
+    """
+
+    pieces: Mapping[str, UInt64]
+    beta: Float64 | None
+
+
+class Seat:
+    """A seat in one round.
+
+    Args:
+        plan: Of the task.
+        seating: Of the round.
+        key: The own masking key of the task.
+        publics: The others' public keys, by MSP id.
+        brought: What this seat brings; None for one without columns.
+    """
+
+    def __init__(
+        self, plan: Plan, seating: Seating, key: MaskingKey, publics: Mapping[str, str], brought: Brought | None
+    ) -> None:
+        self._plan, self._seating, self._key, self._publics = plan, seating, key, publics
+        self._me = seating.me
+        self._brought = None if brought is None else brought.ordered(key.private, seating.opened)
+        self._numbers = count(1)
+        self._keys: dict[int, bytes] = {}
+        self._first = seating.names.index(plan.owners[-1])
+        self._following = tuple(seat for seat in SEATS if seating.names[seat] in plan.owners and seat != self._first)
+        self._columns = {seat: plan.of(seating.names[seat]) for seat in (self._first, *self._following)}
+        self._records: dict[int, int] = {}
+        self._people = 0
+        self._pieces: dict[str, UInt64] = {}
+        self._period = _PERIOD
+
+    def run(self) -> Steps:
+        """Yield each exchange, and be sent what it has brought.
+
+        Raises:
+            CrossingError: The task cannot go on.
+            MessageError: Somebody has sent what does not belong there.
+        """
+        yield from self._make_keys()
+        lists = yield from self._hash_names()
+        orders, pairs = yield from self._compare(lists)
+        digests, own = yield from self._join(orders, pairs)
+        yield from self._look_at_columns(digests, own)
+        columns = self._together(own)
+        width = len(self._plan.owners) + 1
+        exchange = self._exchange(f"{self._people:,} people in common")
+        sums = exchange.open("sums", (width, width), opened_product(columns, columns))
+        yield from self._opened(exchange, "sums")
+        if not self._plan.is_logistic:
+            return Outcome(self._pieces, None)
+        beta = yield from self._fit(Products(signed(sums), (0, *self._plan.bits)), columns)
+        return Outcome(self._pieces, beta)
+
+    def _exchange(self, progress: str = "") -> Exchange:
+        return Exchange(next(self._numbers), self._me, self._keys, progress=progress)
+
+    def _opened(self, exchange: Exchange, name: str) -> Generator[Exchange, Received, None]:
+        """Keep the own messages of a sum that goes into the result."""
+        exchange.take((yield exchange))
+        known = {full: piece for full, piece in self._pieces.items() if full.partition(".")[0] != name}
+        self._pieces = known | {full: piece.reshape(-1) for full, piece in exchange.written.items()}
+
+    # ---------------------------------------------------------------- who is common
+
+    def _make_keys(self) -> Generator[Exchange, Received, None]:
+        seating, me = self._seating, self._me
+        exchange = self._exchange("exchanging keys")
+        secrets = self._key.secrets(
+            PAIR, seating.task, seating.number, seating.names[me], self._publics, seating.opened
+        )
+
+        def pad(key: int, other: int) -> UInt64:
+            return stream(secrets[seating.names[other]], f"key/{key}", (4,))
+
+        for key in SEATS:
+            maker, *readers = others(key)
+            if me == maker:
+                made = hashed("fl/cross/key/v1", self._key.private, seating.opened, seating.number, key)
+                self._keys[key] = made
+            for reader in readers:
+                name = f"key{key}{reader}.{maker}"
+                if me == maker:
+                    exchange.write(name, np.frombuffer(made, "<u8") ^ pad(key, reader))
+                elif me == reader:
+                    exchange.expect(name, (4,), self._key_reader(key, pad(key, maker)))
+                else:
+                    exchange.expect(name)
+        exchange.take((yield exchange))
+
+    def _key_reader(self, key: int, pad: UInt64) -> Callable[[UInt64], None]:
+        def read(message: UInt64) -> None:
+            self._keys[key] = (message ^ pad).astype("<u8").tobytes()
+
+        return read
+
+    def _hash_names(self) -> Generator[Exchange, Received, dict[str, UInt64]]:
+        """Return the lists of names that this seat compares, by message."""
+        exchange, rules = self._exchange("comparing names"), self._plan.rules
+        lists: dict[str, UInt64] = {}
+        for key in SEATS:
+            name = "held{}.{}{}{}".format(key, *others(key))
+            if key == self._me:
+                exchange.expect(name)
+            else:
+                exchange.write(name, np.frombuffer(hashed("fl/cross/held/v1", self._keys[key]), "<u8"))
+        for reader, holder in [
+            pair for other in self._following for pair in ((self._first, other), (other, self._first))
+        ]:
+            name = f"names{reader}.{holder}"
+            judges = others(reader, holder)
+            if self._me == holder and self._brought is not None:
+                secret = hashed("fl/cross/names/v1", *(self._keys[judge] for judge in judges))
+                keys = record_linkage.lone(self._brought.keys)
+                table = record_linkage.names(keys, secret, self._key.private, self._seating.opened, name)
+                exchange.write(name, table + exchange.masked("lock", reader, name, table.shape))
+            elif self._me in judges:
+
+                def read(message: UInt64, reader: int = reader, name: str = name) -> None:
+                    lists[name] = message - exchange.masked("lock", reader, name, message.shape)
+
+                exchange.expect(name, (-1, rules, 2), read)
+            else:
+                exchange.expect(name)
+        received = yield exchange
+        sizes = {name: received.sizes[name] for name in exchange.names}
+        for seat in (self._first, *self._following):
+            self._records[seat] = record_linkage.records_in(sizes, seat, rules)
+            most = self._plan.records[self._seating.names[seat]]
+            if self._records[seat] > most:
+                raise CrossingError(
+                    f"{self._seating.names[seat]} has {self._records[seat]:,} records; {most:,} are allowed",
+                    code="FL-CROSS-MANY",
+                    remedy="Nothing was compared. Ask why, or raise `records` in its part of the schema.",
+                )
+        exchange.take(received)
+        return lists
+
+    def _compare(
+        self, lists: Mapping[str, UInt64]
+    ) -> Generator[Exchange, Received, tuple[dict[int, Places], list[UInt64]]]:
+        """Return which record stands at each place, as far as this seat knows it, and the places of all matches."""
+        exchange = self._exchange("comparing names")
+        orders = {
+            seat: record_linkage.places(self._keys[seat], self._records[seat])
+            for seat in (self._first, *self._following)
+            if seat != self._me
+        }
+        pairs: dict[int, UInt64] = {}
+        for other in self._following:
+            judges = others(self._first, other)
+            name = "pairs.{}{}".format(*judges)
+            if self._me in judges:
+                matched = record_linkage.matches(
+                    lists[f"names{other}.{self._first}"], lists[f"names{self._first}.{other}"]
+                )
+                pairs[other] = record_linkage.matched_places(matched, orders[self._first], orders[other])
+                exchange.write(name, pairs[other])
+            else:
+
+                def read(message: UInt64, other: int = other) -> None:
+                    pairs[other] = message
+
+                exchange.expect(name, (-1, 2), read)
+        exchange.take((yield exchange))
+        return orders, [pairs[other] for other in self._following]
+
+    def _require_enough(self) -> None:
+        """Refuse so few people that a holder could work out single ones."""
+        names, people = self._seating.names, self._people
+        most = max(self._columns, key=lambda seat: (len(self._columns[seat]), -seat))
+        columns = len(self._columns[most])
+        if people < people_for(columns):
+            passing = columns_with(people)
+            passes = f"{passing} columns of one organisation pass" if passing else "nobody's columns pass"
+            raise CrossingError(
+                f"the tables have {people:,} people in common: {passes}, and the {columns} of {names[most]} need "
+                f"{people_for(columns):,}",
+                code="FL-CROSS-FEW",
+                remedy="No column has been sent. Use fewer columns or levels, or ask organisations that have more "
+                "people in common.",
+            )
+        if people > _MOST_PEOPLE or people * (len(self._plan.owners) + 1) > _MOST_NUMBERS:
+            raise CrossingError(
+                f"{people:,} people with {len(self._plan.owners)} columns are more than this analysis takes",
+                code="FL-CROSS-MANY",
+                remedy=f"Take a sample of at most {_MOST_PEOPLE:,} people, and fewer columns.",
+            )
+
+    # ---------------------------------------------------------------- columns
+
+    def _join(
+        self, orders: Mapping[int, Places], pairs: Sequence[UInt64]
+    ) -> Generator[Exchange, Received, tuple[list[str], dict[int, Parts]]]:
+        """Return the digests of all messages, and the parts of each holder's columns for the common people."""
+        places = dict(zip((self._first, *self._following), record_linkage.common(pairs), strict=True))
+        self._people = len(places[self._first])
+        self._require_enough()
+        exchange = self._exchange(f"{self._people:,} people in common")
+        own: dict[int, Parts] = {}
+        whole: dict[int, Parts] = {}
+        for holder, columns in self._columns.items():
+            shape = len(columns), self._people
+            mine = self._brought.columns if self._me == holder and self._brought is not None else None
+            whole[holder] = exchange.bring("columns", holder, (len(columns), self._records[holder]), mine)
+            own[holder] = nothing(shape, self._me)
+            for seat in others(holder):
+                authors = others(holder, seat)
+
+                def taken(holder: int = holder, seat: int = seat) -> UInt64:
+                    return known(whole[holder], seat)[:, orders[holder][places[holder]]]
+
+                exchange.share(f"columns{holder}", (authors[0], authors[1]), shape, taken, own[holder])
+        received = yield exchange
+        exchange.take(received)
+        for holder, parts in own.items():
+            if self._me != holder:  # who does not know which of its people these are
+                brought = known(whole[holder], holder)[:, orders[holder][places[holder]]]
+                parts[holder] = known(parts, holder) + brought
+        return [received.digests[name] for name in sorted(exchange.names)], own
+
+    def _look_at_columns(self, digests: Sequence[str], own: Mapping[int, Parts]) -> Generator[Exchange, Received, None]:
+        """Refuse columns of 0 and 1 that hold something else, or show a few people."""
+        exchange = self._exchange(f"{self._people:,} people in common")
+        numbers = stream(hashed("fl/cross/halves/v1", *digests), "halves", (self._people,))
+        halves = (numbers >> np.arange(_HALVES, dtype=np.uint64)[:, np.newaxis]) & np.uint64(1)
+        one = constant(self._people, self._me)
+        opened: dict[int, tuple[UInt64, UInt64]] = {}
+        for holder, columns in self._columns.items():
+            chosen = [place for place, column in enumerate(columns) if not self._plan.bits[column]]
+            z = mapped(lambda first, part, chosen=chosen: np.concatenate([first, part[chosen]]), one, own[holder])
+            less = mapped(lambda part, first: part - first, z, one)
+            width = len(chosen) + 1
+            counts = exchange.open(f"counts{holder}", (width, width), opened_product(z, z), holder)
+            wrong = exchange.open(f"halves{holder}", (_HALVES, width), opened_alone(z, less, halves), holder)
+            opened[holder] = counts, wrong
+        exchange.take((yield exchange))
+        for holder, (counts, wrong) in opened.items():
+            if holder != self._me and (wrong.any() or singles_out(signed(counts), self._plan.least)):
+                raise CrossingError(
+                    f"a yes-no column or level of {self._seating.names[holder]} singles people out",
+                    code="FL-CROSS-GROUPS",
+                    remedy="Its holder should combine small levels, or leave that column out. "
+                    "Then create the task again.",
+                )
+
+    def _together(self, own: Mapping[int, Parts]) -> Parts:
+        """Return the table of all columns: the constant first, the target last."""
+        rows = {column: (seat, row) for seat, columns in self._columns.items() for row, column in enumerate(columns)}
+        places = [rows[column] for column in range(len(rows))]
+        one = constant(self._people, self._me)
+        return [
+            None
+            if part == self._me
+            else np.concatenate([known(one, part), *(known(own[seat], part)[[row]] for seat, row in places)])
+            for part in SEATS
+        ]
+
+    # ---------------------------------------------------------------- the logistic regression
+
+    def _fit(self, products: Products, columns: Parts) -> Generator[Exchange, Received, Float64]:
+        """Open what the regression asks for, until it ends."""
+        inputs = mapped(lambda part: np.ascontiguousarray(part[:-1]), columns)
+        path, opened = logistic(products), None
+        while True:
+            try:
+                wanted = next(path) if opened is None else path.send(opened)
+            except StopIteration as end:
+                beta: Float64 = end.value
+                return beta
+            told = f"{self._people:,} people in common · step {wanted.step} of about {max(_USUAL_STEPS, wanted.step)}"
+            curve = yield from self._curve(wanted.beta, products, inputs, told, weighed=wanted.weighed)
+            width = len(wanted.beta)
+            if not wanted.weighed:
+                exchange = self._exchange(told)
+                total = exchange.open("slope", (width, 1), opened_product(inputs, curve))
+                yield from self._opened(exchange, "slope")
+                opened = signed(total)[:, 0]
+                continue
+            exchange = self._exchange(told)
+            weighed = mapped(lambda part, w: part * w, inputs, curve)
+            for i, j in PAIRS:
+                authors = others(i, j)
+
+                def crossed(i: int = i, j: int = j, curve: Parts = curve) -> UInt64:
+                    return known(inputs, i) * known(curve, j) + known(inputs, j) * known(curve, i)
+
+                exchange.share("wx", (authors[0], authors[1]), (width, self._people), crossed, weighed)
+            exchange.take((yield exchange))
+            exchange = self._exchange(told)
+            total = exchange.open("weight", (width, width), opened_product(weighed, inputs))
+            yield from self._opened(exchange, "weight")
+            opened = signed(total)
+
+    def _curve(
+        self, beta: Float64, products: Products, inputs: Parts, told: str, *, weighed: bool
+    ) -> Generator[Exchange, Received, Parts]:
+        """Return the parts of the curve less ½ for each person, or of its slope."""
+        name, bits = ("w", products.points[1]) if weighed else ("mu", products.points[0])
+        while True:
+            exchange = self._exchange(told)
+            reaches: dict[int, int] = {}
+            if not weighed:
+                self._reach(exchange, beta, products.bits[:-1], reaches)
+            by = factors(beta, products.bits[:-1], self._period)
+            angle = mapped(lambda part, by=by: by @ part, inputs)
+            halves = self._halves(exchange, name, angle, bits, weighed=weighed)
+            exchange.take((yield exchange))
+            reach = sum(reaches.values())
+            if reach > _REACH:
+                raise apart("a prediction is beyond all bounds")
+            if _ROOM + reach <= self._period:
+                break
+            self._period = _ROOM + reach + reach // 4
+        exchange = self._exchange(told)
+        curve = nothing((1, self._people), self._me)
+        for i in (0, 1):
+            for j in (2, 3):
+                authors = others(i, j)
+
+                def sums(i: int = i, j: int = j) -> UInt64:
+                    products = (known(block, i) * known(block, j) for block in halves)
+                    people: list[UInt64] = [each.sum(axis=0, dtype=np.uint64) for each in products]
+                    return np.concatenate(people)[np.newaxis]
+
+                exchange.share(name, (authors[0], authors[1]), (1, self._people), sums, curve)
+        exchange.take((yield exchange))
+        return curve
+
+    def _halves(self, exchange: Exchange, name: str, angle: Parts, bits: int, *, weighed: bool) -> list[Parts]:
+        """Share the sines of both halves of each angle; return their parts by block of people."""
+        blocks: list[Parts] = []
+        rows = len(waves(np.zeros(1, np.uint64), self._period, bits, slope=weighed, turned=False))
+        for block, start in enumerate(range(0, self._people, _BLOCK)):
+            people = slice(start, min(start + _BLOCK, self._people))
+            shape = rows, people.stop - people.start
+            parts = nothing(shape, self._me)
+            for authors, (one, other) in (((2, 3), (0, 1)), ((0, 1), (2, 3))):
+
+                def table(one: int = one, other: int = other, people: slice = people) -> UInt64:
+                    half = (known(angle, one) + known(angle, other))[people]
+                    return waves(half, self._period, bits, slope=weighed, turned=one == 2)
+
+                exchange.share(f"{name}{block}", authors, shape, table, parts)
+            blocks.append(parts)
+        return blocks
+
+    def _reach(self, exchange: Exchange, beta: Float64, bits: Sequence[int], reaches: dict[int, int]) -> None:
+        """Say how far the own part of a prediction reaches, and hear it of the others."""
+        for seat, columns in self._columns.items():
+            name = f"reach.{seat}"
+            if seat != self._me or self._brought is None:
+
+                def read(message: UInt64, seat: int = seat) -> None:
+                    reaches[seat] = int(message[0])
+
+                exchange.expect(name, (1,), read)
+                continue
+            predicted = np.full(self._brought.columns.shape[1], beta[0] if seat == self._first else 0.0)
+            for row, column in enumerate(columns):
+                if column + 1 < len(beta):  # the target is none of them
+                    values = signed(self._brought.columns[row]).astype(np.float64) / 2.0 ** bits[column + 1]
+                    predicted = predicted + beta[column + 1] * values
+            largest = float(np.abs(predicted).max(initial=0.0))
+            reaches[seat] = min(2 * math.ceil(largest / 2), 1 << 32)
+            exchange.write(name, np.array([reaches[seat]], np.uint64))

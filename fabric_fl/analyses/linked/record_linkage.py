@@ -1,0 +1,148 @@
+"""Whom two organisations have in common, found by two others who cannot try out names.
+
+Words are made alike before they are hashed, so that Müller, MUELLER and Muller are one.
+"""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections import Counter
+from collections.abc import Mapping, Sequence
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.analyses.linked.mpc import UInt64, hashed, stream
+
+Places = npt.NDArray[np.int64]
+Key = tuple[str, ...]
+"""The words of a rule, alike; () where one of them is missing."""
+
+_FIRST = "first"  # the word of which only the beginning counts
+_LETTERS = str.maketrans(
+    {
+        "ø": "o",
+        "ł": "l",
+        "đ": "d",
+        "ð": "d",
+        "þ": "th",
+        "æ": "ae",
+        "œ": "oe",
+        "\N{LATIN SMALL LETTER DOTLESS I}": "i",
+        "ß": "ss",
+    }
+)
+_VOWELS = re.compile("([aou])e")
+_WIDTH = 2  # numbers of 64 bits that a hash takes
+
+
+def alike(kind: str, word: str, text: str) -> str:
+    """Return a word as it is hashed.
+
+    Args:
+        kind: `number` or `name`; dates are read elsewhere.
+        word: What the word is called.
+        text: As the table has it.
+    """
+    if kind == "number":
+        return "".join(filter(str.isalnum, unicodedata.normalize("NFKC", text).upper())).lstrip("0")
+    if word == _FIRST:
+        text = re.split(r"[\s-]", text.strip(), maxsplit=1)[0]
+    plain = unicodedata.normalize("NFKD", text).casefold().translate(_LETTERS)
+    letters = unicodedata.normalize("NFKD", plain)
+    return _VOWELS.sub(r"\1", "".join(filter(str.isalnum, letters)))
+
+
+def lone(keys: Sequence[Sequence[Key]]) -> list[list[Key]]:
+    """Return the rules' keys of each record, without those that two records share."""
+    counts = [Counter(record[rule] for record in keys) for rule in range(len(keys[0]) if keys else 0)]
+    return [[key if count[key] == 1 else () for key, count in zip(record, counts, strict=True)] for record in keys]
+
+
+def names(keys: Sequence[Sequence[Key]], secret: bytes, own: bytes, opened: str, message: str) -> UInt64:
+    """Return the hashes of a holder's keys, record after record, `[records, rules, 2]`.
+
+    Args:
+        keys: Of each record, as `lone` returns them.
+        secret: What the two who are compared have in common.
+        own: The holder's private masking key.
+        opened: Id of the transaction that opened the round.
+        message: In which they are sent.
+    """
+    hashes = b"".join(
+        (
+            hashed("fl/cross/name/v1", secret, rule, *key)
+            if key
+            else hashed("fl/cross/none/v1", own, opened, message, place, rule)
+        )[: 8 * _WIDTH]
+        for place, record in enumerate(keys)
+        for rule, key in enumerate(record)
+    )
+    return np.frombuffer(hashes, "<u8").astype(np.uint64).reshape(len(keys), -1, _WIDTH)
+
+
+def records_in(sizes: Mapping[str, int], seat: int, rules: int) -> int:
+    """Return how many records a holder has brought, from the bytes of each message in the exchange of the hashes."""
+    name = next(name for name in sizes if name.startswith("names") and name.endswith(f".{seat}"))
+    return sizes[name] // (8 * _WIDTH * rules)
+
+
+def places(key: bytes, records: int) -> Places:
+    """Return which record stands at each place of an order that its holder does not know."""
+    return np.argsort(stream(key, "mix", (records,)), kind="stable")
+
+
+def matches(mine: UInt64, theirs: UInt64) -> Places:
+    """Return which records of two lists are of the same person, `[matches, 2]`.
+
+    Rule by rule: a hash that occurs twice in a list says nothing, and each record is taken once.
+    """
+    free, left = np.ones(len(mine), np.bool_), np.ones(len(theirs), np.bool_)
+    pairs: list[Places] = []
+    for rule in range(mine.shape[1]):
+        one, other = (_hashes(table[:, rule]) for table in (mine, theirs))
+        (first, places_of_first), (last, places_of_last) = _once(one), _once(other)
+        _, at_first, at_last = np.intersect1d(first, last, assume_unique=True, return_indices=True)
+        matched = np.stack([places_of_first[at_first], places_of_last[at_last]], axis=1)
+        matched = matched[free[matched[:, 0]] & left[matched[:, 1]]]
+        free[matched[:, 0]], left[matched[:, 1]] = False, False
+        pairs.append(matched)
+    return np.concatenate(pairs)
+
+
+def matched_places(matched: Places, first: Places, other: Places) -> UInt64:
+    """Return the places of matched records, those of the first holder ascending.
+
+    Args:
+        matched: As `matches` returns them.
+        first: Which record stands at each place of the first holder's list.
+        other: The same of the other one's.
+    """
+    at = [np.argsort(order, kind="stable") for order in (first, other)]
+    both = np.stack([at[0][matched[:, 0]], at[1][matched[:, 1]]], axis=1)
+    return np.asarray(both[np.argsort(both[:, 0])], np.uint64)
+
+
+def common(pairs: Sequence[UInt64]) -> list[Places]:
+    """Return at which places the common people stand: in the first holder's list, and in each other one's.
+
+    Args:
+        pairs: Places of the matches with each other holder, the first holder's ascending.
+    """
+    everywhere = pairs[0][:, 0]
+    for matched in pairs[1:]:
+        everywhere = np.intersect1d(everywhere, matched[:, 0])
+    following = [matched[np.searchsorted(matched[:, 0], everywhere), 1] for matched in pairs]
+    return [places.astype(np.int64) for places in (everywhere, *following)]
+
+
+def _hashes(table: UInt64) -> npt.NDArray[np.void]:
+    """Return each row as one value that can be compared."""
+    return np.ascontiguousarray(table).view([("low", np.uint64), ("high", np.uint64)]).reshape(-1)
+
+
+def _once(values: npt.NDArray[np.void]) -> tuple[npt.NDArray[np.void], Places]:
+    """Return the values that occur once, sorted, and where."""
+    unlike, index, counts = np.unique(values, return_index=True, return_counts=True)
+    return unlike[counts == 1], index[counts == 1]

@@ -1,0 +1,105 @@
+"""The logistic curve as a sum of sines, which two pairs of seats compute with half an angle each.
+
+sin(a + b) = sin a · cos b + cos a · sin b, so one sum of products gives the curve. Each float64 operation is rounded by
+itself: all seats get the same bits, on every system.
+"""
+
+from __future__ import annotations
+
+import math
+from decimal import Decimal, localcontext
+from functools import cache
+
+import numpy as np
+
+from fabric_fl.analyses.linked.mpc import UInt64
+from fabric_fl.analyses.regression.design_matrix import Float64
+
+DIGITS = 50
+"""Of decimals: logarithms, exponentials and roots of `math` differ between systems in the last bit."""
+
+_PI = Decimal("3.14159265358979323846264338327950288419716939937510582097494459230781640628620899862803482534211706798")
+_LEAST = {False: Decimal("1e-7"), True: Decimal("1e-6")}
+_TURN = 48  # an angle counts 2^-48 of a turn
+_MASK = np.uint64((1 << _TURN) - 1)
+
+
+def logarithm(numerator: int, denominator: int) -> float:
+    """Return ln(numerator / denominator)."""
+    with localcontext() as context:
+        context.prec = DIGITS
+        return float((Decimal(numerator) / Decimal(denominator)).ln())
+
+
+@cache
+def amplitudes(half_period: int, *, slope: bool) -> tuple[float, ...]:
+    """Return the roots of the weights of the sines of the curve, or of the cosines of its slope.
+
+    Args:
+        half_period: L, over which the sines repeat.
+        slope: Whether the curve's slope is wanted.
+    """
+    roots: list[float] = []
+    with localcontext() as context:
+        context.prec = DIGITS
+        pi, k = +_PI, 1
+        while True:
+            power = (pi * pi * k / half_period).exp()
+            weight = 4 * pi / (half_period * (power - 1 / power))
+            if slope:
+                weight *= k * pi / half_period
+            roots.append(float(weight.sqrt()))
+            if weight < _LEAST[slope]:
+                return tuple(roots)
+            k += 2
+
+
+def factors(beta: Float64, bits: tuple[int, ...], half_period: int) -> UInt64:
+    """Return by what each column is multiplied, so that the sum is the prediction as an angle."""
+    scaled = np.rint(beta * (2.0**47 / half_period) / 2.0 ** np.array(bits, np.float64))
+    return np.array([int(number) % (1 << 64) for number in scaled.tolist()], np.uint64)
+
+
+def waves(angle: UInt64, half_period: int, bits: int, *, slope: bool, turned: bool) -> UInt64:
+    """Return cosine and sine of k times an angle for k = 1, 3, 5 …, each times its amplitude, `[2k, people]`.
+
+    Args:
+        angle: Half of each person's angle, `[people]`.
+        half_period: L.
+        bits: f, how many bits stand behind the point.
+        slope: Whether the curve's slope is wanted.
+        turned: Whether these are the rows with which the others' are multiplied.
+    """
+    roots = amplitudes(half_period, slope=slope)
+    rows = np.empty((2 * len(roots), len(angle)), np.int64)
+    c, s = _circle(angle)
+    c2, s2 = _doubled(c, s)
+    for place, root in enumerate(roots):
+        scale = math.ldexp(root, bits)
+        cosine, sine = np.rint(c * scale), np.rint(s * scale)
+        if turned:
+            cosine, sine = (cosine, -sine) if slope else (sine, cosine)
+        rows[2 * place], rows[2 * place + 1] = cosine, sine
+        c, s = c * c2 - s * s2, s * c2 + c * s2
+    return rows.view(np.uint64)
+
+
+def _circle(angle: UInt64) -> tuple[Float64, Float64]:
+    """Return cosine and sine of angles."""
+    t = (angle & _MASK).astype(np.float64) * 2.0**-_TURN
+    x = (t - np.rint(t)) * (math.pi / 2)  # a quarter of the angle: the series is short there
+    z = x * x
+    c = np.full(len(x), 1.0 / math.factorial(16))
+    for n in range(14, -1, -2):
+        c = 1.0 / math.factorial(n) - c * z
+    s = np.full(len(x), 1.0 / math.factorial(17))
+    for n in range(15, 2, -2):
+        s = 1.0 / math.factorial(n) - s * z
+    s = x - (s * z) * x
+    for _ in range(2):
+        c, s = _doubled(c, s)
+    return c, s
+
+
+def _doubled(c: Float64, s: Float64) -> tuple[Float64, Float64]:
+    return 1.0 - 2.0 * (s * s), 2.0 * (s * c)

@@ -1,0 +1,317 @@
+"""How many people were available, excluded and analysed: the one source of these numbers and of their sentences.
+
+Each person of an organisation's table is analysed, or excluded for the first reason that applies: the plan calls the
+outcome impossible in them, the organisation is too small, a value is missing, or two analyses would otherwise reveal
+single people. Trees also hold people out, to test the model. An organisation publishes
+
+* how many it has analysed, exactly;
+* each reason with ten or more people, rounded to a multiple of three;
+* all its other reasons as one count, which is published as 0 or 12 if it is below ten as well.
+
+Each rounded count is right on average. "Available" is the sum of the published counts, so the flow always adds up.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Self
+
+import numpy as np
+
+from fabric_fl.data.parsing.chunk import Mask
+from fabric_fl.data.random_rounding import Chance, in_threes
+from fabric_fl.data.schema import LEAST, YesNo
+from fabric_fl.data.table import Table
+
+TOO_SMALL, MISSING, HELD_OUT, PROTECTED, SEVERAL = "too small", "missing", "held out", "protected", "several"
+"""The reasons for an exclusion. `SEVERAL` stands for reasons that had fewer than ten people in an organisation."""
+IMPOSSIBLE = "impossible"
+"""A further reason, only if the plan names levels in which the outcome cannot occur."""
+NOT_RECORDED = "The number of excluded patients was not recorded."
+ROUNDING = "Numbers with “about” are rounded in each organisation, so that they describe no single person."
+
+_PROTECTION = "so that two analyses do not reveal single patients"
+_PLANNED = (HELD_OUT, IMPOSSIBLE)  # These exclusions bias no result.
+_ROUNDED_UP = 12
+_MANY = 0.05  # If more than this share was excluded, the result may be biased.
+
+
+@dataclass(frozen=True)
+class Exclusion:
+    """People who were excluded for one reason.
+
+    Attributes:
+        reason: `TOO_SMALL`, `MISSING`, `HELD_OUT`, `PROTECTED`, `SEVERAL` or `IMPOSSIBLE`.
+        people: How many.
+        column: For `MISSING`, the column without a value; for `IMPOSSIBLE`, that of the level.
+    """
+
+    reason: str
+    people: int
+    column: str = ""
+
+    @property
+    def why(self) -> str:
+        """Return the reason in words that can follow "excluded"."""
+        return {
+            TOO_SMALL: "because their organisation had too few complete records",
+            MISSING: f"because {self.column} was missing",
+            HELD_OUT: "to test the model",
+            IMPOSSIBLE: f"because the outcome is impossible in their category of {self.column}",
+            PROTECTED: _PROTECTION,
+            SEVERAL: f"because a value was missing, an organisation was too small, or {_PROTECTION}",
+        }[self.reason]
+
+
+@dataclass(frozen=True)
+class Flow(Sequence[tuple[str, int]]):
+    """The people of all organisations in one analysis. It is also the sequence of the flow table's lines.
+
+    Attributes:
+        analysed: People in the result, exactly.
+        records: Their records; more than `analysed` if some people have several.
+        organisations: How many organisations took part.
+        exclusions: Rounded counts by reason, without those that are 0.
+        excluded_with_outcome: About how many of the excluded people had the outcome, if that is yes or no.
+        is_recorded: False for analyses by earlier versions. They counted records, and not every exclusion.
+    """
+
+    analysed: int
+    records: int
+    organisations: int
+    exclusions: tuple[Exclusion, ...] = ()
+    excluded_with_outcome: int | None = None
+    is_recorded: bool = True
+
+    @staticmethod
+    def size(columns: Sequence[str], impossible: Iterable[str] = ()) -> int:
+        """Return how many totals an organisation adds; the arguments are those of `from_totals`."""
+        return len(_reasons(columns, impossible)) + 4
+
+    @classmethod
+    def from_totals(
+        cls,
+        totals: Sequence[float],
+        columns: Sequence[str],
+        organisations: int,
+        *,
+        yes_no: bool,
+        impossible: Iterable[str] = (),
+    ) -> Self:
+        """Read the sum of all organisations' `OwnFlow.totals`.
+
+        Args:
+            totals: `Flow.size` numbers.
+            columns: The columns in which a missing value excludes a record.
+            organisations: How many organisations took part.
+            yes_no: Whether the outcome is yes or no.
+            impossible: The columns with levels in which the outcome cannot occur.
+        """
+        analysed, records, with_outcome, *counts = (round(total) for total in totals)
+        reasons = zip((*_reasons(columns, impossible), (SEVERAL, "")), counts, strict=True)
+        exclusions = tuple(Exclusion(reason, count, column) for (reason, column), count in reasons if count)
+        excluded_with_outcome = min(with_outcome, sum(counts)) if yes_no else None
+        return cls(analysed, records, organisations, exclusions, excluded_with_outcome)
+
+    @classmethod
+    def not_recorded(cls, records: int, organisations: int, exclusions: Sequence[Exclusion] = ()) -> Self:
+        """Return the flow of an analysis by an earlier version, with those exclusions that it has counted."""
+        return cls(records, records, organisations, tuple(exclusions), is_recorded=False)
+
+    @property
+    def excluded(self) -> int:
+        """Return about how many people were excluded for all reasons together."""
+        return sum(exclusion.people for exclusion in self.exclusions)
+
+    @property
+    def available(self) -> int | None:
+        """Return about how many people the organisations' tables had; None if that was not recorded."""
+        return self.analysed + self.excluded if self.is_recorded else None
+
+    @property
+    def has_many_excluded(self) -> bool:
+        """Return whether more than 5 in 100 people are known to be excluded for reasons that can cause bias."""
+        return _lost(self.exclusions) > _MANY * (self.analysed + _lost(self.exclusions))
+
+    @property
+    def summary(self) -> str:
+        """Return who is in the result, for a title: "420 of about 450 records of 3 organisations"."""
+        of_all = f" of about {self.available:,}" if self.is_recorded and self.exclusions else ""
+        if self.records == self.analysed:
+            return f"{self.analysed:,}{of_all} {self._of_organisations}"
+        return f"{self.analysed:,}{of_all} {self._of_organisations}, with {self.records:,} records"
+
+    @property
+    def sentence(self) -> str:
+        """Return who was excluded and why. It never says "nobody", because small counts are published as 0."""
+        parts = [f"{each.people:,} {each.why}" for each in self.exclusions]
+        if not self.is_recorded:
+            return f"{NOT_RECORDED} It includes about {'; about '.join(parts)}." if parts else NOT_RECORDED
+        if not parts:
+            return "No organisation excluded ten or more people."
+        if len(parts) == 1:
+            return f"About {self.excluded:,} people were excluded {self.exclusions[0].why}."
+        return f"About {self.excluded:,} people were excluded: {'; '.join(parts)}."
+
+    @property
+    def notes(self) -> tuple[str, ...]:
+        """Return `sentence` as a note below a table. Tables of earlier versions stay as they were printed."""
+        return (self.sentence,) if self.is_recorded else ()
+
+    def limitation(self, outcome: str) -> str:
+        """Return the warning that belongs to a result from which many were excluded; "" if few were.
+
+        Args:
+            outcome: The outcome's name, as it is written in a sentence.
+        """
+        if not self.has_many_excluded:
+            return ""
+        about = "About" if self.is_recorded else "At least about"
+        had = f"; {outcome} occurred in about {self.excluded_with_outcome:,} of them"
+        return (
+            f"{about} {_lost(self.exclusions):,} of {self.analysed + _lost(self.exclusions):,} people were excluded"
+            f"{had if self.excluded_with_outcome else ''}. If they differ from the others, this result may be wrong."
+        )
+
+    def __iter__(self) -> Iterator[tuple[str, int]]:
+        """Yield the lines of the flow table, each a label and a number. All but the last number are rounded."""
+        if self.available is not None:
+            yield self._of_organisations, self.available
+        yield from ((f"excluded {each.why}", each.people) for each in self.exclusions)
+        yield "analysed", self.analysed
+
+    def __getitem__(self, index: Any) -> Any:
+        return [*iter(self)][index]
+
+    def __len__(self) -> int:
+        return sum(1 for _ in self)
+
+    @property
+    def lines(self) -> tuple[tuple[str, str], ...]:
+        """Return the same lines for people: "about" precedes every number but the last."""
+        *rounded, (last, analysed) = self
+        return (*((label, f"about {number:,}") for label, number in rounded), (last, f"{analysed:,}"))
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the numbers for programs."""
+        excluded = [
+            {"reason": each.reason, "people": each.people} | ({"column": each.column} if each.column else {})
+            for each in self.exclusions
+        ]
+        return {
+            "available": self.available,
+            "excluded": excluded,
+            "excluded_with_outcome": self.excluded_with_outcome,
+            "analysed": self.analysed,
+            "records": self.records,
+        }
+
+    @property
+    def _of_organisations(self) -> str:
+        noun = "people" if self.records != self.analysed else "record" if self.records == 1 else "records"
+        return f"{noun} of {self.organisations:,} organisation{'s' * (self.organisations != 1)}"
+
+
+@dataclass(frozen=True)
+class OwnFlow:
+    """The exact flow of one organisation. Only `totals` leave it.
+
+    Attributes:
+        analysed: People with a record in the analysis.
+        records: Their records in it.
+        exclusions: One count for each possible reason, also if it is 0.
+        excluded_with_outcome: How many of the excluded people had the outcome; 0 unless it is yes or no.
+    """
+
+    analysed: int
+    records: int
+    exclusions: tuple[Exclusion, ...]
+    excluded_with_outcome: int = 0
+
+    @classmethod
+    def of(
+        cls,
+        table: Table,
+        analysed: Mask,
+        missing: Mapping[str, Mask],
+        held_out: int = 0,
+        impossible: Mapping[str, Mask] | None = None,
+    ) -> Self:
+        """Count the people of a table. A person with one analysed record counts as analysed.
+
+        Args:
+            table: All records, also the excluded ones.
+            analysed: Which records are in the analysis.
+            missing: For each column that the analysis needs, the records without a usable value.
+            held_out: How many further people are held out.
+            impossible: By column, the records in whose level the outcome cannot occur.
+        """
+        people = table.by_group()
+        count = int(people.max(initial=-1)) + 1
+
+        def having(records: Mask) -> Mask:
+            return np.bincount(people[records], minlength=count) > 0
+
+        excluded, impossible = ~having(analysed), impossible or {}
+        complete = ~np.any([np.zeros(len(table), np.bool_), *missing.values()], axis=0)
+        causes = {(IMPOSSIBLE, name): having(records) for name, records in impossible.items()}
+        causes[TOO_SMALL, ""] = excluded & excluded.all()
+        causes[PROTECTED, ""] = having(complete)
+        causes |= {(MISSING, name): having(records) for name, records in missing.items()}
+        counts, rest = {(HELD_OUT, ""): held_out}, excluded
+        for reason, cause in causes.items():
+            counts[reason], rest = int((rest & cause).sum()), rest & ~cause
+        target = table.schema.column(table.schema.target)
+        with_outcome = excluded & having(table.values[target.name] == 1) & isinstance(target, YesNo)
+        reasons = _reasons(missing, impossible)
+        exclusions = tuple(Exclusion(reason, counts[reason, column], column) for reason, column in reasons)
+        return cls(count - int(excluded.sum()), int(analysed.sum()), exclusions, int(with_outcome.sum()))
+
+    @classmethod
+    def from_json(cls, fields: Mapping[str, Any]) -> Self:
+        """Read what `dataclasses.asdict` makes of it."""
+        return cls(**{**fields, "exclusions": tuple(Exclusion(**each) for each in fields["exclusions"])})
+
+    @property
+    def available(self) -> int:
+        """Return how many people the table has."""
+        return self.analysed + sum(each.people for each in self.exclusions)
+
+    @property
+    def sentence(self) -> str:
+        """Return the exact numbers, for the organisation's own staff."""
+        reasons = "; ".join(f"{each.people:,} {each.why}" for each in self.exclusions if each.people)
+        if not reasons:
+            return f"All {self.analysed:,} of your patients are analysed."
+        return f"{self.analysed:,} of your {self.available:,} patients are analysed. Excluded: {reasons}."
+
+    def totals(self, chance: Chance) -> list[int]:
+        """Return what the organisation adds to the others' counts: `Flow.size` numbers."""
+        pooled = [each for each in self.exclusions if each.people < LEAST and each.reason not in _PLANNED]
+        small = sum(each.people for each in pooled)
+        counts = [
+            0 if each in pooled else _rounded(each.people, f"{each.reason} {each.column}", chance)
+            for each in self.exclusions
+        ]
+        # The outcome of fewer than ten excluded people would describe them, however it is rounded.
+        with_outcome = self.excluded_with_outcome if _lost(self.exclusions) >= LEAST else 0
+        outcome = _rounded(with_outcome, "with outcome", chance)
+        return [self.analysed, self.records, outcome, *counts, _rounded(small, SEVERAL, chance)]
+
+
+def _lost(exclusions: Sequence[Exclusion]) -> int:
+    """Return how many people were excluded for reasons that can bias a result."""
+    return sum(each.people for each in exclusions if each.reason not in _PLANNED)
+
+
+def _reasons(columns: Iterable[str], impossible: Iterable[str]) -> tuple[tuple[str, str], ...]:
+    planned, missing = ((IMPOSSIBLE, name) for name in sorted(impossible)), ((MISSING, name) for name in columns)
+    return (*planned, (TOO_SMALL, ""), *missing, (HELD_OUT, ""), (PROTECTED, ""))
+
+
+def _rounded(count: int, label: str, chance: Chance) -> int:
+    """Return a count as others may read it: right on average, the same each time, and never from 1 to 8."""
+    if count >= LEAST:
+        return in_threes(count, f"flow {label}", chance)
+    return _ROUNDED_UP * (chance(f"flow {label}\n{count}") < count / _ROUNDED_UP)

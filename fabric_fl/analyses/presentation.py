@@ -1,0 +1,246 @@
+"""A kind of analysis, and everything that is said about it. Pages, commands, reports and papers ask this class."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, ClassVar
+
+from fabric_fl.analyses.computation import Model, Study
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.kinds.data_checks import contradictions, require_acceptable
+from fabric_fl.analyses.kinds.sentences import with_level
+from fabric_fl.analyses.report import Report
+from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.data.clarifications import Question
+from fabric_fl.data.errors import OpenQuestionError
+from fabric_fl.data.labels import spoken
+from fabric_fl.data.spec import Terms
+from fabric_fl.data.table import Table
+
+if TYPE_CHECKING:
+    from fabric_fl.analyses.calculator import Calculator
+
+
+class Picture(StrEnum):
+    """The picture that shows a result best. `DOTS` are a hundred dots for each group."""
+
+    CURVES = "curves"
+    DOTS = "dots"
+    FOREST = "forest"
+    CALCULATOR = "calculator"
+    BARS = "bars"
+    TABLE = "table"
+
+
+@dataclass(frozen=True)
+class Headline:
+    """A result in words, as people read it from the top of a page.
+
+    Attributes:
+        sentence: The result. A list of questions shows only this.
+        people: What follows it: how large the difference is, and how uncertain.
+        numbers: Whose records it is from, and ratios with their intervals.
+        cautions: What it does not show, in sentences that belong to the result itself.
+        checks: How sure it is: sentences, each with whether it supports the result.
+        p: The p-value of the planned test, if there is one.
+        claims: Whether the sentence states that there is a difference or an association.
+        associated: The columns that are associated with the outcome after correction for multiple testing.
+        shows_ratio: False if one ratio for the column in question would mislead.
+        ratios: The part of `numbers` with the ratios.
+    """
+
+    sentence: str
+    people: str = ""
+    numbers: str = ""
+    cautions: tuple[str, ...] = ()
+    checks: tuple[tuple[str, bool], ...] = ()
+    p: float | None = None
+    claims: bool = False
+    associated: tuple[str, ...] = ()
+    shows_ratio: bool = True
+    ratios: str = ""
+
+    @property
+    def limits(self) -> str:
+        """Return the cautions as one paragraph."""
+        return " ".join(self.cautions)
+
+    @property
+    def lead(self) -> str:
+        """Return the result with its uncertainty."""
+        return f"{self.sentence} {self.people}".rstrip()
+
+
+@dataclass(frozen=True)
+class Context:
+    """What the ledger adds to a result, apart from the task's own model.
+
+    Attributes:
+        curves: The survival curves that were computed for the same question.
+        earlier: How many earlier questions were about this outcome and these people.
+        look: Which run of a repeated analysis this is; 1 for the first.
+        brought: For a linked analysis, how many complete records each holder's table had, by the holder's name.
+    """
+
+    curves: Report | None = None
+    earlier: int = 0
+    look: int = 1
+    brought: Mapping[str, int] = field(default_factory=dict)
+
+
+class Analysis(ABC):
+    """An analysis as a task or a plan describes it.
+
+    A new kind inherits from `Study`, which computes, and from this class, which explains: see docs/own-studies.md.
+    A kind with several versions names the `Study` of each in `computed_by`.
+
+    Args:
+        kind: The kind of model.
+        fields: Its options.
+        terms: The task's terms.
+
+    Attributes:
+        defaults: Options that new tasks have unless they say otherwise.
+        effect: What its estimates are called, such as "odds ratio"; "" if it has none.
+        is_test: Whether it tests for a difference, so that many such questions find one by chance.
+        has_calculator: Whether `calculator` returns one.
+        reveals_categories: Whether its totals can reveal how many people an organisation has in each category.
+        companion: The place of its table in the paper of another analysis of the same columns: below 0 before that
+            analysis's table, above 0 after it, and 0 for none.
+    """
+
+    defaults: ClassVar[Mapping[str, Any]] = {}
+    effect: ClassVar[str] = ""
+    is_test: ClassVar[bool] = True
+    has_calculator: ClassVar[bool] = False
+    reveals_categories: ClassVar[bool] = False
+    companion: ClassVar[int] = 0
+
+    def __init__(self, kind: str, fields: Mapping[str, Any], terms: Terms) -> None:
+        self.kind, self.fields, self.terms = kind, dict(fields), terms
+        self.target = terms.schema.column(terms.schema.target)
+
+    @classmethod
+    def computed_by(cls, fields: Mapping[str, Any] | None) -> type[Study]:
+        """Return the class that computes a task with these options; for None, the class that lists the options."""
+        if not issubclass(cls, Study):
+            raise StudyError(f"no Study computes {cls.__name__}")
+        return cls
+
+    @classmethod
+    def new_study(cls, kind: str, fields: Mapping[str, Any], terms: Terms) -> Study:
+        """Return what computes a new task, in the newest version that has these options."""
+        return cls.computed_by(None)(kind, fields, terms)
+
+    @cached_property
+    def plan(self) -> Plan:
+        """Return the task's plan; an empty one if it has none."""
+        return self.terms.plan or Plan("")
+
+    @cached_property
+    def outcome(self) -> str:
+        """Return what the target is called in a sentence."""
+        return spoken(self.target.name)
+
+    @abstractmethod
+    def planned(self) -> str:
+        """Return what will be computed, as a clause without a full stop, for those who decide whether to take part."""
+
+    @abstractmethod
+    def answer(self, report: Report, context: Context) -> Headline:
+        """Return the result in words. The report has records."""
+
+    @abstractmethod
+    def picture(self, report: Report) -> Picture:
+        """Return which picture shows the result best."""
+
+    @abstractmethod
+    def methods(self, report: Report) -> Iterable[str]:
+        """Return the sentences of a paper's paragraph on statistics. They mention each option that the task has."""
+
+    @abstractmethod
+    def limits(self, report: Report) -> Iterable[str]:
+        """Return the sentences of a paper's limitations, apart from the cautions of `answer`."""
+
+    def variables(self, report: Report) -> Iterable[str]:
+        """Return the sentences of a paper's paragraph on variables."""
+        return [f"The outcome is {self.outcome}."]
+
+    @property
+    def ineligible(self) -> str:
+        """Return whom the plan excludes, as a clause without a full stop; "" if nobody."""
+        columns = ((self.terms.schema.column(name), levels) for name, levels in self.plan.impossible.items())
+        who = " or ".join(with_level(column, level) for column, levels in columns for level in levels)
+        return who and f"people {who} are excluded, because {self.outcome} is impossible in them"
+
+    def reveals(self) -> Iterable[str]:
+        """Return what the combined totals reveal about a single organisation, as clauses without a full stop."""
+        return ()
+
+    def questions(self) -> Iterable[Question]:
+        """Return what the analyst is asked before anything is sent. The plan has the answers, in `design`."""
+        return ()
+
+    def check_design(self) -> None:
+        """Reject a plan whose answers to `questions` show an error that no analysis corrects.
+
+        Raises:
+            StudyError: FL-STUDY-DESIGN.
+        """
+        return
+
+    def table_questions(self, table: Table) -> Iterable[Question]:
+        """Return what an organisation is asked about its own table. `ReadingOptions.answers` has the answers."""
+        return ()
+
+    def check_table(self, table: Table, answers: Mapping[str, str]) -> list[str]:
+        """Return warnings: where a table contradicts the plan, and for open questions if the plan requires no answers.
+
+        Raises:
+            TableError: An answer is missing (FL-DATA-AMBIGUOUS), or it rules the table out (FL-DATA-DESIGN).
+        """
+        warnings = [*contradictions(table, self.plan)]
+        for question in self.table_questions(table):
+            if question.key in answers:
+                require_acceptable(question, answers)
+            elif not self.plan.requires_answers:
+                warnings.append(f"{question.sentence}.")
+            else:
+                raise OpenQuestionError(question.text, replace(question, assumed=""))
+        return warnings
+
+    def calculator(self, model: Model) -> Calculator:
+        """Return the calculator that predicts the outcome of one person from a committed model.
+
+        Raises:
+            StudyError: There is none (FL-CALCULATOR).
+        """
+        raise StudyError(
+            f"an analysis of the kind {self.kind} has no calculator: it does not predict a person's own outcome",
+            code="FL-CALCULATOR",
+            remedy="`fabric-fl results TASK` shows its results.",
+        )
+
+
+class Undescribed(Analysis):
+    """Stands in for a `Study` of another package that is no `Analysis`. It says only what the report says."""
+
+    def planned(self) -> str:
+        return f"an analysis of the kind {self.kind} is computed from these columns"
+
+    def answer(self, report: Report, context: Context) -> Headline:
+        return Headline(f"{report.title.rstrip('.')}.")
+
+    def picture(self, report: Report) -> Picture:
+        drawn = {"ratios": Picture.FOREST, "differences": Picture.FOREST, "curves": Picture.CURVES}
+        return (drawn | {"importance": Picture.BARS}).get(report.picture, Picture.TABLE)
+
+    def methods(self, report: Report) -> Iterable[str]:
+        return ()
+
+    def limits(self, report: Report) -> Iterable[str]:
+        return ()

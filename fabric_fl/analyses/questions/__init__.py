@@ -1,0 +1,1 @@
+"""Turn an analyst's question into a task file."""

@@ -1,0 +1,404 @@
+"""A question about a table, as people ask it, and the task file that follows from it.
+
+The program guesses what it can and asks for the rest. The web interface and `fabric-fl task draft --ask` both use it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.kinds.data_checks import levels_without_outcome
+from fabric_fl.analyses.kinds.regressions import SAME_LENGTH_QUESTION
+from fabric_fl.analyses.questions.columns import OUTCOMES, TREATMENTS, Columns, LeftOut, guessed, has_word, parsed
+from fabric_fl.analyses.questions.form import ALONG, COMPARING, KINDS, NEXT, OFTEN, SOON, WHO, Said, wording
+from fabric_fl.analyses.questions.population import History, patients
+from fabric_fl.analyses.questions.power import detectable, too_many_columns
+from fabric_fl.analyses.registry import analysis_of, new_study
+from fabric_fl.data import ReadingOptions, Table, Terms
+from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.data.clarifications import POSSIBLE
+from fabric_fl.data.labels import spoken
+from fabric_fl.data.mapping.build_preview import look_and_read
+from fabric_fl.data.mapping.infer_schema import CATEGORY, DATE, NUMBER, YES_NO, flow
+from fabric_fl.data.mapping.preview import Line, Look, Need, Option
+from fabric_fl.data.parsing.units import SECONDS
+from fabric_fl.data.population import Population
+from fabric_fl.data.schema import SPANS, Category, Number, Schema
+from fabric_fl.data.schemafile import UNANSWERED
+from fabric_fl.ledger.display_names import capitalised
+from fabric_fl.tasks.taskgroup import CURVES
+
+MOST_COLUMNS = 100
+"""Of a question that people can still read."""
+_ADJUSTED = 8  # other columns up to which a comparison starts with all of them
+_MOST_COUNTED = 10  # if most numbers of a column are no larger, they count events
+_REMARKS = "remark remarks comment comments note notes bemerkung bemerkungen kommentar commentaire remarque"
+_OUTCOME_NEEDED = {SOON: "a yes-or-no outcome, a follow-up time and one more column", WHO: "a table"}
+_CONTROLS = "placebo plazebo control kontrolle sham standard usual none"
+_AUTOMATIC = "automatic"
+_HORIZONS = ((30, "days"), (90, "days"), (6, "months"), (1, "years"), (2, "years"), (3, "years"), (5, "years"))
+_TRIAL = (Option("yes", "Yes, this was a trial"), Option("no", "No"), Option("unknown", "I do not know"))
+
+
+@dataclass(frozen=True)
+class Offered:
+    """A column that the question can use.
+
+    Attributes:
+        line: How it was read.
+        label: What it is called in the question and the result.
+        is_used: Whether the question uses it.
+        is_fixed: Whether the kind of question decides that.
+        units: The units among which the analyst can choose; none if the table names the unit.
+    """
+
+    line: Line
+    label: str
+    is_used: bool
+    is_fixed: bool
+    units: tuple[str, ...]
+
+
+@dataclass(frozen=True)
+class Understood:
+    """A table and a question about it, as far as they are understood.
+
+    Attributes:
+        said: With the program's guesses.
+        look: The columns that the question uses, as they were read.
+        columns: All that it can use.
+        left_out: The other columns of the table.
+        fits: The kinds of question that can be asked about this outcome.
+        times: The columns that can hold the time until the outcome.
+        needs: What only the analyst can say, also what is answered and can be changed.
+        schema: The schema's file; empty while something is open. It and what follows name columns by their labels.
+        reading: How the analyst's table is read with that schema.
+        model: The kind of model that answers, and its options.
+        plan: The plan, as far as it follows from the question.
+        detectable: The smallest difference that would be detected, in sentences; empty if it is unknown.
+        advice: A warning that the question has too many columns; empty if it does not.
+    """
+
+    said: Said
+    look: Look
+    columns: tuple[Offered, ...]
+    left_out: tuple[LeftOut, ...]
+    fits: tuple[str, ...]
+    times: tuple[str, ...]
+    needs: tuple[Need, ...]
+    schema: str = ""
+    reading: ReadingOptions = field(default_factory=ReadingOptions)
+    model: Mapping[str, Any] = field(default_factory=dict)
+    plan: Plan = field(default_factory=lambda: Plan(""))
+    detectable: str = ""
+    advice: str = ""
+
+    @property
+    def open(self) -> list[Need]:
+        """What keeps the question from being sent."""
+        return [need for need in self.needs if not need.chosen]
+
+    @property
+    def dates(self) -> tuple[str, ...]:
+        """The headers of the columns with dates."""
+        return tuple(column.header for column in self.left_out if column.kind == DATE)
+
+    @property
+    def called(self) -> Mapping[str, str]:
+        """What each column is called in a sentence; its label as it is written if two would be called the same."""
+        labels = {column.line.name: column.label for column in self.columns}
+        counts = Counter(map(spoken, labels.values()))
+        return {name: spoken(label) if counts[spoken(label)] == 1 else label for name, label in labels.items()}
+
+    @property
+    def question(self) -> str:
+        """The question in words."""
+        said, called = self.said, self.called
+        return self.wording(said.kind).format(about=called.get(said.about), target=called[said.target])
+
+    def wording(self, kind: str) -> str:
+        """Return a kind of question about this outcome, with the blanks `{about}` and `{target}`."""
+        target = next(column.line.column for column in self.columns if column.line.name == self.said.target)
+        return wording(kind, is_number=isinstance(target, Number))
+
+
+def understand(path: Path, said: Said, history: History | None = None, *, keeps_reading: bool = True) -> Understood:
+    """Return a table and a question about it as they are understood, with guesses for what is not said yet.
+
+    Args:
+        path: The table.
+        said: What the analyst has said.
+        history: What is known of earlier questions; None if the analyst is not asked who the patients are.
+        keeps_reading: Whether the caller keeps `Understood.reading` and can ask the analyst. If not, the schema alone
+            must read the table, and columns with values that do not fit are left out.
+
+    Raises:
+        TableError: It is not a table, or nothing can be asked about it.
+    """
+    return _Understanding(path, Columns(path, said, keeps_reading=keeps_reading), history).run()
+
+
+class _Understanding:
+    """Guess the question, look at the table in its terms, and plan the analysis."""
+
+    def __init__(self, path: Path, columns: Columns, history: History | None) -> None:
+        self._path = path
+        self._columns = columns
+        self._history = history
+        self._said = columns.said
+        self._others = [name for name in columns.fields if name not in (self._said.target, self._said.time)]
+
+    def run(self) -> Understood:
+        columns = self._columns
+        whole, table = self._look([*columns.fields])
+        unfit = {need.column for need in whole.needs if not need.field.startswith("answer.")}
+        said = self._said = self._guessed(set() if columns.keeps_reading else unfit)
+        used = said.used or ()
+        look, table = self._look(used) if 1 < len(used) < len(columns.fields) else (whole, table)
+        lines = {line.name: line for line in (*whole.lines, *look.lines)}
+        fixed = {said.target, said.about, said.time}
+        table_needs = look.needs if len(used) > 1 else ()
+        understood = Understood(
+            said,
+            look,
+            tuple(
+                Offered(lines[name], columns.labels[name], name in used, name in fixed, columns.units(name))
+                for name in columns.fields
+            ),
+            tuple(columns.left_out()),
+            tuple(filter(self._fits, KINDS)),
+            tuple(columns.times),
+            (*table_needs, *(need for need in columns.needs if need.column in used)),
+        )
+        read = None if understood.needs else table
+        understood = replace(understood, needs=(*understood.needs, *self._needs(understood, read)))
+        if read is None or any(not need.field or need.field == "time" for need in understood.open):
+            return understood
+        return self._planned(understood, read)
+
+    def _look(self, names: Sequence[str]) -> tuple[Look, Table | None]:
+        return look_and_read(self._path, self._columns.schema(names), self._columns.reading(names))
+
+    def _guessed(self, unfit: set[str]) -> Said:
+        """Return what was said, with the likeliest kind of question and the columns that it uses."""
+        said, others = self._said, self._others
+        groups = [name for name in others if self._columns.fields[name]["kind"] != NUMBER]
+        treatments = [name for name in groups if has_word(name, TREATMENTS)]
+        is_likely = {SOON: bool(said.time), OFTEN: bool(treatments)}
+        likely = (kind for kind in KINDS if self._fits(kind) and is_likely.get(kind, True))
+        kind, about = said.kind if said.kind in KINDS else next(likely), ""
+        if kind in COMPARING and others:
+            two = [name for name in others if self._columns.has_two_values(name)]
+            about = said.about if said.about in others else guessed(treatments or two or others, TREATMENTS, OUTCOMES)
+        used = [name for name in others if name not in unfit and not has_word(name, _REMARKS)]
+        if said.used is not None:
+            used = [name for name in others if name in said.used]
+        elif len(used) > (_ADJUSTED + 1 if about else MOST_COLUMNS) and self._columns.keeps_reading:
+            used = []
+        needed = {*used, said.target, about, said.time if kind == SOON else ""}
+        return replace(
+            said, kind=kind, about=about, used=tuple(name for name in self._columns.fields if name in needed)
+        )
+
+    def _fits(self, kind: str) -> bool:
+        outcome = self._columns.fields[self._said.target]["kind"]
+        if kind == SOON:
+            return outcome == YES_NO and bool(self._columns.times) and len(self._columns.fields) > 2
+        is_coded = outcome == CATEGORY and self._columns.has_two_values(self._said.target) and self._said.kind == WHO
+        return kind == WHO or outcome != CATEGORY or is_coded
+
+    def _needs(self, understood: Understood, table: Table | None) -> Iterator[Need]:
+        """Yield what is open about the question itself. `table` is None while something about it is open."""
+        said, used = self._said, self._said.used or ()
+        if said.kind not in understood.fits:
+            needed = _OUTCOME_NEEDED.get(said.kind, "an outcome that is yes or no, or a number")
+            yield Need("", f"This question needs {needed}.", "Choose another outcome, or ask something else.")
+            return
+        if said.kind == SOON:
+            yield from self._about_time(table)
+        if len(used) > MOST_COLUMNS:
+            yield Need("", f"{len(used):,} columns are chosen.", f"Choose at most {MOST_COLUMNS}, or a smaller table.")
+        elif len(used) < 2 or (said.kind in COMPARING and not said.about):
+            yield Need("", "The question needs one more column.", "Choose it under “Your columns”.")
+        elif table is not None and self._columns.fields[said.target]["kind"] == YES_NO:
+            answers, least = table.values[said.target][table.given(said.target)], table.schema.least
+            if min(yes := int(answers.sum()), len(answers) - yes) < least:
+                text = f"{yes:,} of {len(answers):,} records have yes in “{said.target}”."
+                yield Need("", text, f"A question needs {least} with yes and {least} with no. Is the table complete?")
+        if said.about:
+            text = f"Was {understood.called[said.about]} randomised?"
+            why = "Only a randomised trial lets the result name a cause."
+            yield Need("trial", text, why, _TRIAL, chosen=said.trial, stays=True)
+
+    def _about_time(self, table: Table | None) -> Iterator[Need]:
+        time = self._said.time
+        if not time:
+            options = [Option(name, self._columns.labels[name]) for name in self._columns.times]
+            why = "It is the time until the outcome, or until the person was last seen."
+            yield Need("time", "Which column has the follow-up time?", why, options)
+        elif "unit" not in self._columns.fields[time] and self._columns.keeps_reading:
+            options = [Option(unit, unit) for unit in SPANS[::-1]]
+            yield Need(f"unit.{time}", f"In which unit is “{time}”?", options=options, column=time)
+        if table is not None and table.has_periods:
+            why = "This question needs one row for each patient, with what was known on the first day."
+            yield Need("", "Each row is a period of a patient, with a start and a stop.", why)
+
+    def _planned(self, understood: Understood, table: Table) -> Understood:
+        """Return the question with what it can detect; if nothing is open, also with its schema, model and plan."""
+        said, labels = self._said, self._columns.labels
+        kind = self._model()
+        columns = [name for name in said.used or () if name not in (said.target, said.time)]
+        if said.kind != WHO and kind != "trees":
+            understood = replace(understood, advice=too_many_columns(table, len(columns)))
+        if said.kind in (*COMPARING, ALONG):
+            others = [name for name in columns if name != said.about]
+            size = detectable(kind, table, said.about, others, labels.get(said.about, ""))
+            understood = replace(understood, detectable=size)
+        text, reading = self._columns.shared(table), understood.look.reading.renamed(labels)
+        schema = parsed(text)
+        model: dict[str, Any] = {"kind": kind} | ({"time": labels[said.time]} if said.kind == SOON else {})
+        model |= {} if kind in ("summary", "trees") else {"columns": [labels[name] for name in columns]}
+        plan = Plan(
+            understood.question,
+            about=labels.get(said.about, ""),
+            trial=bool(said.about) and said.trial == "yes",
+            curves=_curves(schema, labels[said.time], labels[said.about]) if said.kind == SOON else {},
+            predicts=said.kind == NEXT,
+            replaces=said.replaces,
+        )
+        needs = [*understood.needs]
+        if self._columns.keeps_reading and (control := _control(table, said)):
+            needs.append(control)
+            model |= {"reference": {labels[said.about]: control.chosen}} if control.chosen else {}
+        if self._columns.keeps_reading and (said.trial or not said.about):
+            labelled = replace(table, schema=schema, values={labels[name]: each for name, each in table.values.items()})
+            plan, about_design = _designed(model, labelled, plan, said)
+            needs += about_design
+        if self._columns.keeps_reading and said.kind == SOON:
+            needs.append(horizon := _horizon(table, said))
+            plan = replace(plan, at=None if horizon.chosen == _AUTOMATIC else float(horizon.chosen))
+        if self._history is not None:
+            who = patients(self._path, schema, reading, said, self._history)
+            needs, reading, plan = [*needs, *who.needs], who.reading, replace(plan, population=who.population)
+        understood = replace(understood, needs=tuple(needs))
+        return (
+            understood if understood.open else replace(understood, schema=text, reading=reading, model=model, plan=plan)
+        )
+
+    def _model(self) -> str:
+        """Return the kind of model that answers the question."""
+        said, target = self._said, self._columns.fields[self._said.target]
+        if kind := {SOON: "cox", WHO: "summary", NEXT: "trees" * said.trees}.get(said.kind):
+            return kind
+        if target["kind"] != NUMBER:
+            return "logistic"
+        counts = not target["decimals"] and "unit" not in target and target["low"] >= 0
+        quarters = self._columns.draft.quarters.get(said.target, ())
+        return "poisson" if counts and quarters and float(quarters[-1]) <= _MOST_COUNTED else "linear"
+
+
+def _designed(model: Mapping[str, Any], table: Table, plan: Plan, said: Said) -> tuple[Plan, list[Need]]:
+    """Return a plan with the answers about the study's design, and what the analysis asks about it and the table."""
+    options = {name: value for name, value in model.items() if name != "kind"}
+    analysis = analysis_of(model["kind"], options, Terms(table.schema, plan=plan))
+    if analysis is None:
+        return plan, []
+    has_unused_time = bool(said.time) and model["kind"] == "logistic"
+    needs, design = [], dict[str, bool]()
+    for question in dict.fromkeys((*analysis.questions(), *[SAME_LENGTH_QUESTION] * has_unused_time)):
+        chosen = said.design.get(question.text, "")
+        replies = [Option(answer, answer.title(), meaning) for answer, meaning in question.choices.items()]
+        needs.append(Need(f"design.{question.text}", question.text, options=replies, chosen=chosen, stays=True))
+        design |= {question.key: chosen == "yes"} if chosen else {}
+    asked, answers = [*analysis.table_questions(table)], said.reading.answers
+    needs += (Need.of(each) for each in asked if each.key not in answers)
+    denied = (each.key.rpartition(":") for each in asked if answers.get(each.key) == "no")
+    impossible = {name: tuple(levels_without_outcome(table, name)) for name, _, kind in denied if kind == POSSIBLE}
+    plan = replace(plan, design=design, impossible=impossible)
+    try:
+        (analysis_of(model["kind"], options, Terms(table.schema, plan=plan)) or analysis).check_design()
+    except StudyError as error:
+        needs.append(Need("", f"{capitalised(error.message)}.", "Use other columns, or ask something else."))
+    return plan, needs
+
+
+def _control(table: Table, said: Said) -> Need | None:
+    """Return the question with which group the others are compared; None unless a category is asked about."""
+    column = table.schema.column(said.about) if said.about else None
+    if not isinstance(column, Category):
+        return None
+    likely = next((level for level in column.answers if has_word(level, _CONTROLS)), "")
+    chosen = said.control if said.control in column.answers else likely
+    why = "The result says whether the others do better or worse than this one."
+    options = [Option(level, level) for level in column.answers]
+    return Need("control", "Which is the control group?", why, options, chosen=chosen, stays=True)
+
+
+def _horizon(table: Table, said: Said) -> Need:
+    """Return the question when the groups are compared, with times for which a third of the people were followed."""
+    column = table.schema.column(said.time)
+    times = column.numbers(table.values[said.time][table.given(said.time)])
+    seconds = SECONDS.get(str(getattr(column, "unit", "")))
+    options = [Option(_AUTOMATIC, "As late as the follow-up allows")]
+    for count, unit in _HORIZONS if seconds else ():
+        at = count * SECONDS[unit] / (seconds or 1)
+        if 3 * (followed := int((times >= at).sum())) >= len(times):
+            text = f"{count} {unit if count > 1 else unit[:-1]}"
+            options.append(Option(f"{at:g}", text, f"{followed:,} followed that long"))
+    chosen = said.at if said.at in (option.value for option in options) else _AUTOMATIC
+    why = "This is fixed now, before anyone knows the result."
+    return Need("at", "After how long should the result compare the groups?", why, options, chosen=chosen, stays=True)
+
+
+def _curves(schema: Schema, time: str, by: str) -> dict[str, Any]:
+    """Return the options of survival curves by a column; none if it has no groups, or too many."""
+    options = {"time": time, "by": by}
+    try:
+        new_study(CURVES, {"organisations": 1, **options}, Terms(schema))
+    except StudyError:
+        return {}
+    return options
+
+
+def task_file(
+    understood: Understood,
+    trainers: Sequence[str],
+    is_taken: Callable[[str], bool],
+    *,
+    until: str = "",
+    message: str = "",
+    population: Population | None = None,
+) -> str:
+    """Return the task's file, which names `schema.yaml` beside it.
+
+    Args:
+        understood: A question with a schema.
+        trainers: MSP IDs of all organisations that are asked, including the analyst's.
+        is_taken: Returns whether a task with this ID exists.
+        until: The last day on which an organisation can join.
+        message: To the other organisations.
+        population: The patients, if the analyst was not asked about them.
+    """
+    said, labels = understood.said, {column.line.name: column.label for column in understood.columns}
+    words = f"{labels.get(said.about, said.kind)} {labels[said.target]}"
+    name = re.sub(r"[^a-z0-9]+", "-", words.lower()).strip("-")[:40].strip("-") or "question"
+    number = 1
+    while is_taken(name if number == 1 else f"{name}-{number}"):
+        number += 1
+    plan = replace(understood.plan, until=until, message=message, population=population or understood.plan.population)
+    lines = {
+        "id": name if number == 1 else f"{name}-{number}",
+        "data": "schema.yaml",
+        "trainers": list(trainers) or UNANSWERED,
+        "masking": {"groups": 1},
+        "start": "joined",
+        "model": dict(understood.model),
+        "plan": plan.to_json(),
+    }
+    return "".join(f"{key}: {flow(value)}\n" for key, value in lines.items())

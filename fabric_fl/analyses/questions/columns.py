@@ -1,0 +1,308 @@
+"""The columns that an analyst's table offers to a question: a drafted schema, with what the analyst has said of it."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from fabric_fl.analyses.questions.form import WHO, Said
+from fabric_fl.data import ReadingOptions, SchemaError, Table, examine
+from fabric_fl.data.errors import TableError
+from fabric_fl.data.mapping.infer_schema import (
+    CATEGORY,
+    DATE,
+    DATES,
+    NUMBER,
+    PERSONAL,
+    YES_NO,
+    SchemaDraft,
+    draft_schema,
+)
+from fabric_fl.data.mapping.preview import Need
+from fabric_fl.data.parsing.header_codes import split_legend
+from fabric_fl.data.parsing.units import split_ending
+from fabric_fl.data.quality.outliers import typical_range
+from fabric_fl.data.quality.plausible_ranges import same_measure
+from fabric_fl.data.schema import SPANS, Number, Schema
+from fabric_fl.data.schemafile import UNANSWERED, schema_of
+from fabric_fl.data.words import NO, NOTHING, YES, folded, heading, is_birthday
+from hlf.osutil.strictyaml import loads
+
+TIME, AGE = "time until then", "age"
+"""The columns that are counted between two dates."""
+
+OUTCOMES = """
+death dead died deceased mortality relapse recurrence event status outcome censored cens failure infection complication
+readmitted readmission survived survival cured response default churn breakdown verstorben tod rezidiv décès relapsed
+recurred progression progressed stroke infarction infected censrec fstat stat arrest churned defaulted failed
+"""
+TREATMENTS = """
+therapy chemotherapy chemo radiotherapy treatment treated treat rx trt arm drug intervention surgery exposed therapie
+behandlung traitement
+"""
+_TIMES = """
+time days weeks months years followup follow survival duration futime tte pfs dfs zeit tage monate durée lenfol rectime
+survtime followed tenure
+"""
+_LARGEST = 1e9  # of a plausible range
+_LONGEST_LABEL = 80
+
+
+@dataclass(frozen=True)
+class LeftOut:
+    """A column of the table that a question cannot use as it is.
+
+    Attributes:
+        header: Its header.
+        why: The reason; for dates, what is counted from them.
+        kind: date, identifies or text.
+    """
+
+    header: str
+    why: str
+    kind: str
+
+
+class Columns:
+    """Draft the columns of a table, and guess its outcome, its follow-up time and the age.
+
+    Args:
+        path: The table.
+        said: What the analyst has said.
+        keeps_reading: Whether the caller keeps the reading options. The table's own codes, such as 2 for yes, then stay
+            out of the schema, because they may mean the opposite in another organisation.
+
+    Attributes:
+        said: With the guesses.
+        fields: By name, the fields of each column as a schema's file has them.
+        dates: The headers of the columns with dates.
+        needs: What was said and cannot be used.
+        labels: By name, what each column is called in the question.
+
+    Raises:
+        TableError: It is not a table, or nothing can be asked about it.
+    """
+
+    def __init__(self, path: Path, said: Said, *, keeps_reading: bool) -> None:
+        self._path = path
+        self.keeps_reading = keeps_reading
+        self.needs: list[Need] = []
+        self.said, self.draft = self._drafted(said)
+        self.dates = [header for header, why in self.draft.left_out.items() if why == DATES]
+        self.fields = {str(column["name"]): self._corrected(column) for column in self.draft.columns}
+        self._add_age()
+        self._add_time()
+        self.labels = self._labels()
+
+    @property
+    def times(self) -> list[str]:
+        """The columns that can hold the time until the outcome."""
+        return [
+            name
+            for name, column in self.fields.items()
+            if column["kind"] == NUMBER and column.get("unit", "days") in SPANS and float(column["low"]) >= 0
+            if name != self.said.target and not _is_age(name) and "%" not in name
+        ]
+
+    def has_two_values(self, name: str) -> bool:
+        """Return whether a column divides the records into two groups."""
+        return self.fields[name]["kind"] == YES_NO or len(self.fields[name].get("levels", ())) == 2
+
+    def units(self, name: str) -> tuple[str, ...]:
+        """Return the units among which the analyst chooses for a number whose unit the table does not name."""
+        fields = next((each for each in self.draft.columns if each["name"] == name), {})
+        if fields.get("kind") != NUMBER or name in self.draft.with_unit:
+            return ()
+        if "units" in fields:
+            return (fields["unit"], *fields["units"])
+        is_time = name == self.said.time or has_word(name, _TIMES)
+        return SPANS[::-1] if fields.get("unit") in SPANS or ("unit" not in fields and is_time) else ()
+
+    def left_out(self) -> Iterator[LeftOut]:
+        """Yield the other columns of the table."""
+        said = self.said
+        for header, why in self.draft.left_out.items():
+            if why != DATES:
+                yield LeftOut(header, why, "identifies" if why == PERSONAL else "text")
+                continue
+            counted = {"the follow-up time": (said.since, said.until), "the age": (said.born, said.aged)}
+            gives = " and ".join(what for what, ends in counted.items() if header in ends)
+            yield LeftOut(header, f"dates, used only for {gives}" if gives else "dates", DATE)
+
+    def schema(self, names: Collection[str]) -> Schema:
+        """Return the schema with these columns."""
+        return parsed(self._text([self.fields[name] for name in self.fields if name in names], self.said.target))
+
+    def reading(self, names: Collection[str]) -> ReadingOptions:
+        """Return how these columns are read."""
+        columns = {header: name for name, header in self.draft.headers.items() if name in names}
+        return replace(self.said.reading, columns=columns).without(self.fields.keys() - {*names})
+
+    def shared(self, table: Table) -> str:
+        """Return the schema's file for all organisations: with labels, and with the typical values of this table."""
+        columns = []
+        for column in table.schema.columns:
+            fields = dict(self.fields[column.name])
+            if (label := self.labels[column.name]) != column.name:
+                fields |= {"name": label, "aliases": [column.name]}
+            if isinstance(column, Number) and (typical := typical_range(column, table.values[column.name])):
+                low, high = max(typical[0], float(column.low)), min(typical[1], float(column.high))
+                fields |= {"usual": [_number(str(low)), _number(str(high))]} if low < high else {}
+            columns.append(fields)
+        return self._text(columns, self.labels[self.said.target])
+
+    def _text(self, columns: Sequence[Mapping[str, Any]], target: str) -> str:
+        missing = [word for word in self.draft.missing if word in NOTHING]  # other words are this table's own
+        return replace(self.draft, columns=columns, target=target, left_out={}, missing=missing).to_yaml()
+
+    def _drafted(self, said: Said) -> tuple[Said, SchemaDraft]:
+        """Return the draft with the outcome that was chosen or is guessed."""
+        reading = replace(said.reading, yes={}, no={}) if self.keeps_reading else said.reading
+        try:
+            draft = draft_schema(self._path, said.target or None, reading, said.kinds)
+        except TableError:
+            if not said.target or not self.keeps_reading:
+                raise
+            kinds = {name: kind for name, kind in said.kinds.items() if name != said.target}
+            # The outcome cannot be of the kind that was chosen, or it is that of another table.
+            return self._drafted(replace(said, kinds=kinds, target=said.target if kinds != said.kinds else ""))
+        if not draft.columns:
+            why = "; ".join(f"{header}: {why}" for header, why in list(draft.left_out.items())[:5])
+            remedy = "Choose a table with one row for each record, and with names above the columns."
+            raise TableError(f"nothing can be asked about this table: {why}", code="FL-DATA-TARGET", remedy=remedy)
+        if not said.target:
+            codes = [column["name"] for column in draft.columns if len(column.get("levels", ())) == 2]
+            two = [*codes, *(column["name"] for column in draft.columns if column["kind"] == YES_NO)]
+            target = guessed(two or [column["name"] for column in draft.columns], OUTCOMES, TREATMENTS)
+            draft = draft_schema(self._path, target, reading, said.kinds)
+        return replace(said, target=draft.target), draft
+
+    def _corrected(self, column: Mapping[str, Any]) -> dict[str, Any]:
+        """Return a column's fields with what its header explains and what the analyst has said."""
+        name, fields = str(column["name"]), dict(column)
+        if fields["kind"] != NUMBER:
+            return fields if name in self.said.kinds else self._with_meanings(name, fields)
+        unit = self.said.reading.units.get(name, "")
+        if "units" not in fields and unit in self.units(name) and unit != fields.get("unit"):
+            fields |= {"unit": unit, "low": UNANSWERED, "high": UNANSWERED}
+        around = self.draft.around.get(name, ("", ""))
+        for end, given, proposed in zip(("low", "high"), self._range(name), around, strict=True):
+            if given or fields[end] == UNANSWERED:
+                fields[end] = _number(given or proposed)
+        return fields
+
+    def _with_meanings(self, name: str, fields: dict[str, Any]) -> dict[str, Any]:
+        """Return a column of words with the levels of its legend. An outcome with two words becomes yes or no."""
+        levels = fields.get("levels", ())
+        legend = split_legend(name)[1] if self.keeps_reading else {}
+        is_outcome = name == self.said.target and self.said.kind != WHO
+        has_two = len(levels) == 2 and all(isinstance(level, str) for level in levels)
+        if (is_outcome and has_two) or (legend and {*map(folded, legend.values())} <= YES | NO):
+            return {"name": name, "kind": YES_NO}
+        if not legend or is_outcome:
+            return fields
+        named = [legend.get(folded(level), level) if isinstance(level, str) else level for level in levels or legend]
+        is_distinct = len({folded(str(level)) for level in named}) == len(named)
+        return {"name": name, "kind": CATEGORY, "levels": named} if is_distinct else fields
+
+    def _range(self, name: str) -> tuple[str, str]:
+        """Return the plausible range that the analyst has given; empty texts if there is none, or it is invalid."""
+        low, high = self.said.ranges.get(name, ("", ""))
+        with suppress(ValueError):
+            if not (low and high) or -_LARGEST < _number(low) < _number(high) < _LARGEST:
+                return low, high
+        why = "Under “Change”, enter two numbers such as 0.5, the lower one first."
+        self.needs.append(Need("", f"The plausible range of “{name}” cannot be {low} to {high}.", why, column=name))
+        return "", ""
+
+    def _add_age(self) -> None:
+        """Count the age in years if the table has a date of birth instead."""
+        born, aged = self.said.born, self.said.aged
+        has_age = AGE in map(str.lower, self.fields)
+        born = born or next(filter(is_birthday, self.dates), "")
+        others = [date for date in self.dates if date != born]
+        if has_age or born not in self.dates or not others:
+            self.said = replace(self.said, born=born if born in ("-", *self.dates) else "", aged="")
+            return
+        aged = next(date for date in (aged, self.said.since, *others) if date in others)
+        self.said = replace(self.said, born=born, aged=aged)
+        self.fields[AGE] = _span(AGE, born, aged, self._range(AGE), "years", "120")
+
+    def _add_time(self) -> None:
+        """Count the time between two dates, and choose the column with the time until the outcome."""
+        said, dates = self.said, [date for date in self.dates if date != self.said.born]
+        since = until = counted = ""
+        if len(dates) > 1:
+            since = said.since if said.since in dates else dates[0]
+            until = next(date for date in (said.until, *reversed(dates)) if date in dates and date != since)
+            if not said.since and self._is_later(since, until):
+                since, until = until, since
+            counted = TIME if TIME not in self.fields else f"{TIME}, in days"
+            self.fields[counted] = _span(counted, since, until, self._range(counted))
+        named = (name for name in self.times if has_word(name, _TIMES))
+        time = next((name for name in (said.time, counted, *named) if name in self.times), "")
+        self.said = replace(said, since=since, until=until, time=time)
+
+    def _is_later(self, since: str, until: str) -> bool:
+        """Return whether the first of two dates is the later one in most records."""
+        counts, target = [], self.said.target
+        for first, last in ((since, until), (until, since)):
+            schema = parsed(self._text([_span(TIME, first, last), self.fields[target]], target))
+            try:
+                table = examine(self._path, schema, replace(self.reading([target]), yes={}, no={}, levels={})).table
+            except TableError:
+                return False
+            counts.append(0 if table is None else int(table.given(TIME).sum()))
+        return counts[0] < counts[1]
+
+    def _labels(self) -> dict[str, str]:
+        labels = {name: name for name in self.fields}
+        taken = {heading(name): name for name in (*self.fields, *filter(None, [self.draft.group]))}
+        for name in self.fields if self.keeps_reading else ():
+            proposed = "Follow-up time" if name == TIME else split_legend(name)[0]
+            said = " ".join(self.said.labels.get(name, "").split())[:_LONGEST_LABEL]
+            for label in filter(None, (said, proposed)):
+                if heading(label) and label.isprintable() and taken.setdefault(heading(label), name) == name:
+                    labels[name] = label
+                    break
+                if label == said:
+                    why = "Under “Change”, enter a name that has letters and that no other column has."
+                    self.needs.append(Need("", f"“{name}” cannot be called “{label}”.", why, column=name))
+        return labels
+
+
+def parsed(text: str) -> Schema:
+    """Return the schema in a text."""
+    return schema_of(loads(text, "the table", SchemaError))
+
+
+def has_word(name: str, words: str) -> bool:
+    """Return whether a column's name has one of these words."""
+    return not {*words.split()}.isdisjoint(heading(split_legend(name)[0]).split())
+
+
+def guessed(names: Sequence[str], likely: str, unlikely: str) -> str:
+    """Return the first name with a likely word; else the last one without an unlikely word."""
+    rest = [name for name in names if not has_word(name, unlikely)] or names
+    return next((name for name in names if has_word(name, likely)), rest[-1])
+
+
+def _is_age(name: str) -> bool:
+    return has_word(name, AGE) or same_measure(split_ending(name)[0], AGE)
+
+
+def _span(
+    name: str, since: str, until: str, within: tuple[str, str] = ("", ""), unit: str = "days", most: str = "20000"
+) -> dict[str, Any]:
+    """Return the column of the time between two dates."""
+    low, high = (_number(said or usual) for said, usual in zip(within, ("0", most), strict=True))
+    return {"name": name, "kind": NUMBER, "unit": unit, "low": low, "high": high, "since": [since], "until": [until]}
+
+
+def _number(text: str) -> int | float:
+    value = float(str(text).replace(",", "."))
+    return int(value) if math.isfinite(value) and value == int(value) else value

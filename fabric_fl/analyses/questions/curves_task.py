@@ -1,0 +1,53 @@
+"""The task in which curves are drawn beside an answer, from the same tables: who comes first creates it."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from fabric_fl.analyses.jobs.model_kind import describe_study
+from fabric_fl.blobs import BlobStore
+from fabric_fl.data import Terms
+from fabric_fl.learning.models.description import ModelRequest
+from fabric_fl.learning.registry import KINDS
+from fabric_fl.ledger import FLLedger
+from fabric_fl.tabular.benefit.creation import created_once
+from fabric_fl.tabular.benefit.task import SHARED
+from fabric_fl.tasks.taskfields import with_defaults
+from fabric_fl.tasks.taskgroup import COUNTS, CURVES, curves_id, name_of
+from fl_chaincode.records import CANCELLED, RUNNING, Task
+
+_AGREED = ("trainers", "validators", "q", "data", "max_examples", "quantisation")
+"""What everybody compares before it joins; the study itself is compared with the plan."""
+
+
+def curves_task(ledger: FLLedger, store: BlobStore, task: Task) -> Task | None:
+    """Return the task that draws the curves of a plan, after the one that answers it; None where none are planned.
+
+    Args:
+        ledger: In the name of an organisation.
+        store: Its own, where the others fetch the initial model.
+        task: The one that answers, which has ended.
+
+    Raises:
+        LedgerRefused: Somebody has created another task under this name (FL-CONFLICT).
+        StudyError: Too few people were counted.
+    """
+    terms = None if task.data is None or task.model.kind == COUNTS else Terms.from_text(task.data)
+    if terms is None or terms.plan is None or not terms.plan.curves or name_of(task) != task.id:
+        return None
+    status = ledger.status(task.id)
+    if status.head.status == RUNNING or status.state == CANCELLED or not status.head.j:
+        return None
+    spec, initial = _spec(task, terms)
+    return created_once(ledger, store, spec, initial, _AGREED)
+
+
+def _spec(task: Task, terms: Terms) -> tuple[dict[str, Any], bytes]:
+    """Return what tasks:Create takes, and the initial model."""
+    assert terms.plan is not None
+    described = describe_study(ModelRequest(CURVES, terms.plan.curves, terms, len(task.trainers)))
+    model, initial = described.encoded()
+    record = task.to_json()
+    shared = {name: record[name] for name in (*SHARED, "start") if record.get(name) is not None}
+    given = {**shared, **KINDS[CURVES].fixed(len(task.trainers)), **described.task}
+    return with_defaults(given | {"schema": 1, "id": curves_id(task.id), "model": model, "data": task.data}), initial

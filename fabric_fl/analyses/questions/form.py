@@ -1,0 +1,164 @@
+"""What an analyst has said about a question and its table, and the question as a sentence."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, fields, replace
+from typing import Any
+
+from fabric_fl.data import ReadingOptions, Terms
+from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.data.mapping.replies import by_kind, replied
+from fabric_fl.data.options import reading_of
+
+SOON, OFTEN, ALONG, NEXT, WHO = KINDS = ("soon", "often", "along", "next", "who")
+COMPARING = (SOON, OFTEN)
+"""The kinds of question that are about one column."""
+_SENTENCES = {
+    SOON: "Does {about} affect the time to {target}?",
+    OFTEN: "Does {about} affect how often {target} occurs?",
+    ALONG: "What is associated with {target}?",
+    NEXT: "How likely is {target} for a new case?",
+    WHO: "What are the characteristics of these people?",
+}
+_OF_NUMBERS = {OFTEN: "Does {about} affect {target}?", NEXT: "Which {target} can be expected for a new case?"}
+
+
+def wording(kind: str, *, is_number: bool = False) -> str:
+    """Return a kind of question as a sentence with the blanks `{about}` and `{target}`.
+
+    Args:
+        kind: One of `KINDS`.
+        is_number: Whether the outcome is a number.
+    """
+    return (_SENTENCES | _OF_NUMBERS if is_number else _SENTENCES)[kind]
+
+
+@dataclass(frozen=True)
+class Said:
+    """What an analyst has said. The program guesses what is empty. Columns have the names that their headers give.
+
+    Attributes:
+        kind: One of `KINDS`.
+        target: The column with the outcome.
+        about: The column that is asked about.
+        used: The columns of the question; None lets the program choose.
+        trial: yes, no or unknown: whether the column that is asked about was randomised.
+        control: If that column is a category, the group with which the others are compared.
+        design: The answers to the other questions about the study's design. Their key is the question in words, so that
+            none counts for other columns.
+        trees: Whether boosted trees predict.
+        time: The column with the time until the outcome.
+        at: The time at which the groups are compared, in that column's unit; empty lets the follow-up decide.
+        since: The header of the date from which that time is counted.
+        until: The header of the date until which it is counted.
+        born: The header of the date from which the age is counted; "-" if no age is counted.
+        aged: The header of the date at which it is counted.
+        kinds: By column, what it is: yes-no, number, category or date.
+        ranges: By column, the lowest and highest plausible value.
+        labels: By column, its name in the question and the result.
+        reading: How the table is read.
+        population: The ID of the earlier population that the patients belong to, or `populations.NEW`.
+        patients: What the patients of a new population are called.
+        replaces: The ID of the question that this one corrects.
+    """
+
+    kind: str = ""
+    target: str = ""
+    about: str = ""
+    used: tuple[str, ...] | None = None
+    trial: str = ""
+    control: str = ""
+    design: Mapping[str, str] = field(default_factory=dict)
+    trees: bool = False
+    time: str = ""
+    at: str = ""
+    since: str = ""
+    until: str = ""
+    born: str = ""
+    aged: str = ""
+    kinds: Mapping[str, str] = field(default_factory=dict)
+    ranges: Mapping[str, tuple[str, str]] = field(default_factory=dict)
+    labels: Mapping[str, str] = field(default_factory=dict)
+    reading: ReadingOptions = field(default_factory=ReadingOptions)
+    population: str = ""
+    patients: str = ""
+    replaces: str = ""
+
+    @classmethod
+    def from_json(cls, stored: Mapping[str, Any]) -> Said:
+        """Read what `asdict` has written. Earlier versions stored the reading options among the other fields."""
+        own = {each.name for each in fields(cls)}
+        reading = stored.get("reading") or {name: value for name, value in stored.items() if value and name not in own}
+        return cls(
+            **{name: value for name, value in stored.items() if name in own}
+            | {
+                "used": None if stored["used"] is None else tuple(stored["used"]),
+                "ranges": {name: (str(low), str(high)) for name, (low, high) in stored["ranges"].items()},
+                "reading": reading_of({"absent": (), "missing": (), **reading}),
+            }
+        )
+
+    @classmethod
+    def correcting(cls, question: str, terms: Terms) -> Said:
+        """Return an earlier question as the start of its correction."""
+        schema, plan = terms.schema, terms.plan or Plan("")
+        names = {column.name: next(iter(column.aliases), column.name) for column in schema.columns}
+        kind = NEXT if plan.predicts else WHO if plan.model.get("kind") == "summary" else ALONG
+        return cls(
+            kind=(SOON if "time" in plan.model else OFTEN) if plan.about else kind,
+            target=names.get(schema.target, ""),
+            about=names.get(plan.about, ""),
+            used=tuple(names.values()),
+            trial="yes" * plan.trial,
+            control=plan.model.get("reference", {}).get(plan.about, ""),
+            labels={name: label for label, name in names.items() if name != label},
+            population=terms.population.id if terms.population else "",
+            replaces=question,
+        )
+
+    def with_form(self, form: Mapping[str, str], shown: Said) -> Said:
+        """Return what is said after a form was sent.
+
+        Args:
+            form: Its fields.
+            shown: What the page showed, with the program's guesses.
+        """
+        given, reading = by_kind(form), replied(self.reading, form)
+        low, high, kinds = (given.get(name, {}) for name in ("low", "high", "kind"))
+        ranges = {**self.ranges, **{name: (low[name], high[name]) for name in low if name in high}}
+        texts = (
+            "kind",
+            "target",
+            "about",
+            "trial",
+            "control",
+            "time",
+            "at",
+            "since",
+            "until",
+            "born",
+            "aged",
+            "population",
+            "patients",
+        )
+        chosen: dict[str, Any] = {name: form[name].strip() for name in texts if name in form}
+        changed = {name for name, value in chosen.items() if value != getattr(shown, name)}
+        # A browser does not send the disabled tick of the column in question.
+        used = (*given.get("use", {}), *kinds, *filter(None, [shown.about])) if "columns" in form else self.used
+        is_taken = shown.about in (chosen.get("target"), chosen.get("time"))  # so another column is guessed
+        if shown.about and (is_taken or "about" in changed):  # the answer was about another column
+            chosen["trial"] = ""
+        return replace(
+            self,
+            **chosen,
+            used=None if changed & {"kind", "target", "born"} else used,
+            design={**self.design, **given.get("design", {})},
+            trees="trees" in form,
+            kinds={**self.kinds, **kinds},
+            ranges={
+                name: ends for name, ends in ranges.items() if reading.units.get(name) == self.reading.units.get(name)
+            },
+            labels={**self.labels, **given.get("label", {})},
+            reading=reading,
+        )

@@ -1,0 +1,70 @@
+"""Ask the analyst who a question's patients are, and whether an earlier question was about them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from fabric_fl.analyses.questions.form import Said
+from fabric_fl.data import ReadingOptions, Schema, Terms
+from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.data.clarifications import SAME_PATIENTS
+from fabric_fl.data.mapping.preview import Need, Option
+from fabric_fl.data.population import Population
+from fabric_fl.learning.disclosure.history_store import Notes
+from fabric_fl.learning.disclosure.populations import NEW, patients_of, propose
+from fabric_fl.tabular.local_table import OwnTable
+
+
+@dataclass(frozen=True)
+class History:
+    """What an organisation knows of earlier questions.
+
+    Attributes:
+        private: Its private folder, with notes on its earlier tables.
+        populations: The patients that the questions on the ledger name.
+    """
+
+    private: Path
+    populations: Sequence[Population] = ()
+
+
+@dataclass(frozen=True)
+class Patients:
+    """Who a question is about.
+
+    Attributes:
+        needs: What the analyst is asked about them.
+        population: None until that is answered.
+        reading: The table's reading options, with the answers that follow for the data manager.
+    """
+
+    needs: Sequence[Need]
+    population: Population | None
+    reading: ReadingOptions
+
+
+def patients(path: Path, schema: Schema, reading: ReadingOptions, said: Said, history: History) -> Patients:
+    """Return who a question is about, as far as the analyst has said it or the organisation's earlier tables show."""
+    known = {each.id: each for each in history.populations}
+    needs, chosen, is_proposed = [], NEW, False
+    if known:
+        proposal = propose(OwnTable(path, reading=reading), schema, history.private, history.populations)
+        is_proposed = proposal.population is not None
+        chosen = said.population if said.population in (*known, NEW) else ""
+        chosen = chosen or ("" if proposal.population is None else proposal.population.id)
+        options = [Option(value, text) for value, text in proposal.question.choices.items()]
+        needs.append(Need("population", proposal.question.text, proposal.reason, options, chosen=chosen, stays=True))
+    population = known.get(chosen)
+    if chosen == NEW:
+        why = "The other organisations choose their records by this name, such as “Adults with heart failure”."
+        needs.append(Need("patients", "Who are these patients?", why, chosen=said.patients, stays=True))
+        population = Population.named(said.patients, known) if said.patients else None
+        if not is_proposed:
+            others = {f"{SAME_PATIENTS}:{other}": "no" for other in known}
+            reading = replace(reading, answers={**others, **reading.answers})
+    if population is not None:
+        terms = Terms(schema, plan=Plan("", population=population))
+        needs += map(Need.of, patients_of(terms, OwnTable(path, reading=reading), Notes(history.private)).questions)
+    return Patients(needs, population, reading)

@@ -1,0 +1,89 @@
+"""What a question can detect, estimated from the analyst's table without looking at its result."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+
+import numpy as np
+
+from fabric_fl.analyses.stats.power import Float64, smallest
+from fabric_fl.data import Table
+from fabric_fl.data.labels import spoken
+from fabric_fl.data.schema import Category, Column, Number, YesNo
+from fabric_fl.ledger.display_names import in_words
+
+SITES = 3
+"""The estimates are for this many organisations like the analyst's."""
+_PER_COLUMN = 10  # outcomes
+
+
+def detectable(model: str, table: Table, about: str, adjusted: Sequence[str], label: str) -> str:
+    """Return in sentences the smallest difference that would be detected with 80% power; empty if it is unknown.
+
+    Args:
+        model: cox, logistic, poisson or linear.
+        table: The analyst's records.
+        about: The column that is asked about; empty for a column that divides the records into halves.
+        adjusted: The other columns of the model.
+        label: What the column that is asked about is called.
+    """
+    schema = table.schema
+    column, target = schema.column(about) if about else None, schema.column(schema.target)
+    if isinstance(column, Category) and len(column.levels) > 2:  # each level has its own difference
+        return ""
+    numbers = [name for name in adjusted if about and not isinstance(schema.column(name), Category)]
+    table = table.take(
+        np.all([table.given(name) for name in (*numbers, schema.target, *filter(None, [about]))], axis=0)
+    )
+    if not len(table):
+        return ""
+    answers = _values(table, target)
+    asked, between = np.arange(len(table)) % 2 * 1.0, "between two groups of equal size"
+    if column is not None:
+        asked, between = _values(table, column), f"by {spoken(label)}"
+    if isinstance(column, Number) and asked.std() > 0:
+        per = float(f"{asked.std():.1g}")
+        asked, between = asked / per, f"for each {per:g} {column.unit or ''}".rstrip() + f" more of {spoken(label)}"
+    others = np.column_stack([np.zeros((len(table), 0)), *(_values(table, schema.column(name)) for name in numbers)])
+    size = smallest(model, answers, np.asarray(asked, np.float64), others, table.by_group())
+    if not math.isfinite(size):  # the column follows from the others
+        return ""
+    together, alone = (_difference(model, size / math.sqrt(sites), answers, target) for sites in (SITES, 1))
+    return (
+        f"With {in_words(SITES)} organisations like yours: a difference of {together} or more {between}. "
+        f"With yours only: {alone}."
+    )
+
+
+def too_many_columns(table: Table, count: int) -> str:
+    """Return advice if a yes-or-no outcome is too rare for a model with this many columns; else an empty text."""
+    target = table.schema.column(table.schema.target)
+    if not isinstance(target, YesNo):
+        return ""
+    values = table.values[target.name][table.given(target.name)]
+    rarer = SITES * min(int(values.sum()), len(values) - int(values.sum()))
+    most = max(1, rarer // _PER_COLUMN)
+    return (count > most) * (
+        f"Use at most {in_words(most)} columns. In {in_words(SITES)} organisations like yours, about {rarer:,} "
+        "records would have the rarer outcome, and each column needs ten of them."
+    )
+
+
+def _values(table: Table, column: Column) -> Float64:
+    """Return a column as numbers, in the schema's unit."""
+    return column.numbers(table.values[column.name])
+
+
+def _difference(model: str, size: float, answers: Float64, target: Column) -> str:
+    """Return the difference between two groups whose coefficients are `size` apart, around the overall mean."""
+    mean, ratio = float(answers.mean()), math.exp(min(size, 20.0) / 2)
+    if isinstance(target, Number):
+        return f"{size if model == 'linear' else mean * (ratio - 1 / ratio):.2g} {target.unit or ''}".rstrip()
+    if model == "cox":
+        low, high = (1 - (1 - mean) ** each for each in (1 / ratio, ratio))
+    else:
+        low, high = (mean * each / (1 - mean + mean * each) for each in (1 / ratio, ratio))
+    return (
+        f"{100 * (high - low):.0f} in 100" if high - low >= 0.02 else f"{max(1, round(1000 * (high - low)))} in 1,000"
+    )

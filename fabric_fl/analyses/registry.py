@@ -1,0 +1,150 @@
+"""All kinds of analyses by their names in tasks. A new kind is its class and a line in `STUDIES`.
+
+Other packages add kinds by the entry point `fabric_fl.kinds`. Importing this module loads no kind: text such as
+``module:name`` is imported when it is needed.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from importlib import import_module
+from typing import TYPE_CHECKING, Any
+
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.learning.plugins import PACKAGE, AddedKindError, added_kind, require_package
+
+if TYPE_CHECKING:
+    from fabric_fl.analyses.computation import Study
+    from fabric_fl.analyses.presentation import Analysis
+    from fabric_fl.data.spec import Terms
+
+STUDIES: Mapping[str, str] = {
+    "linear": "fabric_fl.analyses.kinds.regressions:Linear",
+    "logistic": "fabric_fl.analyses.kinds.regressions:Logistic",
+    "poisson": "fabric_fl.analyses.kinds.regressions:Poisson",
+    "cox": "fabric_fl.analyses.kinds.regressions:Cox",
+    "survival": "fabric_fl.analyses.kinds.survival:Survival",
+    "summary": "fabric_fl.analyses.kinds.summary:Summary",
+    "trees": "fabric_fl.analyses.kinds.trees:BoostedTrees",
+}
+"""The `Analysis` of each kind that adds up totals over each organisation's own records."""
+
+LINKED: Mapping[str, str] = {
+    "crossed-linear": "fabric_fl.analyses.kinds.linked:LinkedLinear",
+    "crossed-logistic": "fabric_fl.analyses.kinds.linked:LinkedLogistic",
+}
+"""The `Analysis` of each kind whose columns come from different organisations."""
+
+OTHERS = frozenset({"keras", "numpy-mlp", "torch", "counts", "worth", *LINKED})
+"""Kinds of models that fabric-fl knows and that no `Study` computes: no package adds them."""
+
+
+def analysis_class(kind: str) -> type[Analysis]:
+    """Return the class of a kind in `STUDIES` or `LINKED`."""
+    module, _, name = (STUDIES.get(kind) or LINKED[kind]).partition(":")
+    analysis: type[Analysis] = getattr(import_module(module), name)
+    return analysis
+
+
+def analysis_of(kind: str, options: str | Mapping[str, Any], terms: Terms) -> Analysis | None:
+    """Return the object that says everything about an analysis; None for other kinds of models.
+
+    Args:
+        kind: The kind of model.
+        options: Its options: the `architecture` in a task's record, or the `model` of a plan.
+        terms: The task's terms.
+    """
+    from fabric_fl.analyses.presentation import Analysis, Undescribed
+
+    if terms.crossing is not None and f"crossed-{kind}" in LINKED:  # a plan names it as its task file does
+        kind = f"crossed-{kind}"
+    made: type | None = analysis_class(kind) if kind in STUDIES or kind in LINKED else _added_class(kind)
+    if made is None:
+        return None
+    fields = {"organisations": 1, **_fields(options)}
+    try:
+        return made(kind, fields, terms) if issubclass(made, Analysis) else Undescribed(kind, fields, terms)
+    except StudyError:  # its task fails with this error, but pages must still list that task
+        return Undescribed(kind, fields, terms)
+
+
+def _fields(options: str | Mapping[str, Any]) -> dict[str, Any]:
+    try:
+        fields = dict(json.loads(options) if isinstance(options, str) else options)
+    except (TypeError, ValueError, RecursionError):
+        return {}
+    return {name: value for name, value in fields.items() if name not in ("kind", PACKAGE)}
+
+
+def _added_class(kind: str) -> type[Study] | None:
+    try:
+        added = None if kind in OTHERS else added_kind(kind)
+    except AddedKindError:
+        return None
+    return None if added is None else as_study(added.made)
+
+
+def study_class(kind: str, *, first: bool = False) -> type[Study]:
+    """Return the class that lists the options of a kind in `STUDIES`, or that computes its tasks without a version."""
+    return analysis_class(kind).computed_by({} if first else None)
+
+
+def as_study(made: Any) -> type[Study] | None:
+    """Return what a package adds for a kind if it is a study."""
+    from fabric_fl.analyses.computation import Study
+
+    return made if isinstance(made, type) and issubclass(made, Study) else None
+
+
+def is_study(kind: str, architecture: str) -> bool:
+    """Return whether a task's record describes a study.
+
+    Raises:
+        AddedKindError: Another package knows it, which is not installed here.
+    """
+    if kind in STUDIES or kind in OTHERS:
+        return kind in STUDIES
+    added = require_package(kind, architecture)
+    return added is not None and as_study(added.made) is not None
+
+
+def new_study(kind: str, fields: Mapping[str, Any], terms: Terms) -> Study:
+    """Return the study that a new task is, by what people say of it.
+
+    Raises:
+        StudyError: It does not fit the schema.
+    """
+    if kind not in STUDIES:
+        return _added(kind, fields, terms)
+    from fabric_fl.analyses.computation import FLOW
+
+    return analysis_class(kind).new_study(kind, fields if "v" in fields else {FLOW: True, **fields}, terms)
+
+
+def read_study(kind: str, architecture: str, terms: Terms) -> Study:
+    """Return the study that a task's record describes.
+
+    Raises:
+        StudyError: There is no such study, or it does not fit the schema.
+        AddedKindError: Another package knows it, which is not installed here.
+    """
+    try:
+        fields: dict[str, Any] = json.loads(architecture)
+        if kind in STUDIES:
+            return analysis_class(kind).computed_by(fields)(kind, fields, terms)
+        require_package(kind, architecture)
+        return _added(kind, {name: value for name, value in fields.items() if name != PACKAGE}, terms)
+    except (AttributeError, KeyError, TypeError, ValueError, RecursionError) as error:
+        raise StudyError(f"the task's model does not describe an analysis: {error}") from error
+
+
+def _added(kind: str, fields: Mapping[str, Any], terms: Terms) -> Study:
+    """Return a study that another package knows; its options name the package."""
+    added = added_kind(kind)
+    made = None if added is None else as_study(added.made)
+    if added is None or made is None:
+        raise StudyError(f"there is no analysis of the kind {kind}")
+    study = made(kind, fields, terms)
+    study.fields[PACKAGE] = added.package
+    return study

@@ -1,0 +1,1 @@
+"""Linear, logistic, Poisson and Cox regression by Newton's method (IRLS) on combined totals."""

@@ -1,0 +1,392 @@
+"""The table of a regression that leaves nobody out, and what has to be known to read it."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.analyses.computation import Model
+from fabric_fl.analyses.findings import ALIKE, ALMOST_THE_SAME, Findings
+from fabric_fl.analyses.participant_flow import Flow
+from fabric_fl.analyses.regression.baseline import characteristics
+from fabric_fl.analyses.regression.contrasts import Row
+from fabric_fl.analyses.regression.design_matrix import Factor, Float64, Predictors, Term, level_name
+from fabric_fl.analyses.regression.diagnostics import auc_of, between_p, link_p, time_tests
+from fabric_fl.analyses.regression.fit import Fit, fit_of
+from fabric_fl.analyses.regression.formula import cell, effect, exponential, prediction
+from fabric_fl.analyses.regression.likelihood import COX, LINEAR, LOGISTIC, POISSON
+from fabric_fl.analyses.regression.results import findings_of
+from fabric_fl.analyses.regression.shared import Agreed
+from fabric_fl.analyses.report import Report, counted, equals_p, measured, p_value, ratio
+from fabric_fl.analyses.stats.distributions import chi_squared_p, f_p, normal_p, quantile, t_p
+from fabric_fl.data.schema import Number
+
+BETWEEN = "between organisations"
+
+_SURE = 0.05
+_FEW = 10  # records for each column and organisation, below which own levels make ratios too large
+
+
+def ratios(study: Agreed, model: Model) -> Report:
+    """Return what a committed model says of each column, or why there is no table."""
+    course, _ = study.read(model)
+    if not course.settled:
+        return Report(title=study.unsettled(course), header=(), lines=(), records=())
+    fit = fit_of(study, model)
+    records = list(_records(study, fit))
+    facts = dict(_facts(study, fit))
+    flow = study.flow(model, round(course.records))
+    findings = findings_of(study, fit, facts)
+    if fit.known:
+        facts |= {} if findings.comparison is None else findings.comparison.facts
+        for record, row in zip(records, fit.rows, strict=True):
+            record["withheld"] = _withheld(findings, row)
+    report = Report(
+        title=f"{_title(study, fit, flow)}. {flow.sentence}",
+        header=("", effect(study.kind, study.target), "95 % interval", "p", *([BETWEEN] if _is_examined(fit) else [])),
+        lines=[
+            (*_line(study, record), *([_between(record)] if _is_examined(fit) else []))
+            for record, row in zip(records, fit.rows, strict=True)
+            if _has_people(study, fit, row)
+        ],
+        records=[*([dict.fromkeys(records[0]) | _intercept(study, fit)] if study.kind != COX else []), *records],
+        facts=facts,
+        notes=tuple(_notes(study, fit, facts)),
+        formula=_formula(study, fit),
+        covariance=_covariance(study, fit),
+        flow=flow,
+        people=tuple(characteristics(study, fit)),
+        calibration=() if findings.prediction is None else findings.prediction.calibration,
+        picture="" if study.penalty else "differences" if study.kind == LINEAR else "ratios",
+        findings=findings,
+    )
+    if not fit.known or findings.most_alike is None or findings.highest_vif < ALIKE or study.penalty:
+        return report
+    names, vif = " and ".join(findings.most_alike), f"VIF {findings.highest_vif:,.0f}"
+    if findings.highest_vif < ALMOST_THE_SAME:
+        return replace(
+            report, notes=(*report.notes, f"{names} are closely related ({vif}), which widens their intervals.")
+        )
+    note = f"There is no table, because {names} contain almost the same information ({vif}). Remove one of them."
+    return replace(report, header=(), lines=(), notes=(note,), picture="")
+
+
+def _withheld(findings: Findings, row: Row) -> str | None:
+    """Return why people are not shown a row's numbers, which programs still get."""
+    column = findings.column
+    if findings.highest_vif >= ALMOST_THE_SAME and findings.joint_p is not None:
+        return "two columns contain almost the same information"
+    if column is None or column.hazards_p is None or column.hazards_p >= _SURE:
+        return None
+    is_of_column = [factor.column.name for factor in row.term.factors] == [column.name]
+    return f"changes over time ({equals_p(column.hazards_p)})" if is_of_column else None
+
+
+def _is_examined(fit: Fit) -> bool:
+    """Return whether the last round has opened how far organisations are apart."""
+    return bool(len(fit.examined.able))
+
+
+def _between(record: Mapping[str, Any]) -> str:
+    return "" if record["organisations_p"] is None else equals_p(record["organisations_p"])
+
+
+def _has_people(study: Agreed, fit: Fit, row: Row) -> bool:
+    """Return whether there is anybody of whom a row tells: often nobody lacks a value."""
+    place = study.design.places.get(row.term.key)
+    is_missing = len(row.term.factors) == 1 and row.term.factors[0].kind == "missing"
+    return not is_missing or place is None or bool(study.verdicts(fit.course).sizes[place])
+
+
+def _records(study: Agreed, fit: Fit) -> Iterator[dict[str, Any]]:
+    """Yield each row's numbers per so many units, or why there are none."""
+    freedom = study.freedom(fit.course, fit.rank) if study.kind == LINEAR else None
+    reach = quantile(freedom)
+    ratios_told = study.kind != LINEAR
+    for index, row in enumerate(fit.rows):
+        name, label = row.term.name, row.term.told
+        if row.where:
+            name, label = f"{name} where {row.where}", f"{label}, where {row.where}"
+        if row.at_mean:
+            label += f", at the mean of {' and '.join(row.at_mean)}"
+        record: dict[str, Any] = {"term": name, "per": float(row.term.per)}
+        record |= dict.fromkeys(("coefficient", "standard_error", "ratio", "low", "high", "p"))
+        record |= {"label": label, "why": fit.why.get(index), "answers": None}
+        if index not in fit.why:
+            value, error = (float(numbers[index]) * row.term.per for numbers in (fit.values, fit.errors))
+            record |= {"coefficient": value, "ratio": exponential(value) if ratios_told else None}
+            record["answers"] = _answers_alike(study, fit, row)
+            if not record["answers"] and not study.penalty:
+                low, high = value - reach * error, value + reach * error
+                p = None
+                if error > 0:
+                    p = normal_p(value / error) if freedom is None else t_p(value / error, freedom)
+                record |= {
+                    "standard_error": error,
+                    "low": exponential(low) if ratios_told else low,
+                    "high": exponential(high) if ratios_told else high,
+                    "p": p,
+                }
+        yield record | (_beside(study, fit, index, row, reach) if _is_examined(fit) else {})
+
+
+def _beside(study: Agreed, fit: Fit, index: int, row: Row, reach: float) -> dict[str, Any]:
+    """Return what is told of a row beside its value: without any other column, and between organisations."""
+    made: dict[str, Any] = dict.fromkeys(("crude", "crude_low", "crude_high", "crude_p"))
+    value, error = (float(numbers[index]) * row.term.per for numbers in fit.crude)
+    if value == value and error > 0 and index not in fit.why:  # noqa: PLR0124 - a number
+        ends = [value, value - reach * error, value + reach * error]
+        if study.kind != LINEAR:
+            ends = [exponential(end) for end in ends]
+        p = t_p(value / error, study.freedom(fit.course, fit.rank)) if study.kind == LINEAR else normal_p(value / error)
+        made = dict(zip(made, (*ends, p), strict=True))
+    return made | {"organisations_p": None if study.penalty else between_p(fit, index)}
+
+
+def _answers_alike(study: Agreed, fit: Fit, row: Row) -> str | None:
+    """Return how those answer of whom a row tells, where they, or all others, answer alike; None otherwise."""
+    form = np.append(np.zeros(int(study.common)), row.form)
+    alike = np.flatnonzero((form != 0) & (fit.course.apart > 0))
+    if not len(alike):
+        return None
+    yes, no = (round(float(part[alike[0]])) for part in (fit.course.yes, fit.course.no))
+    name = study.design.terms.terms[alike[0] - study.common].name
+    return f"{'' if name == row.term.name else f'{name}: '}{yes or 'none'} yes, {no or 'none'} no"
+
+
+def _line(study: Agreed, record: dict[str, Any]) -> tuple[str, ...]:
+    if why := record["why"] or record.get("withheld"):
+        return record["label"], "-", why, ""
+    if study.kind == LINEAR:
+        error = record["standard_error"] or abs(record["coefficient"]) / 10
+        cells = [None if record[name] is None else measured(record[name], error) for name in _TOLD[1:]]
+        cells = [measured(record["coefficient"], error), *cells]
+    else:
+        cells = [None if record[name] is None else ratio(record[name]) for name in _TOLD]
+    value, low, high = cells
+    interval = record["answers"] or (f"{low} to {high}" if low else "")
+    return record["label"], value or "", interval, p_value(record["p"])
+
+
+_TOLD = ("ratio", "low", "high")
+
+
+def baseline(study: Agreed, fit: Fit) -> Float64:
+    """Return the columns of one of whom all numbers are 0, and who has what the others are compared with."""
+    against = {
+        factor.column.name: factor.against
+        for row in fit.rows
+        if len(row.term.factors) == 1
+        for factor in row.term.factors
+    }
+
+    def value(factor: Factor) -> float:
+        if factor.kind == "number":
+            return -factor.center / factor.scale
+        return float(factor.kind == "level" and level_name(factor.column, factor.level) == against[factor.column.name])
+
+    return np.array([math.prod(map(value, term.factors)) for term in study.predictors(fit.course).terms])
+
+
+def _intercept(study: Agreed, fit: Fit) -> dict[str, Any]:
+    """Return the mean level as a row: that of `baseline`."""
+    level = float(np.sum(baseline(study, fit) * fit.slopes)) + (0.0 if study.common else fit.level)
+    if study.kind == LINEAR and isinstance(study.target, Number):
+        center, scale = map(float, study.terms.scaling[study.target.name])
+        level = level * scale + center
+    record: dict[str, Any] = {"term": "intercept", "per": 1.0, "coefficient": level}
+    record |= dict.fromkeys(("standard_error", "ratio", "low", "high", "p"))
+    return record | {"label": "intercept", "why": None, "answers": None}
+
+
+def _covariance(study: Agreed, fit: Fit) -> tuple[tuple[float, ...], ...]:
+    """Return the covariance of those rows that have an error, per so many units."""
+    if fit.covariance is None or study.penalty or fit.course.held.any():
+        return ()
+    told = [index for index in range(len(fit.rows)) if index not in fit.why]
+    per = np.array([fit.rows[index].term.per for index in told])
+    return tuple(tuple(row) for row in (fit.covariance[np.ix_(told, told)] * per * per[:, np.newaxis]).tolist())
+
+
+def _categories(study: Agreed, fit: Fit) -> Iterator[tuple[str, int, float]]:
+    """Yield for each category of several levels its degrees of freedom, and the p-value of all its rows together."""
+    if not _covariance(study, fit) or fit.covariance is None:
+        return
+    for name in study.design.alternatives:
+        rows = [
+            index
+            for index, row in enumerate(fit.rows)
+            if index not in fit.why and not row.where and [factor.column.name for factor in row.term.factors] == [name]
+        ]
+        if len(rows) > 1:
+            values = fit.values[rows]
+            together = float(values @ np.linalg.solve(fit.covariance[np.ix_(rows, rows)], values))
+            freedom = study.freedom(fit.course, fit.rank) if study.kind == LINEAR else None
+            p = chi_squared_p(together, len(rows)) if freedom is None else f_p(together / len(rows), len(rows), freedom)
+            yield name, len(rows), p
+
+
+def _title(study: Agreed, fit: Fit, flow: Flow) -> str:
+    name, course = study.target.name, fit.course
+    records, text = flow.records, f"{name}: {flow.summary}"
+    if study.kind == LINEAR and isinstance(study.target, Number):
+        center, scale = map(float, study.terms.scaling[name])
+        squares = max(0.0, course.squares - course.answers**2 / course.records)
+        spread = math.sqrt(squares / max(1, records - 1)) * scale
+        unit = f" {study.target.unit}" if study.target.unit else ""
+        return f"{text}, mean {measured(course.answers / course.records * scale + center, spread / 10)}{unit}"
+    return f"{text}, {round(course.answers):,} {'in all' if study.kind == POISSON else 'yes'}"
+
+
+def _facts(study: Agreed, fit: Fit) -> Iterator[tuple[str, float]]:
+    """Yield what describes the whole model, as far as it holds."""
+    course, rank, freedom = fit.course, fit.rank, study.freedom(fit.course, fit.rank)
+    yield "records", round(course.records)
+    if study.kind == LINEAR:
+        yield from _residuals(study, fit)
+    else:
+        yield "step", course.moved
+    if study.kind == POISSON:
+        yield "dispersion", fit.checks.pearson / freedom
+    yield from _held(study, fit)
+    if study.penalty or study.is_robust(course) or course.held.any():
+        return
+    likelihood, null = fit.log_likelihood, course.null
+    parameters = rank + (study.levels if study.kind != COX else 0) + (study.kind == LINEAR)  # and the residuals' spread
+    yield "log_likelihood", likelihood
+    yield "aic", 2 * parameters - 2 * likelihood
+    if study.kind != COX:  # how many records count for a Cox model is disputed
+        yield "bic", parameters * math.log(course.records) - 2 * likelihood
+    yield "degrees_of_freedom", rank
+    if study.kind == LINEAR:
+        if rank and fit.checks.pearson > 0:
+            f = (-2 * null - fit.checks.pearson) / rank / (fit.checks.pearson / freedom)
+            yield "f", f
+            yield "f_p", f_p(f, rank, freedom)
+        return
+    yield "likelihood_ratio", 2 * (likelihood - null)
+    yield "likelihood_ratio_p", chi_squared_p(2 * (likelihood - null), rank)
+    if study.kind == LOGISTIC and null:
+        yield "mcfadden_r_squared", 1 - likelihood / null
+        explained = math.expm1(2 * (null - likelihood) / course.records)
+        yield "nagelkerke_r_squared", explained / math.expm1(2 * null / course.records)
+    if (link := link_p(fit)) is not None:
+        yield "link_p", link
+
+
+def _residuals(study: Agreed, fit: Fit) -> Iterator[tuple[str, float]]:
+    """Yield what a linear regression explains within organisations, and what it leaves."""
+    squares, left, freedom = -2 * fit.course.null, fit.checks.pearson, study.freedom(fit.course, fit.rank)
+    if squares > 0:
+        yield "r_squared", 1 - left / squares
+        yield "adjusted_r_squared", 1 - (left / freedom) / (squares / max(1.0, fit.course.records - study.levels))
+    yield "residual_error", math.sqrt(left / freedom) * float(study.terms.scaling[study.target.name][1])
+
+
+def _held(study: Agreed, fit: Fit) -> Iterator[tuple[str, float]]:
+    """Yield how well the model holds over time, and for single people."""
+    for name, value, freedom in time_tests(study, fit):
+        yield f"time_p {name}".rstrip(), chi_squared_p(value, freedom)
+    auc = auc_of(fit)
+    if auc is not None and auc.low is not None and auc.high is not None:
+        yield from {"auc": auc.value, "auc_low": auc.low, "auc_high": auc.high}.items()
+
+
+def _notes(study: Agreed, fit: Fit, facts: dict[str, float]) -> Iterator[str]:
+    course = fit.course
+    if "f" in facts:
+        together = (
+            f"F({fit.rank}, {study.freedom(fit.course, fit.rank):.0f}) = {facts['f']:.2f}, {equals_p(facts['f_p'])}"
+        )
+        yield f"All columns together: {together}. R² within organisations = {facts['r_squared']:.3f}."
+    elif "likelihood_ratio" in facts:
+        together = f"χ²({fit.rank}) = {facts['likelihood_ratio']:.1f}, {equals_p(facts['likelihood_ratio_p'])}"
+        pseudo = facts.get("nagelkerke_r_squared")
+        explained = "" if pseudo is None else f"Pseudo-R² = {pseudo:.3f} (Nagelkerke), "
+        yield f"All columns together: {together}. {explained}AIC = {facts['aic']:.1f}."
+    for name, rows, p in _categories(study, fit):
+        yield f"{name} as a whole, {rows} rows: {equals_p(p)}."
+    if "link_p" in facts:
+        missing = "A small p suggests that a square (age:age) or an interaction is missing."
+        yield f"Link test: {equals_p(facts['link_p'])}. {missing}"
+    yield from _holds(study, fit, facts)
+    if study.kind == COX:
+        yield "Stratified by organisation. Ties are handled by Efron's method."
+    elif not study.common:
+        yield "Each organisation has its own intercept."
+    columns, least = len(fit.rows) - len(fit.why), study.terms.schema.least
+    if study.kind != COX and not study.common and course.records < _FEW * columns * study.organisations:
+        yield (
+            f"Few records for {counted(columns, 'column')}: {'differences' if study.kind == LINEAR else 'ratios'} may "
+            "be too large. Use fewer columns."
+        )
+    if study.kind == POISSON and facts["dispersion"] > 1.5:
+        yield f"The counts vary {facts['dispersion']:.1f} times as much as Poisson's model expects."
+    if study.is_robust(course):
+        yield "Standard errors are robust: they hold also where the model's spread is wrong."
+    if study.penalty:
+        yield (
+            f"Drawn to {0 if study.kind == LINEAR else 1} by penalty {study.penalty:g}: for predictions, not for "
+            "conclusions."
+        )
+    for index in np.flatnonzero(course.apart).tolist():
+        name = study.design.terms.terms[index - study.common].name
+        yield (
+            f"{name}: all who have it answer alike, or all others do. A weak prior, log-F(1,1), holds the ratios of "
+            "yes-no columns."
+        )
+    yield from study.design.includes(study.verdicts(fit.course))
+    for name, number in zip(study.of_table, course.unknown.tolist(), strict=True):
+        if number >= 2 * least:
+            share = f"about {100 * number / course.records:.0f} of 100"
+            others = "differences" if study.kind == LINEAR else "ratios"
+            yield f"{name} is not known for {share}. Other {others} may be wrong by this."
+
+
+def _holds(study: Agreed, fit: Fit, facts: dict[str, float]) -> Iterator[str]:
+    """Yield in sentences where a model does not hold, and how well it tells people apart."""
+    told = [index for index in range(len(fit.rows)) if index not in fit.why]
+    for index in told:
+        p = between_p(fit, index)
+        if p is not None and p < _SURE / len(told) and not study.penalty:
+            term = fit.rows[index].term
+            curved = ", or the association is not linear" * any(factor.kind == "number" for factor in term.factors)
+            yield f"{term.name}: the organisations' results differ{curved} ({equals_p(p)}). The row is their mean."
+    if "time_p" in facts:
+        changing = [
+            name.removeprefix("time_p ") for name, p in facts.items() if name.startswith("time_p ") and p < _SURE
+        ]
+        which = f" That of {' and '.join(changing)} may change." if changing else ""
+        yield f"Do ratios stay the same over time? All together: {equals_p(facts['time_p'])}.{which}"
+    elif study.kind == COX and _is_examined(fit):
+        yield "Whether ratios stay the same over time was not tested: the fit has opened all nine matrices."
+    if "auc" in facts and fit.known:  # No interval: around an AUC that is too high, it would often miss the true one.
+        yield (
+            f"AUC within organisations = {facts['auc']:.3f}, on the records that the model was fitted to. For other "
+            "people, it is likely to be lower."
+        )
+    elif "auc" in facts:
+        interval = f"{facts['auc_low']:.3f} to {facts['auc_high']:.3f}"
+        yield f"AUC = {facts['auc']:.3f} (95 % interval {interval}), on the records that the model was fitted to."
+
+
+def _formula(study: Agreed, fit: Fit) -> str:
+    """Return the prediction as a formula for spreadsheets: beside a table whose columns are called as in the schema."""
+    terms, slopes = study.predictors(fit.course).terms, fit.slopes
+    if not study.common:
+        terms, slopes = (Term(()), *terms), np.append(fit.level, slopes)
+    beta = Predictors(terms).in_units() @ slopes
+    if study.kind == LINEAR:
+        center, scale = map(float, study.terms.scaling[study.target.name])
+        beta = beta * scale
+        beta[0] += center
+    parts = (
+        "*".join([f"{float(value):+.12g}", *map(cell, term.factors)])
+        for term, value in zip(terms, beta, strict=True)
+        if value
+    )
+    return prediction(study.kind, study.time, parts)

@@ -1,0 +1,328 @@
+"""A table's columns as the columns of numbers that a regression reads, and the way back into people's units.
+
+A number is scaled by the constants that everybody has counted. Yes, and each level but the reference, is 1 where a
+record has it. Where the schema tells missing values to the model, "not known" is a column too, and the number is then
+as large as the counted mean. `a:b` is the product of both.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import combinations, product
+from typing import Any, Literal
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.data.counts import Counts
+from fabric_fl.data.parsing.chunk import Mask, missing_in
+from fabric_fl.data.schema import Category, Column, Number, Schema
+from fabric_fl.data.spec import Terms
+from fabric_fl.data.table import Table
+
+Float64 = npt.NDArray[np.float64]
+
+TIMES = " \N{MULTIPLICATION SIGN} "
+MOST = 200
+"""Columns of numbers: their products are sent, which are half of the square."""
+
+
+@dataclass(frozen=True)
+class Factor:
+    """One column of numbers that is made of one column of the table.
+
+    Attributes:
+        kind: The number itself, whether the record has `level`, or whether the value is missing.
+        level: A category's level by its index; of yes and no 1 and 0.
+        against: What it is compared with, in words.
+        center: What is taken off the number.
+        scale: By what it is then divided.
+    """
+
+    column: Column
+    kind: Literal["number", "level", "missing"]
+    against: str = ""
+    level: int = 0
+    center: float = 0.0
+    scale: float = 1.0
+
+    @property
+    def name(self) -> str:
+        """Return how the column is called in tables and files."""
+        if self.kind == "number":
+            return self.column.name
+        return f"{self.column.name}: {'not known' if self.kind == 'missing' else level_name(self.column, self.level)}"
+
+    @property
+    def per(self) -> float:
+        """Return for how much of a number a coefficient is told.
+
+        Where the schema does not say it, it is the power of ten below the deviation: per euro every ratio is 1.000. Of
+        whole numbers it is at least one.
+        """
+        if not isinstance(self.column, Number) or self.kind != "number":
+            return 1.0
+        if self.column.per is not None:
+            return float(self.column.per)
+        power = math.floor(math.log10(self.scale))
+        return 10.0 ** (power if self.column.decimals else max(0, power))
+
+    @property
+    def amount(self) -> str:
+        """Return for how much of a number a coefficient is told: "10 years", "year", "1,000"; "" for 1 of no unit."""
+        if self.kind != "number":
+            return ""
+        unit = self.column.unit if isinstance(self.column, Number) else None
+        if self.per != 1:
+            return f"{self.per:,g} {unit or ''}".rstrip()
+        return unit[:-1] if unit and re.fullmatch(r"[A-Za-z]{3,}[^s]s", unit) else unit or ""
+
+    def values(self, table: Table, rows: slice) -> Float64:
+        """Return its numbers for some records."""
+        column = table.values[self.column.name][rows]
+        if self.kind == "level":
+            return np.asarray(column == self.level, np.float64)
+        missing = column == missing_in(column)
+        if self.kind == "missing":
+            return np.asarray(missing, np.float64)
+        return np.where(missing, 0.0, (in_units(self.column, column) - self.center) / self.scale)
+
+
+@dataclass(frozen=True)
+class Term:
+    """A column of numbers of the regression: a product of factors, of which there are none for the intercept."""
+
+    factors: tuple[Factor, ...]
+
+    @property
+    def name(self) -> str:
+        return ":".join(factor.name for factor in self.factors) or "intercept"
+
+    @property
+    def told(self) -> str:
+        """Return its name for people, with the unit or what it is compared with."""
+        text = TIMES.join(factor.name for factor in self.factors) or "intercept"
+        amount = TIMES.join(factor.amount for factor in self.factors if factor.amount)
+        if len(self.factors) == 1 and self.factors[0].against:
+            return f"{text}, against {self.factors[0].against}"
+        return f"{text}, per {amount}" if amount else text
+
+    @property
+    def per(self) -> float:
+        return math.prod(factor.per for factor in self.factors)
+
+    @property
+    def key(self) -> tuple[str, ...]:
+        return tuple(sorted(factor.name for factor in self.factors))
+
+
+@dataclass(frozen=True)
+class Predictors:
+    """The columns of numbers of a regression, in their order."""
+
+    terms: tuple[Term, ...]
+
+    def __len__(self) -> int:
+        return len(self.terms)
+
+    @property
+    def columns(self) -> tuple[Column, ...]:
+        """Return the table's columns of which they are made, each once."""
+        return tuple({factor.column.name: factor.column for term in self.terms for factor in term.factors}.values())
+
+    def matrix(self, table: Table, rows: slice = slice(None)) -> Float64:
+        """Return the numbers of some records, `[records, terms]`."""
+        known: dict[str, Float64] = {}
+        count = len(table.rows[rows])
+        design = np.ones((count, len(self.terms)))
+        for index, term in enumerate(self.terms):
+            for factor in term.factors:
+                if factor.name not in known:
+                    known[factor.name] = factor.values(table, rows)
+                design[:, index] *= known[factor.name]
+        return design
+
+    def in_units(self) -> Float64:
+        """Return what leads from coefficients of scaled columns to those of the schema's units, `[terms, terms]`.
+
+        (a - c)·(b - d) is a·b - d·a - c·b + c·d: the coefficient of a product goes to its parts as well.
+        """
+        places = {term.key: index for index, term in enumerate(self.terms)}
+        factors = np.zeros((len(self.terms), len(self.terms)))
+        for index, term in enumerate(self.terms):
+            for size in range(len(term.factors) + 1):
+                for kept in combinations(range(len(term.factors)), size):
+                    share = math.prod(
+                        (1 if place in kept else -factor.center) / factor.scale
+                        for place, factor in enumerate(term.factors)
+                    )
+                    place = places.get(Term(tuple(term.factors[place] for place in kept)).key)
+                    if place is not None and share:  # a Cox model has no intercept
+                        factors[place, index] += share
+        return factors
+
+
+def in_units(column: Column, values: npt.NDArray[Any]) -> Float64:
+    """Return a number's values in the schema's unit."""
+    decimals = column.decimals if isinstance(column, Number) else 0
+    return np.asarray(values.astype(np.float64) / 10.0**decimals)
+
+
+def level_name(column: Column, level: int) -> str:
+    """Return what a level, or yes or no, is called."""
+    return column.answers[level]
+
+
+def levels(column: Column) -> int:
+    """Return how many levels a column has; a number has none."""
+    return len(column.answers)
+
+
+def predictors(
+    terms: Terms,
+    names: Sequence[str],
+    reference: Mapping[str, str],
+    *,
+    intercept: bool = True,
+    without: Sequence[str] = (),
+) -> Predictors:
+    """Make the columns of numbers that a regression reads.
+
+    Args:
+        terms: Of the task.
+        names: Columns, and products such as ``age:sex`` or ``age:age``.
+        reference: With which level of a category the others are compared; the first that was counted otherwise.
+        intercept: Whether a column of ones comes first.
+        without: Columns that cannot be predictors, such as the target.
+
+    Raises:
+        StudyError: A name stands for no column, or a product without its parts.
+    """
+    chosen: dict[str, list[Factor]] = {}
+    predictors = [Term(())] if intercept else []
+    products: list[tuple[str, str]] = []
+    known = {column.name: column for column in terms.schema.columns}
+    for name in names:
+        parts = (name,) if name in known else _parts(name, known)
+        for part in parts:
+            if part in without:
+                raise StudyError(f"{part} cannot be a predictor: it is the outcome")
+        if len(parts) == 2:
+            products.append((parts[0], parts[1]))
+        elif name in chosen:
+            raise StudyError(f"the columns name {name} twice")
+        else:
+            chosen[name] = list(_factors(terms, known[name], reference.get(name)))
+            predictors += [Term((factor,)) for factor in chosen[name]]
+    for name in reference:
+        if name not in chosen or not levels(known[name]):
+            raise StudyError(f"the reference names {name}, which is not a category among the columns")
+    for first, second in products:
+        missing = [name for name in (first, second) if name not in chosen]
+        if missing:
+            raise StudyError(f"{first}:{second} needs {' and '.join(dict.fromkeys(missing))} among the columns, too")
+        if first == second and levels(known[first]):
+            raise StudyError(f"{first}:{first} is {first} again: only the square of a number says something new")
+        pairs = product(*([factor for factor in chosen[name] if factor.kind != "missing"] for name in (first, second)))
+        predictors += [Term(pair) for pair in pairs]
+    if len({term.key for term in predictors}) < len(predictors):
+        raise StudyError("the columns name a product twice")
+    if not any(term.factors for term in predictors):
+        raise StudyError("there is no column to learn from")
+    if len(predictors) > MOST:
+        raise StudyError(f"the columns expand to {len(predictors)} terms, and a regression has {MOST} at most")
+    return Predictors(tuple(predictors))
+
+
+def _parts(name: str, known: Mapping[str, Column]) -> tuple[str, ...]:
+    for place, letter in enumerate(name):
+        parts = name[:place].strip(), name[place + 1 :].strip()
+        if letter == ":" and all(part in known for part in parts):
+            return parts
+    raise StudyError(f"the schema has no column {name!r}; it has {', '.join(known)}")
+
+
+def _factors(terms: Terms, column: Column, reference: str | None) -> Iterator[Factor]:
+    if isinstance(column, Number):
+        center, scale = map(float, terms.scaling[column.name])
+        yield Factor(column, "number", center=center, scale=scale)
+        against = f"{round(center, column.decimals):,.{column.decimals}f}"
+    else:
+        base = _reference(terms, column, reference)
+        against = level_name(column, base)
+        yield from (Factor(column, "level", against, level) for level in range(levels(column)) if level != base)
+    if column.flagged:
+        yield Factor(column, "missing", against)
+
+
+def _reference(terms: Terms, column: Column, wanted: str | None) -> int:
+    names = [level_name(column, level) for level in range(levels(column))]
+    if wanted is not None:
+        if wanted not in names:
+            raise StudyError(f"{column.name} has no {wanted!r} to be the reference; it has {', '.join(names)}")
+        return names.index(wanted)
+    counted = terms.counts[column.name][-len(names) :] if terms.counts is not None else ()
+    return next((level for level, count in enumerate(counted) if count), 0) if isinstance(column, Category) else 0
+
+
+def complete(table: Table, columns: Sequence[Column], needed: Sequence[str] = ()) -> Mask:
+    """Return which records have a value in each of these columns, unless the column tells that it is missing."""
+    whole = np.ones(len(table), np.bool_)
+    for name in (*needed, *(column.name for column in columns if not column.flagged)):
+        whole &= table.given(name)
+    return whole
+
+
+def in_large_groups(table: Table, columns: Sequence[Column], kept: Mask, *, missing: bool = False) -> Mask:
+    """Leave out records of groups with fewer than the schema's `least`, until there are none.
+
+    A group are the records with the same level, with yes, with no, or without a value: its sums would tell of a few
+    people. The answer makes no groups, because leaving out by it would bias the result.
+
+    Args:
+        table: An organisation's.
+        columns: Whose values make groups.
+        kept: Which records are left so far.
+        missing: Whether it is told of every column where it has no value, not only of those that the schema flags.
+    """
+    least = table.schema.least
+    groups = [_group_of_each(table, column) for column in columns if missing or column.flagged or levels(column)]
+    while True:
+        before = int(np.count_nonzero(kept))
+        for codes in groups:
+            sizes = np.bincount(codes[kept], minlength=int(codes.max(initial=0)) + 1)
+            kept = kept & (sizes >= least)[codes]
+        left = int(np.count_nonzero(kept))
+        if left == before:
+            return kept if left >= least else np.zeros(len(table), np.bool_)
+
+
+def _group_of_each(table: Table, column: Column) -> npt.NDArray[np.int64]:
+    values = table.values[column.name]
+    missing = values == missing_in(values)
+    return np.where(missing, 0, 1 + (values.astype(np.int64) if levels(column) else 0))
+
+
+def chosen_columns(schema: Schema, names: Sequence[str] | None) -> tuple[Column, ...]:
+    """Return the columns with these names; without names, all of the schema's.
+
+    Raises:
+        StudyError: A name is unknown, or is given twice.
+    """
+    known = {column.name: column for column in schema.columns}
+    names = names or list(known)
+    if unknown := [name for name in names if name not in known]:
+        raise StudyError(f"the schema has no column {', '.join(unknown)}; it has {', '.join(known)}")
+    if len(set(names)) < len(names):
+        raise StudyError("the columns name one twice")
+    return tuple(known[name] for name in names)
+
+
+def how_many(counts: Counts, factor: Factor) -> int:
+    """Return how many were counted who have a level, or lack a value."""
+    told = counts[factor.column.name]
+    return told[0] if factor.kind == "missing" else told[len(told) - levels(factor.column) + factor.level]

@@ -1,0 +1,41 @@
+"""The four regressions by the names that task files have for them."""
+
+from __future__ import annotations
+
+from fabric_fl.analyses.options import COLUMNS
+from fabric_fl.analyses.regression.client import Rounds
+
+_REGRESSION = COLUMNS | {
+    "reference": "the reference level of each category, with which the other levels are compared",
+    "penalty": "shrinks coefficients towards 0 (ridge), for many columns or few records; by default 0",
+    "within": "a column whose subgroups get separate effects; it needs an interaction such as `treated:sex`",
+    "robust": "`true` for robust (sandwich) standard errors, which are the default for poisson",
+}
+_LEVEL = {"level": "`common` for one intercept for all organisations; by default, each has its own"}
+
+
+class Linear(Rounds):
+    """Differences of a number."""
+
+    options = _REGRESSION | _LEVEL
+
+
+class Logistic(Rounds):
+    """Odds ratios of yes and no."""
+
+    options = _REGRESSION | _LEVEL
+    iterates = True
+
+
+class Poisson(Rounds):
+    """Rate ratios of a count."""
+
+    options = _REGRESSION | _LEVEL | {"time": "the column with the time over which the events were counted"}
+    iterates = True
+
+
+class Cox(Rounds):
+    """Hazard ratios."""
+
+    options = _REGRESSION | {"time": "the column with the time until the event, or the end of observation"}
+    iterates = True

@@ -1,0 +1,227 @@
+"""The groups that an analysis compares, and the comparison that follows from their totals."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.analyses.findings import Comparison, Estimate, Group
+from fabric_fl.analyses.regression.column_selection import BASE, KEPT, Design, Verdicts
+from fabric_fl.analyses.regression.design_matrix import Factor, Float64, Predictors, Term, level_name, levels
+from fabric_fl.analyses.stats.inference import as_ratio, wald, with_interval
+from fabric_fl.analyses.survival.kaplanmeier import NOT_KNOWN
+from fabric_fl.data.parsing.chunk import missing_in
+from fabric_fl.data.schema import CELLS, Column, Number
+from fabric_fl.data.spec import Terms
+from fabric_fl.data.table import Table
+
+NO_GROUP = -1
+
+_TENTH = 1.2816  # A tenth of a normal distribution is this many standard deviations below its mean.
+
+
+@dataclass(frozen=True)
+class Setting:
+    """One level or value that a column is set to for everyone.
+
+    Attributes:
+        level: The level's name; "" for a number.
+        code: The level's index; None for a number, and for a missing value.
+        number: The number's value, in its unit.
+    """
+
+    level: str = ""
+    code: int | None = None
+    number: float | None = None
+
+    def value(self, factor: Factor) -> float:
+        """Return what a factor of the column is with this setting."""
+        if factor.kind == "number" and self.number is not None:
+            return (self.number - factor.center) / factor.scale
+        return float(factor.kind == "level" and factor.level == self.code)
+
+
+@dataclass(frozen=True)
+class Compared:
+    """The levels or values of one column.
+
+    Attributes:
+        column: None for a single group of all people.
+        settings: The reference first.
+        largest: The index of the setting with which levels that are too small are counted.
+        has_unknown: Whether people without a value are enough to be kept apart from that setting.
+    """
+
+    column: Column | None = None
+    settings: tuple[Setting, ...] = (Setting(),)
+    largest: int = NO_GROUP
+    has_unknown: bool = False
+
+    @property
+    def name(self) -> str:
+        """Return the column's name; "" for all people."""
+        return "" if self.column is None else self.column.name
+
+    @property
+    def has_levels(self) -> bool:
+        """Return whether each setting has its own group of people. For a number, all people are one group."""
+        return self.column is not None and not isinstance(self.column, Number)
+
+    @property
+    def groups(self) -> int:
+        """Return how many groups of people there are."""
+        return len(self.settings) if self.has_levels else 1
+
+    def members(self, table: Table) -> npt.NDArray[np.int64]:
+        """Return the index of each record's group, or `NO_GROUP`."""
+        if self.column is None or not self.has_levels:
+            return np.zeros(len(table), np.int64)
+        values = table.values[self.column.name]
+        members = np.full(len(table), self.largest)
+        if self.has_unknown:
+            members[values == missing_in(values)] = NO_GROUP
+        for index, setting in enumerate(self.settings):
+            members[values == (missing_in(values) if setting.code is None else setting.code)] = index
+        return members
+
+    def changes(self, predictors: Predictors, table: Table, setting: Setting) -> tuple[list[int], Float64]:
+        """Return which predictors a setting changes, and by how much for each record, `[records, changed]`."""
+        places = [
+            place
+            for place, term in enumerate(predictors.terms)
+            if any(factor.column == self.column for factor in term.factors)
+        ]
+        terms = [predictors.terms[place] for place in places]
+        rest = [Term(tuple(factor for factor in term.factors if factor.column != self.column)) for term in terms]
+        values = [math.prod(setting.value(f) for f in term.factors if f.column == self.column) for term in terms]
+        return places, Predictors(tuple(rest)).matrix(table) * values - Predictors(tuple(terms)).matrix(table)
+
+    def named(self, estimates: Sequence[Estimate]) -> tuple[Group, ...]:
+        """Return an estimate for each setting, with its name."""
+        pairs = zip(self.settings, estimates, strict=True)
+        return tuple(Group(setting.level, setting.number, estimate) for setting, estimate in pairs)
+
+
+def most_settings(column: Column | None) -> int:
+    """Return how many settings a column can have, before its levels are counted."""
+    if column is None:
+        return 0
+    return 3 if isinstance(column, Number) else levels(column) + column.flagged
+
+
+def levels_of(design: Design, verdicts: Verdicts, column: Column, *, with_unknown: bool = False) -> Compared | None:
+    """Return the levels of a column that have enough people; None if fewer than two have.
+
+    Args:
+        design: The analysis's columns.
+        verdicts: Which of them are kept.
+        column: A category or a yes-or-no column.
+        with_unknown: Whether people without a value are a group, too.
+    """
+    named = [Setting(level_name(column, level), level) for level in range(levels(column))]
+    if column.name not in design.alternatives:
+        is_kept = verdicts.why[design.places[(f"{column.name}: {named[1].level}",)]] == KEPT
+        why = dict.fromkeys(named, KEPT) if is_kept else {}
+    else:
+        named += [Setting(NOT_KNOWN)] * column.flagged
+        why = dict(zip(named, verdicts.why[list(design.alternatives[column.name])].tolist(), strict=True))
+    large = [setting for setting, verdict in why.items() if verdict in (KEPT, BASE)]
+    reference = next(term.factors[0].against for term in design.told.terms if term.factors[0].column == column)
+    if reference not in [setting.level for setting in large]:
+        reference = next((setting.level for setting in large if why[setting] == BASE), "")
+    settings = sorted((s for s in large if with_unknown or s.code is not None), key=lambda s: s.level != reference)
+    largest = next((index for index, setting in enumerate(settings) if why[setting] == BASE), NO_GROUP)
+    has_unknown = Setting(NOT_KNOWN) in large
+    return Compared(column, tuple(settings), largest, has_unknown) if len(settings) > 1 else None
+
+
+def percentiles_of(terms: Terms, column: Number, mean: float, deviation: float, *, with_median: bool) -> Compared:
+    """Return about the 10th and 90th percentiles of a number, rounded to its decimals.
+
+    They are read from the initial counts. If those cells are too wide for the number, a normal distribution with its
+    mean and standard deviation is used instead.
+    """
+    low, high, step = float(column.low), float(column.high), 10.0**-column.decimals
+    cells = np.zeros(CELLS) if terms.counts is None else np.array(terms.counts[column.name][1:], np.float64)
+    values = mean + _TENTH * deviation * np.array([-1.0, 0.0, 1.0])
+    if cells.any() and deviation > (high - low) / CELLS / 2:
+        below = np.append(0, np.cumsum(cells)) / cells.sum()
+        values = np.interp([0.1, 0.5, 0.9], below, np.linspace(low, high, CELLS + 1))
+    first, median, last = (round(min(max(value, low), high), column.decimals) for value in values.tolist())
+    if first == last:
+        first, last = (first, first + step) if first + step <= high else (first - step, first)
+    numbers = [first, *([median] if with_median and first < median < last else []), last]
+    return Compared(column, tuple(Setting(number=round(number, column.decimals)) for number in numbers))
+
+
+@dataclass(frozen=True)
+class Means:
+    """The mean outcome in each setting, for one or more sets of people.
+
+    Attributes:
+        values: `[sets, settings]`.
+        covariance: Of the values in this order, `[sets * settings, sets * settings]`; None if it is not known.
+        noise: The variance that the organisations' rounding adds to each value, `[sets]`.
+    """
+
+    values: Float64
+    covariance: Float64 | None
+    noise: Float64
+
+    @classmethod
+    def of(cls, totals: Float64, squares: Float64 | None, weights: Float64, noise: float) -> Means:
+        """Divide totals, their covariance and the variance of their rounding by the weight of each set."""
+        weights = np.maximum(weights, 1e-300)
+        each = np.repeat(weights, totals.size // len(weights))
+        covariance = None if squares is None else squares / each / each[:, np.newaxis]
+        return cls((totals / each).reshape(len(weights), -1), covariance, noise / weights / weights)
+
+    def _error(self, index: int, form: Float64) -> float | None:
+        """Return the standard error of a weighted sum of one set's values."""
+        if self.covariance is None:
+            return None
+        own = slice(index * len(form), (index + 1) * len(form))
+        return math.sqrt(max(0.0, form @ self.covariance[own, own] @ form) + self.noise[index] * (form @ form))
+
+    def comparison(self, compared: Compared, index: int, people: float, *, highest: float = 1.0) -> Comparison:
+        """Return the comparison in one set of people.
+
+        Args:
+            compared: The settings.
+            index: Of the set.
+            people: How many it has.
+            highest: The highest possible value: 1 for a risk.
+        """
+        values = self.values[index]
+        errors = [self._error(index, form) for form in np.eye(len(values))]
+        groups = compared.named([_bounded(*pair, highest) for pair in zip(values.tolist(), errors, strict=True)])
+        if len(values) != 2:
+            return Comparison(groups, round(people))
+        contrast, ratio = np.array([-1.0, 1.0]), None
+        if values.all():
+            ratio = as_ratio(with_interval(math.log(values[1] / values[0]), self._error(index, contrast / values)))
+        difference = with_interval(float(contrast @ values), self._error(index, contrast))
+        return Comparison(groups, round(people), difference, ratio)
+
+    def differences_p(self, first: int) -> float | None:
+        """Return the test of whether the settings differ by the same amounts in all sets from `first` on."""
+        if self.covariance is None:
+            return None
+        sets, settings = (np.eye(count) for count in self.values.shape)
+        forms = np.kron(sets[first + 1 :] - sets[first], settings[1:] - settings[0])
+        covariance = self.covariance + np.diag(np.repeat(self.noise, len(settings)))
+        test = wald(forms @ self.values.reshape(-1), forms @ covariance @ forms.T)
+        return None if test is None else test.p
+
+
+def _bounded(value: float, error: float | None, highest: float) -> Estimate:
+    """Return a value with an interval between 0 and `highest`, which is symmetric on the logit or log scale."""
+    if error is None or not 0 < value < highest:
+        return Estimate(value)
+    odds = as_ratio(with_interval(math.log(value / (1 - value / highest)), error / value / (1 - value / highest)))
+    low, high = (None if end is None else end / (1 + end / highest) for end in (odds.low, odds.high))
+    return Estimate(value, low, high, error)

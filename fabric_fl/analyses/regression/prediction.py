@@ -1,0 +1,197 @@
+"""What a regression predicts for a person from any organisation, and how well.
+
+Each organisation has its own intercept in the fit. The calculator needs one for all: the intercept with which as many
+outcomes are predicted as occurred. The range of predictions and the calibration are those of the calculator. The AUC
+compares only people of the same organisation, so it measures the columns and not the organisations.
+
+References:
+    DeLong, DeLong and Clarke-Pearson 1988, and Obuchowski 1997 for several records of a patient: the AUC's variance.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.analyses.boosting.merge_bins import joined
+from fabric_fl.analyses.findings import Estimate, Prediction, Tenth
+from fabric_fl.analyses.regression.design_matrix import Float64
+from fabric_fl.analyses.regression.likelihood import LOGISTIC
+from fabric_fl.analyses.regression.local_sums import OwnFit, Records, expit
+from fabric_fl.analyses.regression.newton import Course
+from fabric_fl.analyses.regression.stages import Known
+from fabric_fl.analyses.stats.distributions import quantile, wilson
+from fabric_fl.analyses.stats.min_cell_size import are_enough, size_flags, smallest_group
+from fabric_fl.data.random_rounding import Chance, running
+
+_INTERCEPTS, _CELLS, _RANGES = 17, 80, 10
+_HUNDREDTHS = 100
+_TENTHS = 10
+
+
+def prediction_sizes(family: str) -> tuple[dict[str, int], ...]:
+    """Return the totals of a logistic or Poisson regression in the first round, at the fit, and after it."""
+    if family != LOGISTIC:
+        return {}, {"predicted": 1}, {}
+    return {"outcome sizes": 2}, {"predicted": _INTERCEPTS, "logits": _CELLS, "auc": 3}, {"calibration": 3 * _RANGES}
+
+
+def outcome_sizes(records: Records) -> tuple[int, int]:
+    """Return whether an organisation has enough people with the outcome, and without it."""
+    smallest = smallest_group(records.table.by_group(), records.answers.astype(np.int64), 2)
+    return size_flags(smallest, records.table.schema.least)
+
+
+@dataclass(frozen=True)
+class Predictions:
+    """The predictions of a settled logistic or Poisson regression.
+
+    A record's score is its linear predictor, shifted so that the mean score is the logit or the logarithm of the
+    overall risk or rate.
+
+    Attributes:
+        family: Logistic or Poisson.
+        course: Of the regression.
+        is_common: Whether it was fitted with one intercept for all, which is then its first coefficient.
+    """
+
+    family: str
+    course: Course
+    is_common: bool
+
+    @property
+    def _centre(self) -> float:
+        course = self.course
+        others = course.records - course.answers if self.family == LOGISTIC else course.squares
+        return math.log((course.answers or 0.5) / (others or 0.5))
+
+    @property
+    def _mean(self) -> float:
+        """Return the mean of the columns times their coefficients."""
+        return float(self.course.mean @ (self.course.good / self.course.deviation))
+
+    @property
+    def _reach(self) -> float:
+        """Return a distance from the mean score that is at least four standard deviations of the scores, up to 10."""
+        return min(max(4 * float(np.abs(self.course.good[int(self.is_common) :]).sum()), 1.0), 10.0)
+
+    @property
+    def _edges(self) -> Float64:
+        return self._centre + self._reach * np.linspace(-1, 1, _CELLS + 1)
+
+    @property
+    def _shifts(self) -> Float64:
+        return self._reach * np.linspace(-1, 1, _INTERCEPTS)
+
+    def _scores(self, own: OwnFit) -> Float64:
+        # Rounding makes the scores of equal records equal, in whatever order the products were added.
+        return np.round(own.fitted.ahead + own.origin @ own.beta - self._mean + self._centre, 10)
+
+    def at_fit(self, own: OwnFit, known: Known, chance: Chance) -> dict[str, Any]:
+        """Return an organisation's totals at the final coefficients."""
+        scores = self._scores(own)
+        if self.family != LOGISTIC:
+            return {"predicted": np.rint(own.records.time @ np.exp(scores))}
+        cells = np.bincount(np.digitize(scores, self._edges[1:-1]), minlength=_CELLS)
+        has_pairs = outcome_sizes(own.records)[0] and are_enough(*known["outcome sizes"])
+        return {
+            "predicted": np.rint([expit(scores + shift).sum() for shift in self._shifts]),
+            "logits": running(cells.tolist(), f"predicted {own.records.table.schema.target}", chance),
+            "auc": _own_auc(scores, own.records) if has_pairs else [],
+        }
+
+    def _shift(self, known: Known) -> float:
+        """Return what must be added to all scores so that as many outcomes are predicted as occurred."""
+        if self.is_common:
+            return self._mean - self._centre
+        predicted, records = known["predicted"], self.course.records
+        if self.family != LOGISTIC:
+            return math.log((self.course.answers or 0.5) / (predicted[0] or 0.5))
+        predicted = np.clip(predicted, 0.25, records - 0.25)
+        return float(np.interp(self._centre, np.log(predicted / (records - predicted)), self._shifts))
+
+    def intercept(self, known: Known) -> float:
+        """Return the calculator's intercept, for columns as `Predictors.matrix` has them."""
+        return self._shift(known) + self._centre - self._mean
+
+    def intercept_uncertainty(self, known: Known, matrix: Float64) -> tuple[float, Float64]:
+        """Return the variance of a logistic calculator's score where it is smallest, and the divided columns there.
+
+        That is at the mean of the columns, weighted by p·(1 - p). No round publishes this mean, so it is estimated from
+        the distribution of the scores, as if each column were a straight line in the score.
+
+        Args:
+            known: The combined totals.
+            matrix: A, of divided columns.
+        """
+        scores, beta = (self._edges[:-1] + self._edges[1:]) / 2, self.course.good
+        risks = expit(scores + self._shift(known))
+        weights, direction = known["logits"] * risks * (1 - risks), matrix @ beta
+        distance = float(np.average(scores, weights=weights)) - self._centre
+        moved = direction * distance / (float(beta @ direction) or 1.0)
+        return 1 / float(weights.sum()), self.course.mean / self.course.deviation + moved
+
+    def _cuts(self, known: Known, least: int) -> list[float]:
+        """Return the scores between the ranges: each expects a tenth of the outcomes, and `least` with and without."""
+        edges, people = self._edges, known["logits"]
+        outcomes = people * expit((edges[:-1] + edges[1:]) / 2 + self._shift(known))
+        needed, cuts, end = max(least, outcomes.sum() / _RANGES), list[float](), _CELLS
+        for start in range(_CELLS - 1, 0, -1):
+            sides = (slice(start, end), slice(0, start))
+            if all(outcomes[side].sum() >= needed and (people - outcomes)[side].sum() >= least for side in sides):
+                cuts, end = [float(edges[start]), *cuts], start
+        return cuts
+
+    def calibration(self, own: OwnFit, known: Known) -> Float64:
+        """Return outcomes, predicted outcomes in tenths, and records by range. Small ranges join their neighbours."""
+        scores, least = self._scores(own), own.records.table.schema.least
+        ranges = np.digitize(scores, self._cuts(known, least))
+        parts = (own.records.answers, _TENTHS * expit(scores + self._shift(known)), None)
+        sums = np.stack([np.bincount(ranges, weights, _RANGES) for weights in parts], axis=1)
+        return np.asarray(joined(np.rint(sums).astype(np.int64), least), np.float64)
+
+    def summary(self, known: Known) -> Prediction:
+        """Return what the combined totals of a logistic regression say."""
+        people = known["logits"]
+        low, high = (None, None)
+        if people.any():
+            scores = np.interp([0.1, 0.9], np.append(0, np.cumsum(people)) / people.sum(), self._edges)
+            low, high = expit(scores + self._shift(known)).tolist()
+        return Prediction(low, high, auc_within(known), tuple(_tenths(known.get("calibration", np.zeros(0)))))
+
+
+def _own_auc(scores: Float64, records: Records) -> list[float]:
+    """Return an organisation's pairs, its pairs times its AUC in hundredths, and the variance of pairs times AUC."""
+    is_case = records.answers > 0
+    cases, others = np.sort(scores[is_case]), np.sort(scores[~is_case])
+    below = (np.searchsorted(others, scores, "left") + np.searchsorted(others, scores, "right")) / 2
+    above = len(cases) - (np.searchsorted(cases, scores, "left") + np.searchsorted(cases, scores, "right")) / 2
+    correct, pairs = np.where(is_case, below, above), np.where(is_case, len(others), len(cases))
+    auc = float(correct.sum() / pairs.sum())
+    influence = np.bincount(records.table.by_group(), correct - auc * pairs) / (len(cases) * len(others))
+    weight = _two_digits(len(cases) * len(others))
+    variance = float(influence @ influence) + 1 / 12 / _HUNDREDTHS**2  # The second part is that of the rounding.
+    return [weight, weight * round(_HUNDREDTHS * auc), _two_digits(weight**2 * variance)]
+
+
+def _two_digits(number: float) -> float:
+    return float(round(float(f"{number:.1e}")))
+
+
+def auc_within(known: Known) -> Estimate | None:
+    """Return the AUC within organisations; None if too few organisations have enough pairs."""
+    pairs, correct, variance = known["auc"].tolist()
+    if not pairs:
+        return None
+    auc, error = correct / pairs / _HUNDREDTHS, math.sqrt(variance) / pairs
+    return Estimate(auc, max(0.0, auc - quantile() * error), min(1.0, auc + quantile() * error), error)
+
+
+def _tenths(totals: Float64) -> Iterator[Tenth]:
+    for outcomes, predicted, records in totals.reshape(-1, 3).tolist():
+        if records:
+            yield Tenth(predicted / _TENTHS / records, outcomes / records, *wilson(outcomes, records), round(records))

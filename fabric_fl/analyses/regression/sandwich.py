@@ -1,0 +1,50 @@
+"""The robust covariance of all coefficients, for joint tests. The results table needs only its diagonal.
+
+With A⁻¹ = L·Lᵀ, an organisation adds the squares of each patient's Lᵀ·u, where u is the patient's part of the slope.
+The unit is such that a record adds about 1 to the diagonal if the model holds, and the sums are whole numbers.
+
+References:
+    White 1980; Liang and Zeger 1986; Lin and Wei 1989.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+import numpy as np
+
+from fabric_fl.analyses.regression.design_matrix import Float64
+from fabric_fl.analyses.regression.likelihood import LINEAR
+from fabric_fl.analyses.regression.local_sums import OwnFit, by_person
+from fabric_fl.analyses.regression.newton import Course
+from fabric_fl.analyses.regression.stages import symmetric, triangle
+
+
+def own_squares(own: OwnFit, course: Course) -> Float64:
+    """Return what an organisation adds."""
+    directions = _root(own.inverse) * np.sqrt(_units(own.records.family, course))
+    influence = by_person(own.records.table.by_group(), own.scores(directions))
+    return np.rint(triangle(influence.T @ influence))
+
+
+def robust_covariance(squares: Float64, inverse: Float64, family: str, course: Course) -> Float64 | None:
+    """Return the covariance (HC0) that follows from the combined squares; None if they are all 0."""
+    root = _root(inverse)
+    covariance = root @ symmetric(squares, root.shape[1]) @ root.T / _units(family, course)
+    return covariance if covariance.any() else None
+
+
+def _units(family: str, course: Course) -> float:
+    """Return how many units the model's own variance has."""
+    if family != LINEAR:
+        return course.records
+    return course.records**2 / max(-2 * course.best - course.moved**2, 1e-9 * course.records)
+
+
+def _root(inverse: Float64) -> Float64:
+    """Return L, `[columns, coefficients]`; zeros if the columns are too much alike to compute it."""
+    has_coefficient = inverse.diagonal() > 0
+    root, inner = np.zeros((len(inverse), has_coefficient.sum())), inverse[np.ix_(has_coefficient, has_coefficient)]
+    with suppress(np.linalg.LinAlgError):
+        root[has_coefficient] = np.linalg.cholesky(inner)
+    return root

@@ -1,0 +1,444 @@
+"""What all organisations compute alike of a regression's committed models: no record is needed for it.
+
+Everybody writes the course alike (`course.py`). What a round opens are counts first, then the sums of Newton's method,
+and checks at last.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import cached_property
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.analyses import encoding
+from fabric_fl.analyses.computation import STEP, Model
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.multiround import BITS, Reader, Repeating
+from fabric_fl.analyses.options import Options
+from fabric_fl.analyses.participant_flow import MISSING, TOO_SMALL, Exclusion, Flow
+from fabric_fl.analyses.regression.column_selection import KEPT, Design, Verdicts
+from fabric_fl.analyses.regression.contrasts import Contrasts, Row
+from fabric_fl.analyses.regression.design_matrix import Float64, Predictors, Term, levels
+from fabric_fl.analyses.regression.diagnostic_sums import Examined
+from fabric_fl.analyses.regression.likelihood import COX, LINEAR, LOGISTIC, POISSON, check_answer
+from fabric_fl.analyses.regression.newton import (
+    AGAIN,
+    CHECKS,
+    COUNTS,
+    FIRST,
+    FIT,
+    ROUNDS,
+    STOPPED,
+    Course,
+    Opened,
+    following,
+    logarithm,
+)
+from fabric_fl.analyses.regression.stages import Known, Stages
+from fabric_fl.analyses.regression.univariable import Alone, Crude
+from fabric_fl.analyses.stats.sweep import sweep
+from fabric_fl.analyses.survival.risksets import check_start
+from fabric_fl.data.parsing.chunk import Mask
+from fabric_fl.data.schema import Column
+
+VERSION = 2
+"""Of the options in a task's record. A release that changes the bytes of a round raises it, and keeps this class."""
+STAGED = 4
+"""From this version on, a regression also adds totals in stages. Version 3 added crude ratios and checks."""
+NEWEST = 4
+"""The version that new regressions get."""
+_ROOM = 7
+"""So many matrices a Cox model may have opened before the test of its ratios over time, which opens two more."""
+COMMON = "common"
+
+
+class Agreed(Repeating):
+    """A regression without anybody's records.
+
+    Its options are `columns`, `reference`, `penalty`, `robust`, `level`, `within`, and `time` of a Cox or Poisson
+    regression; see docs/statistics.md.
+
+    Attributes:
+        design: The columns of numbers that it may have.
+        common: Whether all organisations have one level.
+    """
+
+    def _read(self, options: Options) -> None:
+        self.version = options.whole("v", NEWEST, VERSION, NEWEST)
+        self.time = options.name("time") if self.kind in (COX, POISSON) else None
+        self._names = options.names("columns")
+        self._reference = options.words("reference")
+        self.penalty = options.number("penalty", 0, 0, 1e6)
+        self.within = options.name("within")
+        self._robust = options.choice("robust")
+        level = options.name("level")
+        if level not in (None, COMMON) or (level and self.kind == COX):
+            raise StudyError(
+                f"level is {level!r}; the one choice is `common`, one intercept for all organisations, and cox has none"
+            )
+        self.common = level == COMMON
+
+    def _prepare(self) -> None:
+        check_answer(self.kind, self.target, self.time, self.terms.schema)
+        schema = self.terms.schema
+        self.start = schema.start if self.kind == COX else None
+        if self.start is not None:
+            check_start(schema, self.time or "")
+        taken = self._needed
+        names = self._names or [column.name for column in schema.features if column.name not in taken]
+        constant = {name for name, codes in self.impossible.items() if levels(schema.column(name)) - len(codes) < 2}
+        names = [name for name in names if not constant & {name, *name.split(":")}]
+        self._reference = {name: level for name, level in self._reference.items() if name not in constant}
+        self.design = Design(self.terms, names, self._reference, taken)
+        if self.within is not None and not self.design.products_with(self.within):
+            raise StudyError(
+                f"within is {self.within!r}; expected a category or a yes-no column with a product among the columns, "
+                f'such as "treated:{self.within}"'
+            )
+        self.rounds = 3 if self.kind == LINEAR else ROUNDS + (self.version >= STAGED)
+        given = {
+            "reference": self._reference,
+            "time": self.time,
+            "penalty": self.penalty,
+            "level": COMMON if self.common else None,
+            "within": self.within,
+        }
+        self.fields |= {"v": self.version, "columns": names} | {name: value for name, value in given.items() if value}
+        if self._robust is not None:
+            self.fields["robust"] = self._robust
+
+    def is_robust(self, course: Course) -> bool:
+        """Return whether errors hold without the model's spread.
+
+        Unless people say it, they do so for rates, and where somebody has several records.
+        """
+        return self.kind == POISSON or course.several > 0 if self._robust is None else self._robust
+
+    @property
+    def may_be_robust(self) -> bool:
+        """Return whether the errors can turn out to be robust, before the people are counted."""
+        return self.kind == POISSON or self.terms.schema.group is not None if self._robust is None else self._robust
+
+    @property
+    def levels(self) -> int:
+        """Return how many levels the study has found: one for each organisation, or one for all."""
+        return 1 if self.common else self.organisations
+
+    def freedom(self, course: Course, rank: int) -> float:
+        """Return the residual degrees of freedom, if `rank` columns have a coefficient."""
+        return max(1.0, course.records - rank - self.levels)
+
+    @cached_property
+    def about(self) -> Column | None:
+        """Return the column in question: the plan's, or the only one."""
+        columns, plan = self.design.terms.columns, self.terms.plan
+        planned = (column for column in columns if plan is not None and column.name == plan.about)
+        return next(planned, columns[0] if len(columns) == 1 else None)
+
+    @cached_property
+    def stages(self) -> Stages:
+        """Return the totals that are added alongside the fit; earlier versions have none."""
+        return Stages()
+
+    def known(self, model: Model | None) -> Known:
+        """Return the totals of the stages that a committed model has finished; none for the initial model."""
+        if model is None:
+            return {}
+        alike, opened = self.parts_of(model)
+        return self.stages.known(alike[self._fit_length :], opened[self.fit_room :])
+
+    def is_adding(self, course: Course, known: Known) -> bool:
+        """Return whether the round with this course adds a stage."""
+        can_go_on = course.settled if self.stages.needs_fit(known) else course.phase != STOPPED
+        return bool(self.stages.due(known)) and can_go_on
+
+    def written(self, course: Course, crude: Crude, known: Known) -> Float64:
+        """Return what all write alike in the round with this course."""
+        stages = self.stages.alike(known, is_adding=self.is_adding(course, known))
+        return np.concatenate([course.numbers(), crude.numbers(), stages])
+
+    @cached_property
+    def of_table(self) -> tuple[str, ...]:
+        """Return the columns of the table that the study reads."""
+        return tuple(dict.fromkeys((*self._needed, *(column.name for column in self.design.terms.columns))))
+
+    @cached_property
+    def required(self) -> tuple[str, ...]:
+        """Return the columns in which a missing value excludes a record."""
+        flagged = {column.name for column in self.design.terms.columns if column.flagged}
+        return tuple(name for name in self.of_table if name not in flagged)
+
+    def flow(self, model: Model, records: int) -> Flow:
+        """Return who is in a committed model. Earlier versions have counted missing values and small organisations."""
+        if self.has_flow:
+            return super().flow(model, records)
+        *lacking, few, _ = (round(number) for number in self.read(model)[0].missing)
+        missing = (Exclusion(MISSING, count, name) for name, count in zip(self.of_table, lacking, strict=True))
+        counted = [each for each in (Exclusion(TOO_SMALL, few), *missing) if each.people]
+        return Flow.not_recorded(records, self.organisations, counted)
+
+    @property
+    def _needed(self) -> tuple[str, ...]:
+        return tuple(name for name in (self.target.name, self.time, self.start) if name)
+
+    @cached_property
+    def _start(self) -> Course:
+        return Course.start(self.columns, len(self.of_table))
+
+    @cached_property
+    def alone(self) -> Alone:
+        """Return the regressions of single columns, whose ratios are the crude ones.
+
+        There are none where all organisations have one level, and where ratios are drawn to 1.
+        """
+        by_column: dict[str, list[int]] = {}
+        for index, term in enumerate(self.design.terms.terms):
+            if len(term.factors) == 1 and self.is_examined and not self.common and not self.penalty:
+                by_column.setdefault(term.factors[0].column.name, []).append(index)
+        return Alone(tuple(map(tuple, by_column.values())), self.columns if by_column else 0, self.kind == LINEAR)
+
+    @cached_property
+    def _fit_length(self) -> int:
+        return len(self._start.numbers()) + len(self.alone.start().numbers())
+
+    @property
+    def length(self) -> int:
+        return self._fit_length + self.stages.length
+
+    @property
+    def columns(self) -> int:
+        """Return how many columns the sums have: with a common level one more, the first."""
+        return len(self.design) + self.common
+
+    @property
+    def fitted(self) -> int:
+        """Return how many totals a matrix, a slope, a likelihood and the number of failures are."""
+        return self.columns * (self.columns + 3) // 2 + 2
+
+    @property
+    def room(self) -> int:
+        """Return how many totals a round opens at most: those of the fit, then those of a stage."""
+        return self.fit_room + self.stages.room
+
+    @cached_property
+    def fit_room(self) -> int:
+        """Return how many totals a round opens at most for the fit."""
+        first = 4 + 2 * len(self.of_table) + 2 + self.design.groups + 4 * len(self.design.marks)
+        checks = len(self.rows(self._start)) + self.columns + 4 + len(self.examined(self._start).numbers())
+        return max(first, self.fitted + max(2 * self.columns, self.alone.count, checks))
+
+    def examined(self, course: Course) -> Examined:
+        """Return zeros for what the last round opens beside the table."""
+        if not self.is_examined:
+            return Examined.nothing("", 0, 0)
+        has_ranges = self.kind == LOGISTIC and self.version < STAGED
+        return Examined.nothing(self.kind, len(self.rows(course)), self.columns, has_ranges=has_ranges)
+
+    def tests_time(self, course: Course) -> bool:
+        """Return whether it is tested that ratios of hazards stay the same: a study opens nine matrices at most."""
+        return self.kind == COX and self.is_examined and course.matrices <= _ROOM
+
+    def read(self, model: Model) -> tuple[Course, encoding.Integers]:
+        """Return the course of a committed model, and what its round has opened.
+
+        Raises:
+            StudyError: The organisations did not write the course alike (FL-MODEL-STATE).
+        """
+        alike, opened = self.parts_of(model)
+        course, opened = self._start.read(alike), opened[: self.fit_room]
+        again = {CHECKS: self.fitted, AGAIN: len(opened)}.get(int(course.phase), 0)
+        opened[:again] = self.repeated(opened[:again])
+        return course, opened
+
+    def following(self, before: Model | None) -> tuple[Course, encoding.Integers]:
+        """Return the course of the next round, and what the round before has opened.
+
+        Raises:
+            StudyError: The organisations did not write the course alike (FL-MODEL-STATE).
+        """
+        return self.after(before)[::2]
+
+    def after(self, before: Model | None) -> tuple[Course, Crude, encoding.Integers]:
+        """Return the same, with where the regressions of single columns stand."""
+        if before is None:
+            return self._start, self.alone.start(), np.zeros(0, object)
+        (course, opened), crude = self.read(before), self.crude(before)
+        if course.phase == COUNTS:
+            return self._counted(opened), crude, opened
+        if course.phase in (FIRST, FIT):
+            is_first = course.phase == FIRST
+            if is_first:
+                course = self._scaled(course, opened)
+            made = self.opened(course, opened)
+            if self.alone.blocks:
+                more = opened[self.fitted : self.fitted + self.alone.count]
+                parts = self.alone.first(made) if is_first else self.alone.opened(encoding.from_steps(more, BITS))
+                crude = self.alone.following(crude, course, parts)
+            made = made.drawn(course, self.penalty, int(self.common))
+            return following(course, made, one_step=self.kind == LINEAR), crude, opened
+        return (replace(course, phase=AGAIN) if course.phase == CHECKS else course), crude, opened
+
+    def crude(self, model: Model) -> Crude:
+        """Return where the regressions of single columns stood in a committed model's round."""
+        alike, _ = self.parts_of(model)
+        return self.alone.start().read(alike[len(self._start.numbers()) : self._fit_length])
+
+    def expected(self, before: Model | None) -> Float64:
+        """Return the course after the model before, which everybody writes alike."""
+        course, crude, _ = self.after(before)
+        return self.written(course, crude, self.known(before))
+
+    def _counted(self, opened: encoding.Integers) -> Course:
+        """Return the course after the counts: which columns are left, and which the prior holds."""
+        reader = Reader(opened)
+        records, several = (int(number) for number in reader.take(2))
+        answers, second = encoding.from_steps(reader.take(2), BITS).tolist()
+        missing, unknown = (reader.take(len(self.of_table) + more).astype(np.float64) for more in (2, 0))
+        verdicts = self.design.judge(reader.take(self.design.groups), self.terms.schema.least)
+        marks = list(self.design.marks)
+        cells = reader.take(4 * len(marks)).astype(np.float64).reshape(-1, 4)
+        yes, no, apart = (np.zeros(len(self.design)) for _ in range(3))
+        yes[marks], no[marks] = cells[:, 0], cells[:, 1]
+        if self.kind != LINEAR:
+            apart[marks] = (cells if self.kind == LOGISTIC else cells[:, ::2]).min(axis=1) == 0
+        kept = verdicts.kept
+        apart = apart * kept
+        held = np.zeros(len(self.design))
+        held[marks] = apart.any()
+        columns: dict[str, Any] = {
+            "why": verdicts.why.astype(np.float64),
+            "about": verdicts.about.astype(np.float64),
+            "sizes": verdicts.sizes.astype(np.float64),
+            "apart": apart,
+            "held": held * kept,
+            "yes": yes,
+            "no": no,
+        }
+        if self.common:  # the level comes first
+            columns = {name: np.append(0.0, values) for name, values in columns.items()}
+        course = replace(
+            self._start,
+            phase=FIRST if kept.any() and records else STOPPED,
+            matrices=1.0 if kept.any() and records else 0.0,
+            records=float(records),
+            answers=answers,
+            squares=second,
+            several=float(several),
+            best=-np.inf,
+            missing=missing,
+            unknown=unknown,
+            deviation=np.ones(self.columns),
+            **columns,
+        )
+        if self.common and course.phase == FIRST:
+            course.good[0] = self._common_start(records, answers, second)
+        return course
+
+    def _common_start(self, records: int, answers: float, time: float) -> float:
+        """Return the level of all records without any column."""
+        if self.kind == LINEAR:
+            return answers / records
+        if self.kind == POISSON:
+            return logarithm((answers or 0.5) / time)
+        return logarithm((answers or 0.5) / (records - answers or 0.5))
+
+    def _scaled(self, course: Course, opened: encoding.Integers) -> Course:
+        """Return the course with mean and deviation of each column, and the likelihood without any."""
+        reader = Reader(opened[self.fitted :])
+        mean, squares = (encoding.from_steps(reader.take(self.columns), BITS) / course.records for _ in range(2))
+        variance = squares - mean * mean
+        deviation = np.sqrt(np.where(variance > 1e-12, variance, 1.0))
+        if self.common:
+            deviation[0] = 1.0
+        null = encoding.from_steps(opened[self.fitted - 2 : self.fitted - 1], BITS)[0]
+        return replace(course, mean=mean, deviation=deviation, null=float(null))
+
+    def opened(self, course: Course, opened: encoding.Integers) -> Opened:
+        """Return the sums of a round, of divided columns."""
+        numbers = Reader(encoding.from_steps(opened[: self.fitted], BITS))
+        matrix = np.zeros((self.columns, self.columns))
+        upper = np.triu_indices(self.columns)
+        matrix[upper] = numbers.take(len(upper[0]))
+        matrix = matrix + np.triu(matrix, 1).T
+        slope = numbers.take(self.columns)
+        likelihood, failed = numbers.take(2).tolist()
+        made = Opened(matrix, slope, likelihood, round(failed))
+        return made.divided(course.deviation) if course.matrices == 1 else made
+
+    def kept(self, course: Course) -> Mask:
+        """Return which columns the sums have."""
+        return np.asarray(course.why == KEPT)
+
+    def predictors(self, course: Course) -> Predictors:
+        """Return the columns that are left."""
+        all_ = (*([Term(())] if self.common else []), *self.design.terms.terms)
+        return Predictors(tuple(term for term, kept in zip(all_, self.kept(course), strict=True) if kept))
+
+    def verdicts(self, course: Course) -> Verdicts:
+        """Return what became of each column of numbers."""
+        first = int(self.common)
+        return Verdicts(*(part[first:].astype(np.int64) for part in (course.why, course.about, course.sizes)))
+
+    def rows(self, course: Course, *, by_subgroup: bool = True) -> tuple[Row, ...]:
+        """Return the rows of the results table; with `by_subgroup` false, as if `within` were not given."""
+        first, least = int(self.common), self.terms.schema.least
+        made = Contrasts(self.design, self.verdicts(course), course.mean[first:], course.deviation[first:], least)
+        return tuple(made.rows(self.within if by_subgroup else None))
+
+    def form(self, row: Row, course: Course) -> Float64:
+        """Return which coefficients of divided columns a row adds up, in the unit of the answer."""
+        form = np.append(np.zeros(int(self.common)), row.form)
+        return form / course.deviation * self.scale
+
+    @property
+    def is_examined(self) -> bool:
+        """Return whether the last round opens how well the model holds, too."""
+        return self.version > VERSION
+
+    def crude_row(self, row: Row) -> Float64:
+        """Return which coefficients the crude value of a row adds up, as `Row.form` does; none where it has none."""
+        if len(row.term.factors) > 1 or row.where or row.why or not self.alone.blocks:
+            return np.zeros(len(self.design))
+        return np.asarray(row.form * [len(term.factors) == 1 for term in self.design.terms.terms])
+
+    def crude_form(self, row: Row, course: Course) -> Float64:
+        """Return the same of divided columns, in the unit of the answer."""
+        return self.form(replace(row, form=self.crude_row(row)), course)
+
+    def errors(self, course: Course, opened: Opened, rows: tuple[Row, ...]) -> tuple[Float64, Float64]:
+        """Return A⁻¹, and each row's standard error as far as it follows from that."""
+        drawn = opened.drawn(course, self.penalty, int(self.common))
+        inverse, _, _, _ = sweep(drawn.matrix, drawn.slope, 0.0)
+        forms = np.array([self.form(row, course) for row in rows])
+        return inverse, np.sqrt(np.maximum(((forms @ inverse) * forms).sum(axis=1), 0.0))
+
+    @cached_property
+    def center(self) -> float:
+        return float(self.terms.scaling[self.target.name][0]) if self.kind == LINEAR else 0.0
+
+    @cached_property
+    def scale(self) -> float:
+        return float(self.terms.scaling[self.target.name][1]) if self.kind == LINEAR else 1.0
+
+    def evaluate(self, model: Model) -> dict[str, float]:
+        """Return by how much the last step moves the coefficients, once the analysis is complete: 1 before."""
+        course, _ = self.read(model)
+        if course.phase == STOPPED and not course.matrices:
+            return {STEP: 0.0}  # no column is left, and nothing will follow
+        return {STEP: course.moved if course.settled and not self.stages.due(self.known(model)) else 1.0}
+
+    def unsettled(self, course: Course) -> str:
+        """Return why there is no table yet, or none at all."""
+        name = self.target.name
+        if course.phase != STOPPED:
+            number = round(course.matrices) + 1
+            return f"{name} has not settled yet (round {number})."
+        if not course.matrices:
+            return f"{name}: no column tells enough people apart, so there is no table."
+        place = int(np.abs(course.step).argmax())
+        column = (*([Term(())] if self.common else []), *self.design.terms.terms)[place].name
+        return (
+            f"{name} did not settle in {ROUNDS} rounds, so there is no table. Leave out {column}, or take penalty: 1."
+        )

@@ -1,0 +1,101 @@
+"""Totals that are added in stages, one stage a round, because each depends on those before it.
+
+Every later model repeats the totals of earlier stages in the part that all organisations write alike (`alike.py`). So
+the newest model holds all of them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.analyses import encoding
+from fabric_fl.analyses.multiround import BITS
+from fabric_fl.analyses.regression.design_matrix import Float64
+
+Known = Mapping[str, Float64]
+"""The combined totals of the finished stages, by name."""
+
+
+class Stages:
+    """The names and sizes of an analysis's totals, in the order in which they are added.
+
+    Args:
+        stages: For each stage, how many numbers each of its totals has. A stage without totals takes no round.
+        later: Further stages, which have to wait until a regression's coefficients are final.
+    """
+
+    def __init__(self, *stages: Mapping[str, int], later: Sequence[Mapping[str, int]] = ()) -> None:
+        self.stages, self._later = [stage for stage in (*stages, *later) if stage], later
+        sizes = [sum(stage.values()) for stage in self.stages]
+        self.room = max(sizes, default=0)
+        """How many totals a round adds at most."""
+        self.length = 2 + sum(sizes) if sizes else 0
+        """How many numbers all write alike: the stages finished, whether this round adds one, and their totals."""
+
+    def known(self, alike: Float64, opened: encoding.Integers) -> Known:
+        """Return the totals that a committed model holds.
+
+        Args:
+            alike: Its `length` numbers that all have written alike.
+            opened: Its `room` totals.
+        """
+        if not self.stages:
+            return {}
+        finished = self.stages[: int(alike[0])]
+        known = _split(alike[2:], {name: size for stage in finished for name, size in stage.items()})
+        if alike[1]:
+            known |= _split(encoding.from_steps(opened, BITS), self.stages[len(finished)])
+        return known
+
+    def due(self, known: Known) -> Mapping[str, int]:
+        """Return the totals of the first unfinished stage; none if all are finished."""
+        return next((stage for stage in self.stages if not stage.keys() <= known.keys()), {})
+
+    def needs_fit(self, known: Known) -> bool:
+        """Return whether the stage that is due is one of the later ones."""
+        return self.due(known) in self._later
+
+    def alike(self, known: Known, *, is_adding: bool) -> Float64:
+        """Return what all write alike in the next round."""
+        if not self.stages:
+            return np.zeros(0)
+        finished = [stage for stage in self.stages if stage.keys() <= known.keys()]
+        numbers = np.concatenate([[len(finished), is_adding], *(known[name] for stage in finished for name in stage)])
+        return np.pad(numbers, (0, self.length - len(numbers)))
+
+    def own(self, known: Known, totals: Mapping[str, npt.ArrayLike]) -> encoding.Integers:
+        """Return what an organisation adds to the stage that is due.
+
+        Args:
+            known: The finished stages.
+            totals: Its numbers by name. If they are missing or fewer than the total has room for, the rest is 0.
+        """
+        numbers = [np.zeros(0)]
+        for name, size in self.due(known).items():
+            given = np.asarray(totals.get(name, ()), np.float64).reshape(-1)
+            numbers.append(np.pad(given, (0, size - len(given))))
+        return encoding.steps(np.concatenate(numbers), BITS)
+
+
+def triangle(matrix: Float64) -> Float64:
+    """Return the upper triangle of a symmetric matrix, by rows."""
+    return matrix[np.triu_indices(len(matrix))]
+
+
+def triangle_size(rows: int) -> int:
+    """Return how many numbers the upper triangle of a matrix has."""
+    return rows * (rows + 1) // 2
+
+
+def symmetric(numbers: Float64, rows: int) -> Float64:
+    """Return the symmetric matrix with whose upper triangle `numbers` begins."""
+    matrix = np.zeros((rows, rows))
+    matrix[np.triu_indices(rows)] = numbers[: triangle_size(rows)]
+    return matrix + np.triu(matrix, 1).T
+
+
+def _split(numbers: Float64, sizes: Mapping[str, int]) -> dict[str, Float64]:
+    return dict(zip(sizes, np.split(numbers, np.cumsum([*sizes.values()], dtype=np.int64)), strict=False))

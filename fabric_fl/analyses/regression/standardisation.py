@@ -1,0 +1,152 @@
+"""Standardised risks and rates: the mean prediction of a regression if everyone had been in each group.
+
+With a record's prediction p in one setting, its derivative p', its weight w in the fit, and x̄ = Σ w·x / Σ w, an
+organisation adds Σ p, the gradient G = Σ p'·(x - x̄), and B·B / Σ w with B = Σ p', which stands for its own intercept.
+With the covariance C of the coefficients, the variance of Σ p is G·C·G + Σ B·B / Σ w: the delta method for the pooled
+records. For robust errors, a second round adds the squares of each patient's influence instead.
+
+An organisation rounds each sum to a whole number, so that its digits do not identify it.
+
+References:
+    Muller and MacLehose 2014, Estimating Predicted Probabilities from Logistic Regression: marginal standardisation.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import numpy as np
+
+from fabric_fl.analyses.regression.design_matrix import Float64
+from fabric_fl.analyses.regression.group_contrasts import Compared, Means, Setting
+from fabric_fl.analyses.regression.local_sums import OwnFit, by_person, mean_and_weight
+from fabric_fl.analyses.regression.stages import Known, symmetric, triangle, triangle_size
+from fabric_fl.analyses.stats.min_cell_size import are_enough, size_flags, smallest_group
+from fabric_fl.data.parsing.chunk import Mask
+from fabric_fl.data.table import Table
+
+ROUNDING = 1 / 12
+"""The variance that rounding to a whole number adds."""
+
+
+def risk_sizes(settings: int, subgroups: int, columns: int) -> tuple[dict[str, int], ...]:
+    """Return the totals before the fit, at the fit, and for robust errors."""
+    cells = settings * (1 + subgroups)
+    at_fit = {"risk people": 1 + subgroups, "risks": cells, "gradients": cells * columns}
+    return (
+        {"group sizes": 4},
+        at_fit | {"intercept squares": triangle_size(cells)},
+        {"risk squares": triangle_size(cells)},
+    )
+
+
+@dataclass(frozen=True)
+class Risks:
+    """The risks or rates by one column, for all people and in each subgroup.
+
+    Attributes:
+        compared: The column in question.
+        within: The subgroups; None if there are none.
+        unit: The time for which a rate is added, so that a sum of rates is a number of events; 1 for a risk.
+    """
+
+    compared: Compared
+    within: Compared | None
+    unit: float
+
+    @property
+    def sets(self) -> int:
+        """Return how many sets of people there are: all, and each subgroup."""
+        return 1 + (0 if self.within is None else self.within.groups)
+
+    def group_sizes(self, table: Table) -> list[int]:
+        """Return whether an organisation has enough people in each group, and in each group of each subgroup."""
+        members, least = self.compared.members(table), table.schema.least
+        smallest = [
+            smallest_group(table.by_group()[chosen], members[chosen], self.compared.groups)
+            for chosen in self._people(table)
+        ]
+        return [*size_flags(smallest[0], least), *size_flags(min(smallest[1:], default=0), least)]
+
+    def _people(self, table: Table) -> list[Mask]:
+        subgroups = [] if self.within is None else [self.within.members(table) == s for s in range(self.within.groups)]
+        return [np.ones(len(table), np.bool_), *subgroups]
+
+    def _contributed(self, table: Table, known: Known) -> Float64:
+        """Return 1 for each record that counts in a set, `[sets, records]`."""
+        own, combined = self.group_sizes(table), known["group sizes"]
+        overall, subgroups = (bool(own[at] and are_enough(*combined[at : at + 2])) for at in (0, 2))
+        counts = [overall, *[subgroups] * (self.sets - 1)]
+        return np.array([chosen & each for chosen, each in zip(self._people(table), counts, strict=True)], np.float64)
+
+    def at_fit(self, own: OwnFit, known: Known) -> dict[str, Float64]:
+        """Return an organisation's totals at the final coefficients."""
+        sets = self._contributed(own.records.table, known)
+        risks, derivatives, gradients = [], [], []
+        for setting in self.compared.settings:
+            risk, derivative, places, changes = _as_if(own, self.compared, setting, self.unit)
+            weighted = sets * derivative
+            gradient = np.sum([weighted[:, rows] @ x for rows, x in own.centred()], axis=0)
+            gradient[:, places] += weighted @ changes
+            risks.append(sets @ risk)
+            derivatives.append(weighted.sum(axis=1))
+            gradients.append(gradient)
+        through_intercept = np.stack(derivatives, axis=1).reshape(-1)
+        totals = {
+            "risk people": sets.sum(axis=1),
+            "risks": np.stack(risks, axis=1),
+            "gradients": np.stack(gradients, axis=1),
+            "intercept squares": triangle(np.outer(through_intercept, through_intercept) * own.intercept_variance),
+        }
+        return {name: np.rint(total) for name, total in totals.items()}
+
+    def squares(self, own: OwnFit, known: Known) -> Float64:
+        """Return the squares of each patient's influence on the risks."""
+        sets = self._contributed(own.records.table, known)
+        derivatives = [sets @ _as_if(own, self.compared, setting, self.unit)[1] for setting in self.compared.settings]
+        through_intercept = np.stack(derivatives, axis=1).reshape(-1) * own.intercept_variance
+        influence = own.scores(own.inverse @ self._gradients(known, len(own.beta)).T)
+        influence += np.outer(own.records.answers - own.fitted.mean, through_intercept)
+        influence = by_person(own.records.table.by_group(), influence)
+        return np.rint(triangle(influence.T @ influence))
+
+    def _gradients(self, known: Known, columns: int) -> Float64:
+        cells = self.sets * len(self.compared.settings)
+        return known["gradients"][: cells * columns].reshape(cells, columns)
+
+    def means(self, known: Known, inverse: Float64 | None, organisations: int, *, is_robust: bool) -> Means:
+        """Return the risks that the combined totals give.
+
+        Args:
+            known: The totals.
+            inverse: The covariance of the coefficients; None if there are to be no intervals.
+            organisations: How many have rounded.
+            is_robust: Whether the errors are to be robust.
+        """
+        cells, squares = self.sets * len(self.compared.settings), None
+        if inverse is not None and not is_robust:
+            gradients = self._gradients(known, len(inverse))
+            squares = gradients @ inverse @ gradients.T + symmetric(known["intercept squares"], cells)
+        elif inverse is not None and "risk squares" in known:
+            squares = symmetric(known["risk squares"], cells)
+        weights = np.maximum(known["risk people"][: self.sets], 1) * self.unit
+        return Means.of(known["risks"][:cells], squares, weights, organisations * ROUNDING)
+
+
+def column_risks(own: OwnFit, columns: Sequence[Compared], unit: float) -> Float64:
+    """Return the sum of the risks of all records in each setting of each column."""
+    return np.rint([_as_if(own, each, setting, unit)[0].sum() for each in columns for setting in each.settings])
+
+
+def _as_if(
+    own: OwnFit, compared: Compared, setting: Setting, unit: float
+) -> tuple[Float64, Float64, list[int], Float64]:
+    """Return each record's prediction in a setting and its derivative, and which columns change by how much."""
+    records = own.records
+    places, changes = compared.changes(records.predictors, records.table, setting)
+    changes = changes / own.scale[places]
+    if not records.tell:  # Everyone here has the same outcome, whatever the setting.
+        return records.answers, np.zeros(len(changes)), places, changes
+    mean, derivative = mean_and_weight(records.family, own.fitted.predicted + changes @ own.beta[places])
+    return mean * unit, derivative * unit, places, changes

@@ -1,0 +1,46 @@
+"""The means of a linear regression if everyone had been in each group. They need no further total."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from fabric_fl.analyses.findings import Comparison, Estimate
+from fabric_fl.analyses.regression.design_matrix import Float64, Term
+from fabric_fl.analyses.regression.group_contrasts import Compared, Setting
+from fabric_fl.analyses.regression.newton import Course
+from fabric_fl.analyses.regression.shared import Agreed
+from fabric_fl.analyses.stats.inference import Coefficients
+
+
+@dataclass(frozen=True)
+class LinearMeans:
+    """The standardised means of a settled linear regression. Columns that are not set keep everyone's values."""
+
+    study: Agreed
+    course: Course
+
+    def comparison(self, coefficients: Coefficients, compared: Compared, subgroup: Mapping[str, Setting]) -> Comparison:
+        """Return the mean at each setting of a column, if another column is set as in `subgroup`."""
+        overall = self.course.answers / self.course.records * self.study.scale + self.study.center
+        forms = [self.form({**subgroup, compared.name: setting}) for setting in compared.settings]
+        groups = compared.named([Estimate(overall + float(form @ coefficients.values)) for form in forms])
+        difference = coefficients.estimate(forms[1] - forms[0]) if len(forms) == 2 else None
+        return Comparison(groups, round(self.course.records), difference)
+
+    def form(self, settings: Mapping[str, Setting]) -> Float64:
+        """Return the form by which these settings change the overall mean."""
+        design, first = self.study.design, int(self.study.common)
+        means = self.course.mean.copy()
+        for place, term in enumerate(design.terms.terms, first):
+            rest = Term(tuple(factor for factor in term.factors if factor.column.name not in settings))
+            values = [
+                settings[factor.column.name].value(factor) for factor in term.factors if factor.column.name in settings
+            ]
+            if values:
+                means[place] = math.prod(values) * (
+                    self.course.mean[first + design.places[rest.key]] if rest.factors else 1
+                )
+        change = (means - self.course.mean) * self.study.kept(self.course)
+        return change / self.course.deviation * self.study.scale

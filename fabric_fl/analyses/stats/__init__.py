@@ -1,0 +1,1 @@
+"""Statistical building blocks: distributions, tests, confidence intervals and power."""

@@ -1,0 +1,113 @@
+"""Whether a column tells enough people apart for a sum to tell of them, and how an organisation counts them.
+
+The rule: whatever a column tells apart has 20 patients in all (twice the schema's `least`), and 5 at each of three
+organisations or 10 at each of two. An organisation where a column is the same for all counts nobody for it, because
+its sums hold nothing of that column.
+
+People are counted, and not their records, and each organisation tells its counts in threes (`data/threes.py`).
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.analyses.encoding import Integers
+from fabric_fl.data.parsing.chunk import Mask
+from fabric_fl.data.random_rounding import Chance, in_threes, nobody_or_three
+from fabric_fl.data.table import Table
+
+_SOME, _MANY = 32, 40  # the bits from which a number for a group holds how many organisations have enough people
+
+
+def size_flags(size: int, least: int) -> tuple[int, int]:
+    """Return whether a group of an organisation has half of `least` people, and whether it has `least`."""
+    return int(size >= (least + 1) // 2), int(size >= least)
+
+
+def are_enough(some: npt.ArrayLike, many: npt.ArrayLike) -> Mask:
+    """Return whether the sums of all organisations' `size_flags` allow a total."""
+    return np.asarray((np.asarray(some) >= 3) | (np.asarray(many) >= 2))
+
+
+def smallest_group(people: npt.NDArray[np.int64], members: npt.NDArray[np.int64], groups: int) -> int:
+    """Return how many people the smallest group has, given the number of each record's person and of its group."""
+    return int(min(np.count_nonzero(np.bincount(people[members == group])) for group in range(groups)))
+
+
+def of_enough_people(table: Table) -> Table:
+    """Return an organisation's records, or none of them if they are of fewer than `least` people."""
+    is_enough = table.by_group().max(initial=-1) + 1 >= table.schema.least
+    return table if is_enough else table.take(np.zeros(len(table), np.bool_))
+
+
+class People:
+    """Count the people of an organisation's records.
+
+    Args:
+        table: Its records.
+        least: Of the schema.
+        chance: The organisation's own.
+    """
+
+    def __init__(self, table: Table, least: int, chance: Chance) -> None:
+        self._groups = None if table.groups is None else table.by_group()
+        self._least = least
+        self._chance = chance
+
+    def count(self, members: Mask) -> int:
+        """Return how many people have one of these records."""
+        return int(np.count_nonzero(members)) if self._groups is None else len(np.unique(self._groups[members]))
+
+    def with_several(self) -> int:
+        """Return how many people have several records, in threes; 0 only for nobody."""
+        several = 0 if self._groups is None else int(np.count_nonzero(np.bincount(self._groups) > 1))
+        return nobody_or_three(several, "several records", self._chance)
+
+    def told(self, members: Mask, label: str, *, exactly_none: bool = False) -> int:
+        """Return one number for a group, which adds up with those of other organisations; see `Told`.
+
+        Args:
+            members: Which records are theirs.
+            label: What they have in common.
+            exactly_none: Whether 0 is told only for nobody.
+        """
+        size = self.count(members)
+        some, many = size_flags(size, self._least)
+        count = (nobody_or_three if exactly_none else in_threes)(size, label, self._chance)
+        return count // 3 + (some << _SOME) + (many << _MANY)
+
+    def anybody(self, members: Mask, label: str) -> int:
+        """Return a count in threes that is 0 only for nobody."""
+        return nobody_or_three(self.count(members), label, self._chance)
+
+    def about(self, members: Mask, label: str) -> int:
+        """Return a count in threes."""
+        return in_threes(self.count(members), label, self._chance)
+
+
+@dataclass(frozen=True)
+class Told:
+    """What all organisations together have told of some groups.
+
+    Attributes:
+        sizes: How many people, in threes, `[groups]`.
+        some: How many organisations have half of `least`.
+        many: How many have `least`.
+    """
+
+    sizes: npt.NDArray[np.int64]
+    some: npt.NDArray[np.int64]
+    many: npt.NDArray[np.int64]
+
+    @classmethod
+    def of(cls, totals: Integers) -> Told:
+        """Read the sums of what `People.told` returns."""
+        numbers = totals.astype(np.int64)
+        return cls(3 * (numbers % (1 << _SOME)), (numbers >> _SOME) % (1 << (_MANY - _SOME)), numbers >> _MANY)
+
+    def enough(self, least: int) -> Mask:
+        """Return of which groups sums may tell."""
+        return np.asarray((self.sizes >= 2 * least) & are_enough(self.some, self.many))

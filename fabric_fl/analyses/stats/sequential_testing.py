@@ -1,0 +1,74 @@
+"""The p-value below which a difference counts if an analysis is repeated as more patients arrive.
+
+After look k of an analysis whose records grow evenly, z is a random walk divided by √k. The probability that it stays
+within ±c at all looks follows from integrating over the walk's positions, one look at a time.
+
+References:
+    Armitage, McPherson and Rowe 1969, Repeated significance tests on accumulating data.
+    Pocock 1977, Group sequential methods in the design and analysis of clinical trials.
+"""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+from functools import cache
+
+import numpy as np
+
+from fabric_fl.analyses.stats.distributions import normal_p, quantile
+
+SIGNIFICANT = 0.05
+"""A difference counts if its p-value is below this, unless the analysis is repeated."""
+_USUAL = 8
+_POINTS = 120
+
+
+@dataclass(frozen=True)
+class Look:
+    """One run of an analysis.
+
+    Attributes:
+        number: 1 for the first run.
+        planned: How many runs the plan allows; 0 if it does not say. Eight are then assumed from the second run on.
+    """
+
+    number: int = 1
+    planned: int = 0
+
+    @property
+    def total(self) -> int:
+        """Return how many runs the limit allows for."""
+        return max(self.number, self.planned or (_USUAL if self.number > 1 else 1))
+
+    @property
+    def limit(self) -> float:
+        """Return the p-value below which a difference counts."""
+        return SIGNIFICANT if self.total == 1 else pocock(self.total)
+
+    @property
+    def sentence(self) -> str:
+        """Return the limit in words; "" if the analysis is not repeated."""
+        if self.total == 1:
+            return ""
+        return f"Analysis {self.number} of {self.total}: a difference counts only if p is below {self.limit:.2g}."
+
+
+@cache
+def pocock(looks: int) -> float:
+    """Return the limit for p at which, without a true difference, 5 in 100 series have a look with a smaller p."""
+    low, high = quantile(), 4.0
+    for _ in range(24):
+        middle = (low + high) / 2
+        low, high = (middle, high) if _stays_within(middle, looks) < 1 - SIGNIFICANT else (low, middle)
+    return normal_p(low)
+
+
+def _stays_within(bound: float, looks: int) -> float:
+    nodes, weights = np.polynomial.legendre.leggauss(_POINTS)  # type: ignore[no-untyped-call, unused-ignore]
+    places, mass = np.zeros(1), np.ones(1)
+    for look in range(1, looks + 1):
+        edge = bound * math.sqrt(look)
+        density = np.exp(-0.5 * (edge * nodes[:, np.newaxis] - places) ** 2) @ mass / math.sqrt(2 * math.pi)
+        places, mass = edge * nodes, density * edge * weights
+    return float(mass.sum())

@@ -1,0 +1,1 @@
+"""Survival analysis: Kaplan-Meier curves, life tables and risk sets."""

@@ -1,0 +1,171 @@
+"""Kaplan-Meier curves of groups, in which nobody is left out because his group is small.
+
+The first round counts the groups, the second one the events. A group that is too small counts with the largest one, as
+in a regression. Where only one group is left, there is one curve for all.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+import numpy as np
+
+from fabric_fl.analyses import encoding
+from fabric_fl.analyses.computation import Model, too_few
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.legacy.survival import Survival
+from fabric_fl.analyses.multiround import Repeating
+from fabric_fl.analyses.options import Options
+from fabric_fl.analyses.participant_flow import Flow
+from fabric_fl.analyses.regression.column_selection import BASE, KEPT, Design, Verdicts
+from fabric_fl.analyses.regression.design_matrix import Factor, Float64, complete
+from fabric_fl.analyses.regression.shared import VERSION
+from fabric_fl.analyses.report import Report
+from fabric_fl.analyses.stats.min_cell_size import People
+from fabric_fl.data.parsing.chunk import Integers, missing_in
+from fabric_fl.data.schema import Column, Number
+from fabric_fl.data.table import Table
+
+
+class Grouped(Repeating):
+    """A survival analysis that counts its groups first.
+
+    Attributes:
+        time: The column with the time until the event, or the end of observation.
+        by: The column whose groups are compared; None where there is one curve for all.
+        design: Its levels, as columns of numbers.
+    """
+
+    time: Number
+    by: Column | None
+    design: Design | None
+
+    @property
+    def required(self) -> tuple[str, ...]:
+        """Return the columns in which a missing value excludes a record."""
+        return (self.target.name, self.time.name, *([self.by.name] if self.by and not self.by.flagged else []))
+
+    def usable(self, table: Table) -> Table:
+        """Return the records that take part: all that have every value, if there are enough of them."""
+        whole = complete(table, [], self.required)
+        return table.take(whole if np.count_nonzero(whole) >= self.terms.schema.least else np.zeros_like(whole))
+
+    @property
+    def left_out(self) -> str:
+        """Return why an organisation's other records take no part."""
+        return f"others lack a value, or fewer than {self.terms.schema.least} have all values"
+
+    def counted(self, table: Table) -> list[int]:
+        """Return how many records an organisation has, and what it tells of the groups."""
+        if self.design is None:
+            return [len(table)]
+        people = People(table, self.terms.schema.least, self.chance)
+        return [len(table), *self.design.count(table, people, any_sums=True)]
+
+    def verdicts(self, told: Float64) -> Verdicts | None:
+        """Return what becomes of each group, by what all have told; None where there is one curve for all."""
+        return None if self.design is None else self.design.judge(told.astype(np.int64), self.terms.schema.least)
+
+    def joined(self, table: Table, verdicts: Verdicts | None) -> Table:
+        """Return the records, with those of small groups in the group with which they are counted."""
+        if self.design is None or self.by is None or verdicts is None:
+            return table
+        table = self.design.joined(table, verdicts.why)
+        groups = [(term.factors[0], int(why)) for term, why in zip(self.design.terms.terms, verdicts.why, strict=True)]
+        base = next((factor for factor, why in groups if why == BASE), None)
+        if base is None:
+            return table
+        values = table.values[self.by.name]
+        codes = values.copy()
+        for factor, why in groups:
+            if why not in (KEPT, BASE):
+                codes[values == _code(factor, values)] = _code(base, values)
+        return replace(table.in_memory(), values={**table.in_memory().values, self.by.name: codes})
+
+    def notes(self, verdicts: Verdicts | None) -> Iterator[str]:
+        """Yield what became of small groups."""
+        if self.design is None or self.by is None or verdicts is None:
+            return
+        if not verdicts.kept.any():
+            least = self.terms.schema.least
+            yield f"There is one curve: of the groups of {self.by.name} only one has {2 * least} people or more."
+            return
+        yield from self.design.includes(verdicts)
+
+
+class Curves(Grouped):
+    """A survival analysis by groups; its options are those of `Survival`."""
+
+    options = {  # noqa: RUF012 - nobody changes it
+        "time": "the column with the time until the event, or the end of observation",
+        "by": "the column whose groups are compared",
+        "step": "the length of a step of the curve; by default, long enough for ten events",
+    }
+    width = 7
+    rounds = 2
+    design: Design
+
+    def _read(self, options: Options) -> None:
+        options.whole("v", VERSION, VERSION, VERSION)
+        step = options.number("step", 1, 1e-9, 1e15)
+        self._given = {"organisations": self.organisations, "time": options.name("time"), "step": step}
+        self._by = options.name("by")
+
+    def _prepare(self) -> None:
+        self.apart = Survival(self.kind, self._given | {"by": self._by}, self.terms)
+        self.together = Survival(self.kind, self._given, self.terms)
+        if self.apart.by is None:
+            raise StudyError("by is missing: whose groups are compared?")
+        self.by, self.time = self.apart.by, self.apart.time
+        self.design = Design(self.terms, [self.by.name], {}, ())
+        self.fields |= self.apart.fields | {"v": VERSION}
+
+    @property
+    def length(self) -> int:
+        """Return how many numbers everybody writes alike: what the first round has counted."""
+        return 1 + self.design.groups
+
+    @property
+    def room(self) -> int:
+        """Return how many totals a round opens at most."""
+        return max(self.length, self.apart.count)
+
+    def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
+        """Return what all write alike, and an organisation's own counts of groups or events."""
+        alike = self.expected(before)
+        if before is None:
+            return self.joint(alike, np.array(self.counted(table)))
+        verdicts = self._verdicts(alike)
+        return self.joint(alike, self._study(verdicts).totals(self.joined(table, verdicts)))
+
+    def _verdicts(self, alike: Float64) -> Verdicts:
+        return self.design.judge(alike[1:].astype(np.int64), self.terms.schema.least)
+
+    def _study(self, verdicts: Verdicts) -> Survival:
+        """Return the study by groups, or that of all where only one group is large enough."""
+        return self.apart if verdicts.kept.any() else self.together
+
+    def report(self, model: Model) -> Report:
+        """Return curves as a table: the share without an event at some times, and how many were watched until then."""
+        alike, opened = self.parts_of(model)
+        if not alike.any():
+            return Report("The groups are counted, and not their events yet (round 1).", (), (), ())
+        if not alike[0]:
+            raise too_few("no records are left")
+        verdicts = self._verdicts(alike)
+        study = self.told_by(model)
+        counts = opened[: study.count].astype(np.int64).reshape(len(study.groups), study.steps, 2)
+        told = study.told(counts)
+        flow = self.flow(model, int(alike[0]))
+        title = told.title.replace(Flow.not_recorded(flow.records, self.organisations).summary, flow.summary)
+        return replace(told, title=title, notes=(*told.notes, *self.notes(verdicts), *flow.notes), flow=flow)
+
+    def told_by(self, model: Model) -> Survival:
+        """Return the study whose counts a committed model has opened: by groups, or of all."""
+        return self._study(self._verdicts(self.parts_of(model)[0]))
+
+
+def _code(factor: Factor, values: Integers) -> int:
+    """Return how a table writes a group."""
+    return missing_in(values) if factor.kind == "missing" else factor.level

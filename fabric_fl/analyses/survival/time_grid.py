@@ -1,0 +1,175 @@
+"""The times at which curves are published: how far they go, their steps, and the time horizon.
+
+All follows from two rounds of rounded counts on a grid of round times. First, each organisation says how long it has
+observed every group. Then those that can contribute to the whole curve count events and people still observed.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from itertools import count
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.analyses.findings import Time
+from fabric_fl.analyses.regression.design_matrix import Float64
+from fabric_fl.analyses.stats.min_cell_size import are_enough
+from fabric_fl.data.schema import CELLS, Number
+from fabric_fl.data.spec import Terms
+
+_IN_A_YEAR = {"day": 365.25, "d": 365.25, "week": 365.25 / 7, "month": 12.0, "year": 1.0}
+_POINTS = 56  # The grid has at most so many times while people were observed,
+_SPARE = 8  # and so many later ones, for an analysis that is repeated after a longer observation.
+_CONTRIBUTING = 0.9  # Curves end when organisations with less than this share of the people could go on.
+
+
+@dataclass(frozen=True)
+class Steps:
+    """The published times, as indices of the grid.
+
+    Attributes:
+        ends: The end of each step; none if there are no curves.
+        horizon: One of them; None if too few people were observed long enough, or had the event by then.
+    """
+
+    ends: tuple[int, ...] = ()
+    horizon: int | None = None
+
+
+class Timeline:
+    """The grid of an analysis.
+
+    Args:
+        terms: Of the task; its plan may set the time horizon.
+        column: The time until the event or the end of observation.
+        organisations: How many take part.
+
+    Attributes:
+        times: The grid, from 0.
+        borders: The same times in steps of the column's last decimal.
+    """
+
+    def __init__(self, terms: Terms, column: Number, organisations: int) -> None:
+        self._least, self._needed = terms.schema.least, events_needed(terms.schema.least, organisations)
+        low, high = column.bounds
+        observed = last_observed(low, high, None if terms.counts is None else terms.counts[column.name])
+        grid, planned = dict(_grid(column, max(observed, 1), high)), terms.plan.at if terms.plan else None
+        at = None if planned is None else _border(planned, column)
+        if at is not None:
+            grid.setdefault(at, Time(at / 10**column.decimals, at / 10**column.decimals, _plural(column)))
+        self.borders: npt.NDArray[np.int64] = np.array(sorted(grid))
+        self.times = tuple(grid[border] for border in self.borders.tolist())
+        self._planned = None if at is None else int(np.searchsorted(self.borders, at))
+
+    def __len__(self) -> int:
+        return len(self.times)
+
+    def end(self, reach: Float64) -> int:
+        """Return the last time up to which enough organisations have observed every group; 0 if there is none.
+
+        Args:
+            reach: For each time, the weight of the organisations that reach it and their `size_flags`, `[3, times]`.
+        """
+        weight, some, many = reach
+        goes_on = (weight >= _CONTRIBUTING * weight[0]) & are_enough(some, many)
+        if self._planned is not None and goes_on[self._planned]:  # Keep every organisation that reaches the plan's.
+            goes_on &= weight >= weight[self._planned]
+        return max(int(np.argmin(np.append(goes_on, False))) - 1, 0)
+
+    def steps(self, end: int, events: Float64, at_risk: Float64) -> Steps:
+        """Return steps with at least `least` events in each group. A first step up to the horizon may have fewer.
+
+        Args:
+            end: The last possible time.
+            events: Rounded counts of the events up to each time, `[groups, times]`.
+            at_risk: Rounded counts of the people still observed, likewise.
+        """
+        enough = [at for at in range(1, end + 1) if events[:, at].sum() >= self._needed]
+        if not enough:
+            return Steps()
+        horizon = self._horizon(end, at_risk)
+        horizon = horizon if horizon in enough else None
+        ends = [horizon or enough[0]]
+        for at in range(ends[0] - 1, 0, -1):
+            if min((events[:, ends[0]] - events[:, at]).min(), events[:, at].min()) >= self._needed:
+                ends.insert(0, at)
+        for at in range(ends[-1] + 1, end + 1):
+            if (events[:, at] - events[:, ends[-1]]).min() >= self._needed:
+                ends.append(at)
+        return Steps(tuple(ends), horizon)
+
+    def _horizon(self, end: int, at_risk: Float64) -> int | None:
+        """Return the plan's time if anyone is observed then, or the latest whole year or month with 20 per group."""
+        if self._planned is not None and self._planned <= end and at_risk[:, self._planned].any():
+            return self._planned
+        observed = [at for at in range(1, end + 1) if at_risk[:, at].min() >= 2 * self._least]
+        roundness = {"years": 2, "months": 1}
+        whole = {at: roundness.get(self.times[at].unit, 0) * (self.times[at].count % 1 == 0) for at in observed}
+        return max(observed, key=lambda at: (whole[at], at), default=None)
+
+
+def last_observed(low: int, high: int, counted: Sequence[int] | None) -> int:
+    """Return until about which time people were observed.
+
+    Args:
+        low: The earliest time that the schema allows.
+        high: The latest one.
+        counted: How many lack a time, and how many have one in each 64th of it; None without initial counts.
+    """
+    cells = [cell for cell, number in enumerate(counted or ()) if cell and number]
+    return low + (high - low) * max(cells, default=CELLS) // CELLS
+
+
+def events_needed(least: int, organisations: int) -> int:
+    """Return the rounded count of events at which a step has `least` of them, whatever the exact counts are.
+
+    An organisation's rounded count is too high by two at most, and only if it is at least three.
+    """
+    return min(least + 2 * organisations, 3 * least)
+
+
+def _grid(column: Number, observed: int, high: int) -> Iterator[tuple[int, Time]]:
+    """Yield round times with their borders. If two have the same border, the later one is the rounder."""
+    scale, unit = 10**column.decimals, _plural(column)
+    year = _IN_A_YEAR.get((column.unit or "").lower().removesuffix("s"))
+    months = None if year is None else observed / scale / year * 12
+    yield 0, Time(0.0, 0.0, unit)
+    if months is None or months < _POINTS / 4:
+        step = next(step for step in _round_numbers() if observed / step <= _POINTS - math.ceil(months or 0))
+        for border in _multiples(step, observed / step, high / step):
+            yield border, Time(border / scale, border / scale, unit)
+    if year is not None and months is not None:
+        lengths = (
+            length for number in _round_numbers() for length in ((1, 2, 3, 6, 12) if number == 1 else (12 * number,))
+        )
+        step = next(length for length in lengths if months / length <= _POINTS and length * year * scale >= 12)
+        for number in _multiples(step, months / step, high / scale / year * 12 / step):
+            border = _border(number * year / 12, column)
+            said = (number / 12, "years") if number % 12 == 0 else (float(number), "months")
+            yield border, Time(border / scale, *said)
+
+
+def _multiples(step: int, observed: float, highest: float) -> Iterator[int]:
+    """Yield each multiple of a step up to `observed` steps, and a few more on the way to `highest` steps."""
+    last = math.ceil(observed)
+    stride = max(1, math.ceil((highest - last) / _SPARE))
+    yield from (
+        step * number for number in (*range(1, last + 1), *range(last + stride, math.floor(highest) + 1, stride))
+    )
+
+
+def _round_numbers() -> Iterator[int]:
+    return (factor * 10**power for power in count() for factor in (1, 2, 5))
+
+
+def _border(time: float, column: Number) -> int:
+    """Return the last value of the column that is not after a time."""
+    return math.floor(time * 10.0**column.decimals + 1e-6)
+
+
+def _plural(column: Number) -> str:
+    unit = column.unit or ""
+    return f"{unit.lower()}s" if unit.lower() in ("day", "week", "month", "year") else unit

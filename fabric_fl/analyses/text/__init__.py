@@ -1,0 +1,1 @@
+"""Sentences about an analysis: its plan, its headline, and the methods section of a paper."""

@@ -1,0 +1,100 @@
+"""A task's result in one sentence, which never says more than the data. Pages, reports and papers get it from here."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import replace
+
+from fabric_fl.analyses.presentation import Analysis, Context
+from fabric_fl.analyses.presentation import Headline as Headline  # noqa: PLC0414 - pages import it from here
+from fabric_fl.analyses.registry import STUDIES, analysis_class, analysis_of
+from fabric_fl.analyses.report import Report
+from fabric_fl.data.labels import spoken
+from fabric_fl.data.spec import Terms
+from fabric_fl.reporting.model_quality import Outcome, terms_of, usual_answer
+from fabric_fl.tasks.taskgroup import COUNTS
+from fl_chaincode.records import Task
+
+
+def analysis_in(task: Task) -> Analysis | None:
+    """Return the analysis that a task computes, or that its initial counts are for; None for other tasks."""
+    terms = terms_of(task.data)
+    if terms is None:
+        return None
+    if task.model.kind == COUNTS and terms.plan is not None:
+        kind = str(terms.plan.model.get("kind", COUNTS))
+        defaults = analysis_class(kind).defaults if kind in STUDIES else {}
+        return analysis_of(kind, {**defaults, **terms.plan.model}, terms)
+    return analysis_of(task.model.kind, task.model.architecture, terms)
+
+
+def headline(task: Task, report: Report | None, context: Context | None = None) -> Headline | None:
+    """Return the result of an analysis in words; None while there is none.
+
+    Args:
+        task: Its record.
+        report: Its results.
+        context: What other tasks add; see `explain.context`.
+    """
+    analysis = analysis_in(task)
+    if analysis is None or report is None or not (report.records or report.findings):
+        return None
+    return analysis.answer(report, context or Context())
+
+
+def prediction_headline(terms: Terms, outcome: Outcome, benefit: Report | None = None) -> Headline:
+    """Return how well a trained model predicts.
+
+    Args:
+        terms: The task's terms.
+        outcome: What validators measured on held-out records.
+        benefit: The totals of all organisations' held-out records after the last model; see `learning.worth`.
+    """
+    return _judged(terms, outcome, benefit) if benefit is not None and benefit.records else _predicted(terms, outcome)
+
+
+def _predicted(terms: Terms, outcome: Outcome) -> Headline:
+    """Return how often a model is right, beside always giving the same answer."""
+    usual = usual_answer(terms)
+    measured_on = (
+        "Measured on held-out records."
+        if outcome.examples is None
+        else f"Measured on about {outcome.examples:,} held-out records of each organisation."
+    )
+    if outcome.metric == "auc":
+        name = spoken(terms.schema.target)
+        sentence = (
+            f"In {100 * outcome.value:.0f} of 100 pairs, one with {name} and one without, the model gives the one with "
+            f"{name} the higher risk; by chance, it would be 50."
+        )
+        return Headline(sentence, numbers=measured_on)
+    if outcome.metric != "accuracy" or outcome.guess is None or usual is None:
+        return Headline(outcome.sentence, numbers=measured_on)
+    right, always = (100 * share for share in (outcome.value, outcome.guess))
+    sentence = f"The model is right for {right:.0f} in 100 records; always saying “{usual}” is right for {always:.0f}."
+    if not _differ(outcome):
+        sentence += " The data do not show a difference."
+    return Headline(sentence, numbers=measured_on)
+
+
+def _judged(terms: Terms, outcome: Outcome, worth: Report) -> Headline:
+    """Return how often a model is right beside always giving the same answer, both asked about the same records."""
+    records, right, always = (worth.facts[name] for name in ("records", "right_common", "right_guess"))
+    usual = usual_answer(terms)
+    numbers = f"Measured on {records:,.0f} held-out records."
+    if not right or usual is None:
+        return Headline(outcome.sentence, worth.title, numbers)
+    judged = replace(outcome, metric="accuracy", value=right / records, guess=always / records, examples=round(records))
+    return replace(_predicted(terms, judged), people=worth.title, numbers=numbers)
+
+
+def _differ(outcome: Outcome) -> bool:
+    """Return whether a model is surely not as good as the simplest guess, were both asked about the same records.
+
+    How often exactly one of both is right is not known, and at most as often as either is wrong.
+    """
+    if outcome.examples is None or outcome.guess is None:
+        return False
+    apart = outcome.value - outcome.guess
+    one_right = min(1.0, (1 - outcome.value) + (1 - outcome.guess))
+    return abs(apart) > 1.96 * math.sqrt(max(one_right - apart**2, 0.0) / max(1, outcome.examples))

@@ -1,0 +1,118 @@
+"""What a paper says about an analysis beside its tables: methods, limitations, and what only its authors know.
+
+References:
+    The STROBE statement, items 4 to 22, and CONSORT 2010.
+"""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from fabric_fl.analyses.participant_flow import Flow
+from fabric_fl.analyses.presentation import Analysis, Context, Headline
+from fabric_fl.analyses.report import Report
+from fabric_fl.analyses.stats.sequential_testing import Look
+from fabric_fl.analyses.text.methods import methods
+from fabric_fl.data import Terms
+from fabric_fl.data.labels import spoken
+from fabric_fl.data.schema import Column, Number
+from fabric_fl.ledger.display_names import listed
+from fl_chaincode.records import Head, Task
+
+
+@dataclass(frozen=True)
+class Described:
+    """An analysis as the ledger describes it.
+
+    Attributes:
+        task: Its record.
+        head: Its state.
+        analysis: What is said about its kind and options.
+        report: Its results.
+        context: What other tasks add to them.
+        names: The names of the organisations.
+        planned: The day on which the plan was fixed.
+        ended: The day of the last totals.
+    """
+
+    task: Task
+    head: Head
+    analysis: Analysis
+    report: Report
+    context: Context
+    names: Sequence[str]
+    planned: datetime.date
+    ended: datetime.date
+
+    @property
+    def answer(self) -> Headline:
+        """Return the result in words."""
+        return self.analysis.answer(self.report, self.context)
+
+    def methods(self, variables: str) -> Iterator[tuple[str, str]]:
+        """Yield the headings and paragraphs of the methods.
+
+        Args:
+            variables: The table that says what the columns mean.
+        """
+        yield (
+            "Design and setting",
+            f"{listed(self.names)} analysed their records together; each organisation kept its own. The question, "
+            f"the columns and the analysis were planned on {self.planned}, before its first totals. The last totals "
+            f"were added on {self.ended}.",
+        )
+        yield (
+            "Variables",
+            " ".join((*self.analysis.variables(self.report), f"{variables} says what each column means.")),
+        )
+        if missing := " ".join(self._missing()):
+            yield "Missing values", missing
+        repeated = Look(self.context.look, self.analysis.plan.looks).sentence if self.analysis.is_test else ""
+        pocock = repeated and f"{repeated} This is Pocock's limit."
+        if statistics := " ".join(filter(None, (methods(self.task, self.head, self.report), pocock))):
+            yield "Statistics", statistics
+
+    def _missing(self) -> Iterator[str]:
+        if isinstance(self.report.flow, Flow):
+            yield f"{self.report.flow.sentence} No value was imputed."
+        used = {column.name for column in self.report.findings.columns} if self.report.findings else set()
+        flagged = [
+            spoken(each.name) for each in self.analysis.terms.schema.features if each.flagged and each.name in used
+        ]
+        if flagged:
+            yield f"People with a missing value of {listed(flagged)} formed a separate category."
+
+    def limits(self) -> Iterator[str]:
+        """Yield what may be wrong with the result, as far as the ledger shows it."""
+        yield from self.answer.cautions
+        yield from self.analysis.limits(self.report)
+
+    def open(self) -> Iterator[str]:
+        """Yield what a journal asks and the ledger does not know, with the items of STROBE."""
+        is_trial = self.analysis.plan.trial
+        for text, items in (
+            ("who was eligible, how they were found, and from when to when", "items 5 and 6"),
+            ("how each organisation measured each column, and whether all did so in the same way", "item 8"),
+            ("how the number of records was chosen", "item 10"),
+            ("what the result means beside other studies, and for whom it holds", "items 20 and 21"),
+            ("who funded the study, and which ethics committees approved it", "item 22"),
+        ):
+            yield text if is_trial else f"{text} ({items})"
+        if is_trial:
+            yield "how people were randomised, how allocation was concealed, who was blinded, and which harms occurred"
+
+
+def variables(terms: Terms) -> Iterator[tuple[str, str]]:
+    """Yield each column with what it may hold."""
+    for column in terms.schema.columns:
+        yield column.name, _meaning(column)
+
+
+def _meaning(column: Column) -> str:
+    if isinstance(column, Number):
+        unit = f" {column.unit}" if column.unit else ""
+        dates = f", {column.between}" if column.between else ""
+        return f"{column.low} to {column.high}{unit}{dates}"
+    return ", ".join(column.answers)

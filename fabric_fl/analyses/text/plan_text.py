@@ -1,0 +1,97 @@
+"""What a task asks of its participants, in numbered sentences: before it is sent, and for whoever approves it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from fabric_fl.analyses.stats.sequential_testing import Look
+from fabric_fl.analyses.text.headline import analysis_in
+from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.data.labels import had_none, spoken
+from fabric_fl.data.schema import Category, Column, Number, Schema, YesNo
+from fabric_fl.data.spec import Terms
+from fabric_fl.ledger.display_names import all_of, called, date_in_words, in_words, listed
+from fabric_fl.reporting.model_quality import terms_of
+from fabric_fl.reporting.visibility import who_reads
+from fl_chaincode.records import Task
+
+
+def planned(task: Task) -> tuple[str, ...]:
+    """Return the plan of a task in clauses, in which `named` calls organisations by their names."""
+    terms = terms_of(task.data)
+    return () if terms is None else tuple(_sentences(task, terms, terms.plan or Plan("")))
+
+
+def _sentences(task: Task, terms: Terms, plan: Plan) -> Iterator[str]:
+    schema = terms.schema
+    if plan.question:
+        yield called(task.sponsor) + f" asks: {plan.question}"
+    begins = f"It starts when all {in_words(len(task.trainers))} have joined" if task.joined else "It starts at once"
+    lapses = (
+        f". It expires if they have not joined by {date_in_words(plan.until)}" if plan.until and task.joined else ""
+    )
+    yield all_of(task.trainers) + f" are invited. {begins}{lapses}"
+    yield f"Each prepares a table with one row per record: {listed([_told(column) for column in schema.columns])}"
+    analysis, kind = analysis_in(task), plan.model.get("kind", task.model.kind)
+    yield f"a model of the kind {kind} learns from these columns" if analysis is None else analysis.planned()
+    if analysis is not None and analysis.ineligible:
+        yield analysis.ineligible
+    if plan.looks > 1:
+        limit = Look(planned=plan.looks).limit
+        yield f"the analysis runs up to {plan.looks} times, so a difference counts only if p is below {limit:.2g}"
+    if plan.curves:
+        yield curves_told(terms, plan)
+    if plan.about:
+        about = spoken(plan.about)
+        if plan.trial:
+            yield f"{about} was randomised, so the result may name it as the cause"
+        else:
+            yield f"the result does not name {about} as the cause, because the plan does not say that it was randomised"
+    yield "a record without a required value is excluded, and the result says about how many were"
+    if terms.crossing is None and analysis is not None:
+        yield f"no record leaves its organisation, only totals over its records, such as {_summed(schema)}"
+    yield from who_reads(task)
+    quorum = f"{in_words(task.q)} of {in_words(len(task.validators))}"
+    yield f"{quorum} must compute the same result, and all members can read it"
+    if plan.message:
+        yield called(task.sponsor) + f" writes: {plan.message}"
+
+
+def _summed(schema: Schema) -> str:
+    """Return an example of what an organisation sends."""
+    target = next((column for column in schema.columns if column.name == schema.target), None)
+    return f"how many had {spoken(target.name)}" if isinstance(target, YesNo) else "how many there are"
+
+
+def curves_told(terms: Terms, plan: Plan) -> str:
+    """Return what follows the answer, from the same tables and with the same approval."""
+    by = f", by {spoken(plan.curves['by'])}" if "by" in plan.curves else ""
+    event = had_none(terms.schema.target)
+    return f"survival curves follow the result, from the same tables: how many in 100 {event} after each time{by}"
+
+
+def _told(column: Column) -> str:
+    """Return a column with what it may hold."""
+    if isinstance(column, Number):
+        unit = f" {column.unit}" if column.unit else ""
+        dates = f", {column.between}" if column.between else ""
+        return f"{column.name} ({column.low} to {column.high}{unit}{dates})"
+    if isinstance(column, Category):
+        return f"{column.name} ({', '.join(column.answers)})"
+    return f"{column.name} (yes or no)"
+
+
+def leaving(terms: Terms) -> tuple[tuple[str, str], ...]:
+    """Return what of the sponsor's own table leaves with the plan, by column: words and ranges, never a record."""
+    return tuple((column.name, "; ".join(_leaves(column))) for column in terms.schema.columns)
+
+
+def _leaves(column: Column) -> Iterator[str]:
+    if isinstance(column, Category):
+        yield f"words that ten records share: {', '.join(column.answers)}"
+    if isinstance(column, Number):
+        yield f"plausible: {column.low} to {column.high}"
+        if column.between:
+            yield f"the names of two dates: {column.between}"
+        if column.usual:
+            yield "usual, in two digits: {} to {}".format(*column.usual)

@@ -1,0 +1,76 @@
+"""What other tasks on the ledger mean for a result: earlier questions about the same outcome, and earlier runs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from fabric_fl.analyses.linked.party import HASHES
+from fabric_fl.analyses.linked.tasks import records_brought
+from fabric_fl.analyses.presentation import Analysis, Context
+from fabric_fl.analyses.report import Report
+from fabric_fl.analyses.text.headline import analysis_in
+from fabric_fl.ledger import FLLedger
+from fabric_fl.tasks.taskgroup import name_of
+from fl_chaincode.records import Task
+
+
+def context_of(ledger: FLLedger, task: Task, curves: Report | None = None) -> Context:
+    """Return the context of a task's result.
+
+    Args:
+        ledger: On a network or on a copy.
+        task: The analysis.
+        curves: The survival curves of the same question.
+    """
+    own = analysis_in(task)
+    if own is None or not own.is_test:
+        return Context(curves)
+    same = [other for other in ledger.tasks() if other.series is None and _asks_the_same(task, own, other)]
+    earlier = [*_before(ledger, task, same)]
+    count = sum(not any(_corrects(later, other) for later in (task, *earlier)) for other in earlier)
+    return Context(curves, count, look_of(ledger, task), _brought(ledger, task))
+
+
+def look_of(ledger: FLLedger, task: Task) -> int:
+    """Return which run of a repeated analysis a task is. No other part of the context changes the first sentence."""
+    if task.series is None:
+        return 1
+    runs = [other for other in ledger.tasks() if task.series in (other.id, other.series)]
+    return 1 + sum(1 for _ in _before(ledger, task, runs))
+
+
+def _brought(ledger: FLLedger, task: Task) -> dict[str, int]:
+    """Return how many records each holder has brought to a linked analysis; nothing for any other task."""
+    number = 0 if task.crossing is None else ledger.latest_model(task.id).round
+    if not number:
+        return {}
+    posted = ledger.exchange(task.id, number, HASHES).records
+    sizes = {name: size for record in posted for name, size in record.sizes.items()}
+    return records_brought(task, ledger.round(task.id, number), sizes)
+
+
+def _asks_the_same(task: Task, own: Analysis, other: Task) -> bool:
+    """Return whether another question tests the same outcome, in people who may be the same."""
+    if other.id in (task.id, task.series, name_of(task)) or name_of(other) != other.id:
+        return False
+    analysis = analysis_in(other) if set(other.trainers) & set(task.trainers) else None
+    if analysis is None or not analysis.is_test or analysis.outcome != own.outcome:
+        return False
+    first, second = own.plan.population, analysis.plan.population
+    return first is None or second is None or first.id == second.id
+
+
+def _corrects(later: Task, earlier: Task) -> bool:
+    """Return whether two tasks count as one question: the later one replaces the other, and tests the same column."""
+    if later.sponsor != earlier.sponsor or earlier.id not in (later.data or ""):  # reading all terms is slow
+        return False
+    new, old = analysis_in(later), analysis_in(earlier)
+    return new is not None and old is not None and (new.plan.replaces, new.plan.about) == (earlier.id, old.plan.about)
+
+
+def _before(ledger: FLLedger, task: Task, others: list[Task]) -> Iterator[Task]:
+    """Yield those of some tasks that were created before this one and have a committed model."""
+    created = ledger.created_ms(task.id) if others else 0
+    for other in others:
+        if ledger.head(other.id).j and ledger.created_ms(other.id) < created:
+            yield other

@@ -1,0 +1,55 @@
+"""Who has checked a model on patients of whom it had not learnt, and what came out: a sentence for people."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from fabric_fl.analyses.stats.discrimination import Checked
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.display_names import in_words
+from fl_chaincode.records import Model, Task, Validation
+
+SIGNED = (
+    "All members can read a signed check: the numbers of records and of outcomes, in two digits; how many of 100 "
+    "pairs the model ranked correctly, in steps of 2; and the predicted and observed shares, in steps of 5%. It "
+    "cannot be removed, even if the result is bad."
+)
+"""What whoever signs is told before."""
+UNCHECKED = "No other organisation has tested this model on its own patients yet."
+
+
+def checked_by_others(task: Task, model: str, validations: Iterable[Validation]) -> str:
+    """Return how many organisations have checked a model that they did not train, and the worst and the best result.
+
+    Args:
+        task: The model's.
+        model: Its digest.
+        validations: Of the task, good and bad ones.
+    """
+    others = [each for each in validations if each.model == model and each.participant not in task.trainers]
+    if not others:
+        return UNCHECKED
+    count, pairs = len({each.participant for each in others}), sorted({each.pairs for each in others})
+    who = f"{in_words(count)} organisation{'' if count == 1 else 's'}"
+    between = str(pairs[0]) if len(pairs) == 1 else f"{pairs[0]} to {pairs[-1]}"
+    return f"Checked in {who} that did not train it: {between} of 100 pairs ranked correctly."
+
+
+def sign_check(ledger: FLLedger, msp_id: str, model: Model, made: Checked) -> Validation:
+    """Put the result of a check on the ledger, or return it where the organisation's newest one says the same.
+
+    Args:
+        ledger: In whose name the organisation signs.
+        msp_id: The organisation.
+        model: That was checked.
+        made: What came out.
+
+    Raises:
+        LedgerRefused: The certificate lacks the role, or there is no such model.
+    """
+    own = [each for each in ledger.validations(model.task) if each.participant == msp_id]
+    if own and own[-1].model == model.digest:
+        newest = own[-1]
+        if {name: getattr(newest, name) for name in made.signed} == made.signed:
+            return newest
+    return ledger.submit_validation(model.task, len(own) + 1, model=model, **made.signed)

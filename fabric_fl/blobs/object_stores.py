@@ -1,0 +1,224 @@
+"""Object stores as they are: S3, Google Cloud Storage, Azure Blob Storage.
+
+A put is atomic there, so a blob is put under its digest in one request, or in parts that appear together. There are no
+directories, nothing is moved or copied, and nothing is listed: the rights to get, put and delete objects suffice.
+"""
+
+from __future__ import annotations
+
+import http
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from fabric_fl.blobs.drivers import driver_of, require_driver
+from fabric_fl.blobs.errors import (
+    DELETION_REFUSED,
+    BlobCorruptError,
+    BlobMissingError,
+    BlobRefusedError,
+    BlobStoreError,
+    BlobUnreachableError,
+    StoreWaitError,
+)
+from fabric_fl.blobs.remote import Remote, longest
+from hlf.osutil import http_client
+
+_PART = 32 << 20
+"""Bytes that one request reads: they lie in memory until they are written to the local copy."""
+
+_THROTTLED = {
+    *("SlowDown", "Throttling", "ThrottlingException", "RequestLimitExceeded", "TooManyRequests", "ServerBusy"),
+    *("BandwidthLimitExceeded", "rateLimitExceeded", "userRateLimitExceeded"),
+}
+_CREDENTIALS = {
+    *("ExpiredToken", "ExpiredTokenException", "TokenRefreshRequired", "InvalidToken", "InvalidAccessKeyId"),
+    *("SignatureDoesNotMatch", "RequestTimeTooSkewed", "AuthenticationFailed", "InvalidAuthenticationInfo"),
+    *("NoAuthenticationInformation",),
+}
+"""What S3 and Azure answer where a key is unknown, has ended, or was used with a wrong clock."""
+_WITHOUT = {
+    *("NoCredentialsError", "PartialCredentialsError", "CredentialRetrievalError", "TokenRetrievalError"),
+    *("SSOTokenLoadError", "UnauthorizedSSOTokenError", "ProfileNotFound", "RefreshError", "DefaultCredentialsError"),
+    *("ClientAuthenticationError", "CredentialUnavailableError"),
+}
+"""The errors of drivers that find no credentials, or cannot renew them."""
+_NO_BUCKET = {"NoSuchBucket", "ContainerNotFound"}
+
+_FEWER = {
+    "code": "FL-STORE-THROTTLED",
+    "remedy": "A running job retries automatically. If it lasts, raise the store's limits, or use a dedicated store.",
+}
+_RENEW = {
+    "code": "FL-STORE-CREDENTIALS",
+    "remedy": (
+        "Renew the credentials where the driver reads them, such as a profile of ~/.aws/credentials or "
+        "`store_options` in participant.json, and check this machine's clock. A running job rereads such a profile "
+        "automatically; after a change of participant.json or of the environment start it again."
+    ),
+}
+
+
+@dataclass(frozen=True)
+class Answer:
+    """The answer of a store, or of its driver, that has not done what it was asked.
+
+    Attributes:
+        status: Of HTTP; 0 where nothing was answered.
+        code: The store's own word, such as SlowDown; "" where it gave none.
+    """
+
+    status: int = 0
+    code: str = ""
+
+    @classmethod
+    def of(cls, error: BaseException) -> Answer:
+        """Find the answer in what a driver raises; each library keeps it in another place."""
+        for cause in http_client.causes(error):
+            response = getattr(cause, "response", None)
+            if isinstance(response, dict) and "Error" in response:  # botocore
+                status = response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0)
+                return cls(status, str(response["Error"].get("Code", "")))
+            if isinstance(status := getattr(cause, "status_code", None), int):  # Azure
+                word = getattr(cause, "error_code", None)
+                return cls(status, str(getattr(word, "value", word) or ""))
+            for name in ("code", "status"):  # gcsfs, aiohttp
+                if str(getattr(cause, name, None)).isdecimal():
+                    return cls(int(getattr(cause, name)))
+            if str(cause).startswith("Forbidden: "):  # gcsfs
+                return cls(403)
+            if type(cause).__name__ in _WITHOUT:
+                return cls(401, type(cause).__name__)
+        return cls()
+
+    @property
+    def throttled(self) -> bool:
+        return self.status == 429 or self.code in _THROTTLED
+
+    @property
+    def unknown_here(self) -> bool:
+        """Whether the store does not know who asks."""
+        return self.status == 401 or self.code in _CREDENTIALS
+
+    @property
+    def ended(self) -> bool:
+        """Whether there is nothing so far behind an object's beginning."""
+        return self.status == 416 or self.code == "InvalidRange"
+
+    def __str__(self) -> str:
+        if self.code and not self.code.isdecimal():
+            return self.code
+        known = self.status in http.HTTPStatus._value2member_map_
+        return f"status {self.status}" + (f", {http.HTTPStatus(self.status).phrase}" if known else "")
+
+
+class Bucket(Remote):
+    """A bucket, or a folder of one: an object a blob, named by its digest."""
+
+    opening_s = 300.0  # nobody is asked yet, but large libraries are loaded
+
+    def __init__(self, url: str, cache: Path | None, scratch: Path | None, options: dict[str, Any]) -> None:
+        super().__init__(url, cache, scratch, options)
+        driver = driver_of(url)
+        if driver is not None:
+            self.trusted, self.repeats_s = driver.trusted, driver.repeats_s
+
+    def _open(self) -> tuple[Any, str]:
+        driver = require_driver(self._url)
+        return super()._open() if driver is None else driver.open(self._url, self._options)
+
+    def has(self, digest: str) -> bool:
+        """Ask for the first byte: without the right to list, asking for an object's size gives no reason."""
+        try:
+            self._part(digest, 0, 1)
+        except BlobMissingError:
+            return False
+        return True
+
+    def chunks(self, digest: str, size: int) -> Iterator[bytes]:
+        """Yield the blob's bytes, never many more than `size`; whoever receives them checks the digest."""
+        position = 0
+        while position < size:
+            end = position + _PART if size - position > _PART else size + 1  # one more, which must not be there
+            part = self._part(digest, position, end)
+            position += len(part)
+            if position > size:
+                raise BlobCorruptError(f"{self} has more than {size} bytes under {digest}")
+            if position < min(end, size):
+                raise BlobCorruptError(f"{self} has {position} bytes under {digest}, not {size}")
+            yield part
+
+    def delete(self, digest: str) -> None:
+        """Remove a blob, and its local copy."""
+        self._copies.delete(digest)
+        self._unsent.pop(digest, None)
+        try:
+            self._read(lambda filesystem, path: filesystem.rm_file(path), digest)
+        except (BlobMissingError, BlobRefusedError) as error:
+            answer = Answer.of(error)
+            if answer.status == 403 and not answer.unknown_here:
+                raise BlobRefusedError(f"{self} does not allow deletion", remedy=DELETION_REFUSED) from error
+            if isinstance(error, BlobRefusedError):
+                raise
+
+    def _part(self, digest: str, start: int, end: int) -> bytes:
+        def get(filesystem: Any, path: str) -> bytes:
+            try:
+                part: bytes = filesystem.cat_file(path, start=start, end=end)
+            except Exception as error:
+                if Answer.of(error).ended:
+                    return b""
+                raise
+            return part
+
+        return self._read(get, digest, longest(end - start))
+
+    def _put(self, filesystem: Any, source: Path, path: str) -> None:
+        filesystem.put_file(str(source), path)
+
+    def _pipe(self, filesystem: Any, path: str, data: bytes) -> None:
+        filesystem.pipe_file(path, data)
+
+    def _unread(self, error: BaseException, digest: str) -> BlobStoreError:
+        answer = Answer.of(error)
+        if answer.throttled:
+            return BlobUnreachableError(f"{self} is throttling requests ({answer})", **_FEWER)
+        if answer.unknown_here:
+            return BlobRefusedError(f"{self} does not accept the credentials ({answer})", **self._renewed())
+        if answer.code in _NO_BUCKET:
+            return BlobUnreachableError(f"there is no bucket {self}")
+        if answer.status == 403:
+            driver = driver_of(self._url)
+            if driver is None or not driver.hides:
+                return BlobRefusedError(f"{self} denies read access ({answer})")
+            return BlobMissingError(f"{self} does not have the blob {digest}, or denies read access to it")
+        if answer.status == 404 or isinstance(error, FileNotFoundError):
+            return BlobMissingError(f"{self} does not have the blob {digest}")
+        if answer.status:
+            return BlobUnreachableError(f"{self} answers with {answer}")
+        return super()._unread(error, digest)
+
+    def _unwritten(self, error: BaseException) -> BlobStoreError:
+        answer = Answer.of(error)
+        if answer.throttled:
+            return StoreWaitError(f"{self} is throttling requests ({answer})", **_FEWER)
+        if answer.unknown_here:
+            return StoreWaitError(f"{self} does not accept the credentials ({answer})", **self._renewed())
+        if answer.status == 403:
+            return StoreWaitError(
+                f"{self} does not let this organisation write ({answer})",
+                remedy="Give it the right to put objects there: docs/participant.md has the smallest policy.",
+            )
+        if answer.code in _NO_BUCKET or answer.status == 404 or isinstance(error, FileNotFoundError):
+            return BlobStoreError(
+                f"there is no bucket {self}", remedy="Create it, or correct its name in participant.json."
+            )
+        if answer.status >= 500 or answer.status == 408:
+            return StoreWaitError(f"{self} answers with {answer}")
+        return super()._unwritten(error)
+
+    def _renewed(self) -> dict[str, str]:
+        """Have the next request read the credentials anew."""
+        self.__dict__.pop("_place", None)
+        return _RENEW

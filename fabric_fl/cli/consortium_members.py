@@ -1,0 +1,167 @@
+"""`fabric-fl consortium agree, refuse, dismiss, leave, follow`: who belongs to the network."""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.session import open_session, with_profile
+
+if TYPE_CHECKING:
+    from fabric_fl.network.membership.members import Members, Question
+    from fl_chaincode.records import Motion
+
+_PAUSE_S = 2.0
+_waits = click.option("--no-wait", is_flag=True, help="Do not wait for the others; the same command continues later.")
+
+
+@click.command()
+@click.argument("who")
+@click.option("--words", help="The six words that the newcomer has read to you on the telephone.")
+@click.option(
+    "--inside", is_flag=True, help="Accept addresses in your own network, after the newcomer has confirmed them."
+)
+@_waits
+@with_profile
+@with_output
+def agree(who: str, words: str | None, inside: bool, no_wait: bool, profile: Path, out: Output) -> None:
+    """Vote to admit WHO: an organisation's name, or the file that it has sent (request.fl).
+
+    This computes the change of the channel, and signs it as your administrator. It then waits until enough
+    members have agreed, and adds the newcomer to your part of the network.
+    """
+    with open_session(profile) as session:
+        members = _members(profile, session.ledger)
+        path = Path(who)
+        question = members.asked(path.read_bytes()) if path.is_file() else members.question(who)
+        if not members.has_agreed(question):
+            _compare(question, words)
+        motion = members.agree(question, inside=inside)
+        _follow(members, motion, question.name, no_wait=no_wait, out=out)
+
+
+@click.command()
+@click.argument("who")
+@with_profile
+@with_output
+def refuse(who: str, profile: Path, out: Output) -> None:
+    """Vote against admitting or dismissing WHO. You are not asked again."""
+    with open_session(profile) as session:
+        members = _members(profile, session.ledger)
+        question = members.question(who)
+        motion = members.refuse(question)
+    out.text(
+        f"You have voted against it. The other members can see your vote: {', '.join(motion.against or ())}.",
+        motion.to_json(),
+    )
+
+
+@click.command()
+@click.argument("who")
+@_waits
+@with_profile
+@with_output
+def dismiss(who: str, no_wait: bool, profile: Path, out: Output) -> None:
+    """Vote to dismiss the member with the MSP ID WHO. Its records stay, and can be verified as before."""
+    with open_session(profile) as session:
+        members = _members(profile, session.ledger)
+        _follow(members, members.dismiss(who), who, no_wait=no_wait, out=out)
+
+
+@click.command()
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@with_profile
+@with_output
+def leave(yes: bool, profile: Path, out: Output) -> None:
+    """Leave the network permanently. What your organisation owns and has contributed stays on the ledger."""
+    from fabric_fl.workspace import actions
+    from hlf.profile import ConnectionProfile
+
+    settings = ConnectionProfile.load(profile).participant
+    with open_session(profile) as session:
+        members = _members(profile, session.ledger)
+        members.check_leaving()
+        if not yes:
+            click.confirm(f"{session.msp_id} will never take part again. Continue?", abort=True, err=True)
+        members.leave()
+        done = actions.withdraw(session.ledger, session.msp_id, settings.private, settings.store)
+    text = (
+        f"{done.said} It is removed from the channel when a majority has run `fabric-fl consortium dismiss "
+        f"{session.msp_id}`. Then `fabric-fl network down` ends your part."
+    )
+    out.text(text, done.record.to_json())
+
+
+@click.command()
+@_waits
+@with_profile
+@with_output
+def follow(no_wait: bool, profile: Path, out: Output) -> None:
+    """Update your part of the network after members have joined or left.
+
+    `agree` and `dismiss` do this for the member concerned, and `coordinator serve --sign` for all members.
+    """
+    with open_session(profile) as session:
+        following = _members(profile, session.ledger).keep_following(lambda line: click.echo(line, err=True), _PAUSE_S)
+        waits = next(each for each in following if no_wait or not each)
+    out.text("" if waits else "Your part of the network is up to date.", {"waits": waits})
+
+
+def _members(profile: Path, ledger: object) -> Members:
+    from fabric_fl.network.membership.members import Members
+
+    return Members(profile, ledger, tell=lambda line: click.echo(line, err=True))  # type: ignore[arg-type]
+
+
+def _compare(question: Question, heard: str | None) -> None:
+    """Have a person compare the six words, and read which addresses the own programs will call.
+
+    Raises:
+        InvitationError: The words differ.
+    """
+    from fabric_fl.network.errors import InvitationError
+
+    if question.request is None:
+        return
+    request = question.request
+    click.echo(f"{request.name} ({request.entry.msp_id}) asks to join. Your programs will connect to:", err=True)
+    for address in question.addresses:
+        inside = ", in your own network" if address.inside else ", not found from here" if address.is_unknown else ""
+        click.echo(f"  {address.what}  {address.address}{inside}", err=True)
+    if heard is None:
+        click.echo(
+            f"Call {request.name}, at a number that you already know. They should read out these words:", err=True
+        )
+        click.echo(f"  {' '.join(question.words)}", err=True)
+        same = click.confirm("Are these the same six words?", err=True)
+    else:
+        same = tuple(heard.lower().replace(",", " ").split()) == question.words
+    if not same:
+        raise InvitationError(
+            "the six words differ: a file was changed in transit",
+            remedy=f"Do not agree. Call {request.name}, and have the files sent again.",
+        )
+
+
+def _follow(members: Members, motion: Motion, name: str, *, no_wait: bool, out: Output) -> None:
+    """Do what the motion needs until it is done, and say what it waits for."""
+    from fabric_fl.network.membership.members import done
+
+    said = ""
+    while waits := members.waiting(motion):
+        if waits != said:
+            click.echo(waits, err=True)
+            said = waits
+        if no_wait:
+            out.text(f"Your vote on {name} is recorded. The same command continues later.", motion.to_json())
+            return
+        time.sleep(_PAUSE_S)
+        motion = members.again(motion)
+    out.text(done(motion, name), motion.to_json())
+
+
+COMMANDS = (agree, refuse, dismiss, leave, follow)

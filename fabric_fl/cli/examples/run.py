@@ -1,0 +1,367 @@
+"""Run an example: files, network, counting, training by one process for each organisation, comparison."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from fabric_fl import network
+from fabric_fl.aggregation import ModelBlob
+from fabric_fl.analyses.report import Report
+from fabric_fl.cli.support.session import open_session
+from fabric_fl.coordinator import TaskDraft, count_data, create_task, read_task_file
+from fabric_fl.data import Terms, read_schema
+from fabric_fl.data.schema import Number
+from fabric_fl.errors import FabricFLError
+from fabric_fl.examples.datasets import TRADES, Site, Trade
+from fabric_fl.learning import TrainingTask
+from fabric_fl.learning.registry import part_of
+from fabric_fl.models import CommittedModels
+from fabric_fl.network import Consortium
+from fabric_fl.tabular.benefit.local_baseline import train_alone, trainer_alone
+
+Tell = Callable[[str], None]
+Processes = dict[Path, subprocess.Popen[str]]
+"""By the organisation's folder; what each says while it works goes into a log beside it."""
+
+HOLDOUT = 0.25
+HIDDEN = 8
+_EPOCHS, _BATCH = 2, 16
+BUDGET = 10_000
+_SAME = 0.01  # a difference below this share of the error does not count
+_LIMIT_S = 600
+_LOOK_S = 0.1
+SCHEMA = "schema.yaml"
+
+
+class ExampleError(FabricFLError):
+    """A process of an example failed."""
+
+    code = "FL-EXAMPLE-FAILED"
+    remedy = "Run it again with --home FOLDER and read the logs there."
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """What the common model is worth to one organisation, on records that nobody trained on.
+
+    Attributes:
+        records: In its file.
+        measure: What the two errors are.
+        alone: The error of the model that it trained by itself.
+        common: The error of the common one.
+        paid: Tokens for its part in the training.
+    """
+
+    name: str
+    records: int
+    measure: str
+    alone: float
+    common: float
+    paid: int
+
+    @property
+    def verdict(self) -> str:
+        change = 1 - self.common / self.alone
+        if abs(change) < _SAME:
+            return "no difference"
+        return f"{abs(change):.0%} {'better' if change > 0 else 'worse: its own model is the better one'}"
+
+
+class RunningExample:
+    """An example whose files are written and whose network is up.
+
+    Attributes:
+        task: The id of its task.
+        engine: On which its network runs.
+        organisations: Their names, by the folder that each connects with.
+    """
+
+    def __init__(
+        self,
+        trade: str,
+        home: Path,
+        engine: str,
+        files: dict[Path, tuple[Site, Path]],
+        tell: Tell,
+        example: Trade | None = None,
+    ) -> None:
+        self.task = trade
+        self.engine = engine
+        self.organisations = {profile: site.name for profile, (site, _) in files.items()}
+        self._home = home
+        self._files = files
+        self._tell = tell
+        self._example = example or TRADES[trade]
+        self._schema = read_schema(home / SCHEMA)
+        self._target = self._schema.column(self._schema.target)
+
+    @property
+    def measure(self) -> str:
+        """Return what `error` gives: the typical error in the target's unit, or the log loss."""
+        if not isinstance(self._target, Number):
+            return "log loss"
+        return f"typical error in {self._target.unit}" if self._target.unit else "typical error"
+
+    def error(self, data: str, loss: float) -> float:
+        """Return a model's loss as people read it, in the terms that the `data` of the task says."""
+        if not isinstance(self._target, Number):
+            return loss
+        return float(loss**0.5 * float(Terms.from_text(data).scaling[self._target.name][1]))
+
+    @contextmanager
+    def training(self, *, plain: bool = False, kind: str = "numpy-mlp") -> Iterator[Processes]:
+        """Have everybody register, count and train, each in a process of its own; those end on the way out.
+
+        Args:
+            plain: Whether validators read each update, and pay for what each is worth by itself.
+            kind: Of the network that is trained; a study has its own.
+
+        Raises:
+            ExampleError: A process failed before the task was there.
+        """
+        with ExitStack() as resources:
+            sessions = [resources.enter_context(open_session(profile)) for profile in self._files]
+            for session, name in zip(sessions, self.organisations.values(), strict=True):
+                session.ledger.register(name)
+            sponsor = sessions[0]
+            for session in sessions[: len(sessions) // 2 + 1]:  # a majority issues the budget
+                session.ledger.issue("budget", sponsor.msp_id, BUDGET)
+            draft = self._draft([session.msp_id for session in sessions], kind, plain=plain)
+            count_data(sponsor.ledger, sponsor.store, sponsor.reader, draft)
+            self._tell("each organisation counts its records, then all train together")
+            processes = resources.enter_context(self._processes())
+            while (ready := count_data(sponsor.ledger, sponsor.store, sponsor.reader, draft)) is None:
+                require_running(processes)
+                time.sleep(_LOOK_S)
+            create_task(sponsor.ledger, sponsor.store, sponsor.msp_id, ready)
+            yield processes
+
+    def outcomes(self, processes: Processes) -> list[Outcome]:
+        """Wait until all have ended, and return what the common model is worth to each.
+
+        Raises:
+            ExampleError: A process failed.
+        """
+        return self.compared(
+            {profile: _result(profile, process)["metrics"]["loss"] for profile, process in processes.items()}
+        )
+
+    def compared(self, losses: Mapping[Path, float]) -> list[Outcome]:
+        """Return the common model beside each organisation's own, given its held-out loss by the folder."""
+        with open_session(next(iter(self._files))) as session:
+            task = session.ledger.task(self.task)
+            initial = CommittedModels(session.ledger, session.reader, task).read(0)
+            settled = [
+                round_.settlement for round_ in session.ledger.scores(self.task).rounds if round_.settlement is not None
+            ]
+        self._tell("each also trains a model on its own data, for as many epochs and with the same scaling")
+        training = replace(TrainingTask.from_spec(task), epochs=_EPOCHS * self._example.rounds)
+        reached = []
+        for (profile, (site, file)), member in zip(self._files.items(), task.trainers, strict=True):
+            alone = self.error(task.data or "", _alone(file, training, task.id, member, initial))
+            common = self.error(task.data or "", losses[profile])
+            paid = sum(settlement.payments.get(member, 0) for settlement in settled)
+            reached.append(Outcome(site.name, len(site.records), self.measure, alone, common, paid))
+        return reached
+
+    def findings(self, processes: Processes) -> Report:
+        """Wait until all have ended, and return what a study has found.
+
+        Raises:
+            ExampleError: A process failed.
+        """
+        for profile, process in processes.items():
+            _result(profile, process)
+        with open_session(next(iter(self._files))) as session:
+            task = session.ledger.task(self.task)
+            model = CommittedModels(session.ledger, session.reader, task).read(session.ledger.latest_model(self.task).j)
+        report: Report = part_of(task.model.kind, "results")(TrainingTask.from_spec(task), model)
+        return report
+
+    def _draft(self, members: list[str], kind: str, *, plain: bool) -> TaskDraft:
+        file = self._home / "task.yaml"
+        file.write_text(yaml.safe_dump(_specification(self.task, self._example, members, kind), sort_keys=False))
+        draft = read_task_file(file)
+        if plain:
+            del draft.spec["masking"]
+        return draft
+
+    @contextmanager
+    def _processes(self) -> Iterator[Processes]:
+        commands = {}
+        for profile, (_, file) in self._files.items():
+            command = [sys.executable, "-c", "from fabric_fl.cli import main; main()", "participant", "run", self.task]
+            command += ["--data", str(file), "--format", "json"]
+            commands[profile] = command + ([] if self._example.model else ["--holdout", str(HOLDOUT)])
+        with running_processes(commands) as processes:
+            yield processes
+
+
+@contextmanager
+def running_processes(commands: Mapping[Path, Sequence[str]], **variables: str) -> Iterator[Processes]:
+    """Run a command for each organisation, by its folder; they end on the way out.
+
+    Args:
+        commands: By the organisation's folder.
+        variables: Of their environment, besides this process's own.
+    """
+    processes: Processes = {}
+    try:
+        for profile, command in commands.items():
+            with _log(profile).open("w") as log:
+                processes[profile] = subprocess.Popen(
+                    command,
+                    env=os.environ | {"FABRIC_FL_PROFILE": str(profile)} | variables,
+                    stdout=subprocess.PIPE,
+                    stderr=log,
+                    text=True,
+                )
+        yield processes
+    finally:
+        for process in processes.values():
+            process.kill()
+        for process in processes.values():
+            process.communicate()
+
+
+@contextmanager
+def started(
+    trade: str, home: Path, tell: Tell, engine: str | None = "devnet", model: Mapping[str, Any] | None = None
+) -> Iterator[RunningExample]:
+    """Write everybody's file and start a network for them, which ends on the way out.
+
+    Args:
+        trade: Which example.
+        home: Where files and network lie.
+        tell: Is given lines for people.
+        engine: As `network.up` takes it.
+        model: Another one than the example's own, as a task file says it.
+
+    Raises:
+        ExamplesMissingError: The data is not installed.
+    """
+    example = TRADES[trade] if model is None else replace(TRADES[trade], model=model)
+    home = home.resolve()
+    files = write_files(example, home, tell)
+    with network_in(home, len(files), tell, engine) as running_on:
+        yield RunningExample(trade, home, running_on, files, tell, example)
+
+
+def write_files(example: Trade, home: Path, tell: Tell) -> dict[Path, tuple[Site, Path]]:
+    """Write an example's schema and tables; return each site and its file by the organisation's folder.
+
+    Raises:
+        ExamplesMissingError: The data is not installed.
+    """
+    sites = example.load()
+    home.mkdir(parents=True, exist_ok=True)
+    tell(f"{example.question}\nData: {example.credit}.{f' {example.note}' if example.note else ''}")
+    (home / SCHEMA).write_text(example.schema, encoding="utf-8")
+    files = {}
+    for number, site in enumerate(sites, 1):
+        file = home / f"{re.sub(r'[^a-z ]', '', site.name.lower()).replace(' ', '-')}{site.habit.suffix}"
+        site.habit.write(file, list(site.records[0]), site.records)
+        files[home / ".network" / f"org{number}"] = site, file
+        tell(f"{site.name}: {len(site.records)} records in {file.name}")
+    return files
+
+
+@contextmanager
+def network_in(home: Path, members: int, tell: Tell, engine: str | None = "devnet") -> Iterator[str]:
+    """Start an example's own network in a folder's `.network`, and give the engine on which it runs.
+
+    On the way out it ends. Of one in memory nothing is left that the next example could go on from, so it is deleted.
+
+    Raises:
+        ExampleError: There is a network already, which may be somebody's.
+    """
+    folder = home / ".network"
+    if folder.exists():
+        raise ExampleError(f"there is a network in {home} already", remedy="Name another folder with --home.")
+    in_memory = engine == "devnet"
+    try:
+        consortium = Consortium.default(members).on_free_ports()
+        yield network.up(consortium, home=folder, engine=engine, memory=in_memory, tell=tell).plan.engine
+    finally:
+        network.down(folder, wipe=in_memory)
+
+
+def require_running(processes: Processes) -> None:
+    """Refuse to wait for an organisation whose process has failed.
+
+    Raises:
+        ExampleError: One has.
+    """
+    for profile, process in processes.items():
+        if process.poll():
+            _result(profile, process)
+
+
+def _alone(file: Path, task: TrainingTask, name: str, member: str, initial: ModelBlob) -> float:
+    with closing(trainer_alone(task.kind, file, HOLDOUT)) as trainer:
+        return trainer.evaluate(task, train_alone(trainer, task, name, member, initial, times=1))["loss"]
+
+
+def training_of(example: Trade) -> dict[str, Any]:
+    """Return the field `training` of an example's task."""
+    return {"optimizer": "sgd", "learning_rate": example.learning_rate, "epochs": _EPOCHS, "batch_size": _BATCH}
+
+
+def _specification(trade: str, example: Trade, members: list[str], kind: str) -> dict[str, Any]:
+    if example.model:
+        return {"schema": 1, "id": trade, "trainers": members, "data": SCHEMA, "model": dict(example.model)}
+    return {
+        "schema": 1,
+        "id": trade,
+        "trainers": members,
+        "validators": members,
+        "q": len(members) // 2 + 1,
+        "k": len(members),
+        "min_updates": len(members),
+        "rounds": example.rounds,
+        "patience_s": 60,
+        "masking": {"groups": 1},
+        "model": {"kind": kind, "hidden": HIDDEN},
+        "data": SCHEMA,
+        "training": training_of(example),
+        "server": {"step": "fedavg", "learning_rate": "1"},
+        "quantisation": {"f": 24, "bound": 1 << 30},
+        "max_examples": 10_000,
+        "scoring": {"rule": "merit", "checking_percent": 20},
+        "budget": BUDGET,
+        "horizon_rounds": example.rounds,
+    }
+
+
+def finished(profile: Path, process: subprocess.Popen[str]) -> str:
+    """Wait for an organisation's process, and return what it has printed.
+
+    Raises:
+        ExampleError: It failed.
+    """
+    output, _ = process.communicate(timeout=_LIMIT_S)
+    if process.returncode:
+        said = _log(profile).read_text(errors="replace").strip()[-500:]
+        raise ExampleError(f"the process of {profile.name} ended with {process.returncode}: {said}")
+    return output
+
+
+def _result(profile: Path, process: subprocess.Popen[str]) -> dict[str, Any]:
+    result: dict[str, Any] = json.loads(finished(profile, process))
+    return result
+
+
+def _log(profile: Path) -> Path:
+    return profile.parent.parent / f"{profile.name}.log"

@@ -1,0 +1,119 @@
+"""Run `fabric-fl example scans`: three clinics, each with a PyTorch script of its own."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.cli.examples.run import Processes, Tell, finished, network_in, running_processes
+from fabric_fl.cli.support.session import open_session
+from fabric_fl.coordinator import create_task, read_task_file
+from fabric_fl.examples import scans
+from fabric_fl.learning.import_allowlist import allowing
+from fabric_fl.learning.torch.runtime import require_torch
+from fabric_fl.models import CommittedModels
+
+
+def run_scans(home: Path, tell: Tell, *, plain: bool) -> list[dict[str, Any]]:
+    """Let the clinics train together, and each by itself.
+
+    Args:
+        home: Where files and network lie.
+        tell: Is given lines for people.
+        plain: Whether validators read each update.
+
+    Returns:
+        For each clinic its name, its number of scans, and which share of the compared scans is read rightly: `alone` by
+        its own model, `common` by the common one.
+
+    Raises:
+        LearningUnavailableError: PyTorch is not installed.
+        ExamplesMissingError: The scans are not.
+        ExampleError: A clinic's script failed.
+    """
+    require_torch()
+    clinics, held_out = scans.load()
+    home = home.resolve()
+    files = scans.write_files(home, clinics, held_out)
+    tell(f"{scans.QUESTION}\nData: {scans.CREDIT}. {scans.NOTE}")
+    for (name, theirs), file in zip(clinics.items(), files, strict=True):
+        tell(f"{name}: {len(theirs.y)} scans in {file.name}, mostly of {', '.join(map(str, scans.OFTEN[name]))}")
+    with network_in(home, len(files), tell):
+        common = _common(home / ".network", dict(zip(clinics, files, strict=True)), tell, plain=plain)
+    tell("each also trains the same network on its own data, for as many epochs")
+    read = {name: _read(_alone(file), held_out) for name, file in zip(clinics, files, strict=True)}
+    (home / "scans.svg").write_text(scans.picture(held_out, _read(common, held_out), read), encoding="utf-8")
+    together = float(np.mean(_read(common, held_out) == held_out.y))
+    return [
+        {
+            "name": name,
+            "scans": len(theirs.y),
+            "alone": float(np.mean(read[name] == held_out.y)),
+            "common": together,
+        }
+        for name, theirs in clinics.items()
+    ]
+
+
+def _common(folder: Path, files: dict[str, Path], tell: Tell, *, plain: bool) -> Any:
+    """Return the network that all have trained together."""
+    profiles = {folder / f"org{number}": file for number, file in enumerate(files.values(), 1)}
+    for profile, name in zip(profiles, files, strict=True):
+        with open_session(profile) as session:
+            session.ledger.register(name)
+    with _importing_from(folder.parent), allowing(scans.FACTORY), open_session(next(iter(profiles))) as session:
+        draft = read_task_file(folder.parent / "scans.yaml")
+        if plain:
+            del draft.spec["masking"]
+        task = create_task(session.ledger, session.store, session.msp_id, draft)
+        tell(f"all train together for {task.rounds} rounds, each with take_part.py")
+        script = str(folder.parent / "take_part.py")
+        commands = {profile: [sys.executable, script, str(profile), str(file)] for profile, file in profiles.items()}
+        # threads of several processes would wait for each other on the same cores
+        with running_processes(commands, OMP_NUM_THREADS="1") as processes:
+            _wait(processes)
+        from fabric_fl.learning.torch.model import module_of
+
+        models = CommittedModels(session.ledger, session.reader, task)
+        return module_of(task.model.architecture, models.read(session.ledger.latest_model(task.id).j))
+
+
+@contextmanager
+def _importing_from(folder: Path) -> Iterator[None]:
+    sys.path.insert(0, str(folder))
+    try:
+        yield
+    finally:
+        sys.path.remove(str(folder))
+
+
+def _wait(processes: Processes) -> None:
+    for profile, process in processes.items():
+        finished(profile, process)
+
+
+def _alone(file: Path) -> Any:
+    """Return the network that a clinic trains by itself."""
+    import torch
+
+    from fabric_fl.examples.take_part import dataset, train
+    from fabric_fl.examples.take_part import network as make
+
+    torch.set_num_threads(1)  # the network is too small to be shared out
+    torch.manual_seed(0)
+    net = make()
+    train(net, dataset(str(file), ""), scans.ROUNDS, float(scans.RATE))
+    return net
+
+
+def _read(net: Any, held_out: scans.Scans) -> Any:
+    """Return the digit that a network reads in each scan."""
+    import torch
+
+    with torch.no_grad():
+        return net(torch.from_numpy(held_out.x)).argmax(1).numpy()

@@ -1,0 +1,232 @@
+"""`fabric-fl participant …`: the organisation's own profile and status, and what it declares to train on."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from fabric_fl.cli.data import with_reading
+from fabric_fl.cli.support.files import require_files
+from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.printed_commands import runnable
+from fabric_fl.cli.support.session import open_session, with_profile
+
+if TYPE_CHECKING:
+    from fabric_fl.data import ReadingOptions
+    from fabric_fl.workspace.actions import Done
+    from fl_chaincode.codec import Record
+
+
+@click.command()
+@click.option("--name", help="The new name; default: unchanged.")
+@click.option("--description", help="A description in one sentence; default: unchanged.")
+@click.option(
+    "--contact",
+    help='A contact person, with a phone number or an address; "" removes it. All members can read it.',
+)
+@with_profile
+@with_output
+def update(name: str | None, description: str | None, contact: str | None, profile: Path, out: Output) -> None:
+    """Change your organisation's name, description or contact."""
+    from fabric_fl.workspace import actions
+
+    with open_session(profile) as session:
+        done = actions.introduce(session.ledger, name, description, contact)
+    out.text(done.said, done.record.to_json())
+
+
+@click.command()
+@with_profile
+@with_output
+def suspend(profile: Path, out: Output) -> None:
+    """Suspend your organisation. It cannot write to the ledger until it is reinstated."""
+    from fabric_fl.workspace import actions
+
+    with open_session(profile) as session:
+        done = actions.suspend(session.ledger)
+    out.text(done.said, done.record.to_json())
+
+
+@click.command()
+@with_profile
+@with_output
+def reinstate(profile: Path, out: Output) -> None:
+    """End a suspension that your organisation chose itself. A suspension by the consortium ends only by a motion."""
+    from fabric_fl.workspace import actions
+
+    with open_session(profile) as session:
+        done = actions.reinstate(session.ledger)
+    out.text(done.said, done.record.to_json())
+
+
+@click.command()
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@with_profile
+@with_output
+def withdraw(yes: bool, profile: Path, out: Output) -> None:
+    """End your organisation's participation permanently. What it owns and has contributed stays.
+
+    The keys of its masks and its copies of tables are deleted from its private folder.
+    """
+    from fabric_fl.workspace import actions
+    from hlf.profile import ConnectionProfile
+
+    settings = ConnectionProfile.load(profile).participant
+    with open_session(profile) as session:
+        if not yes:
+            click.confirm(f"{session.msp_id} will never take part again. Continue?", abort=True, err=True)
+        done = actions.withdraw(session.ledger, session.msp_id, settings.private, settings.store)
+    _tell(done, out)
+
+
+@click.command()
+@click.argument("purpose")
+@click.option(
+    "--data",
+    required=True,
+    type=click.Path(path_type=Path),
+    help="A table, a packed folder, or an .npz file with x and y.",
+)
+@click.option("--last-round", type=click.IntRange(1), help="Last round of a task that may use it. Default: no end.")
+@with_reading
+@with_profile
+@with_output
+def declare(
+    purpose: str, data: Path, last_round: int | None, reading: ReadingOptions, profile: Path, out: Output
+) -> None:
+    """Declare the data that the organisation trains on for PURPOSE: a keyed digest and its size, never the data itself.
+
+    You can pass the same table options as to `participant run`; those that only explain values are ignored.
+    """
+    from fabric_fl.workspace import actions
+    from hlf.profile import ConnectionProfile
+
+    require_files(data)
+    private = ConnectionProfile.load(profile).participant.private
+    with open_session(profile) as session:
+        done = actions.declare(session, purpose, data, last_round, reading, private)
+    _tell(done, out)
+
+
+@click.command()
+@click.argument("purpose", required=False)
+@click.option(
+    "--epsilon", help="Set the privacy budget: how much all training for PURPOSE may reveal about one record."
+)
+@click.option("--delta", help="The chance that it reveals more. Default: the present value, or 0.00001.")
+@click.option("--of", "participant", help="MSP ID of another organisation. Default: yours.")
+@click.option(
+    "--spent",
+    type=click.FloatRange(0, 1000),
+    help="State what was spent, if your organisation's file is lost and the ledger may have been restored.",
+)
+@with_profile
+@with_output
+def privacy(
+    purpose: str | None,
+    epsilon: str | None,
+    delta: str | None,
+    participant: str | None,
+    spent: float | None,
+    profile: Path,
+    out: Output,
+) -> None:
+    """Show the organisation's privacy budgets, or set the one for PURPOSE.
+
+    An organisation with a privacy budget joins only training that adds noise, and the ledger rejects training that
+    would exceed it. If the ledger was restored from a backup, this command reports to it what was spent since.
+    """
+    from fabric_fl.ledger.budgets import spent_of
+    from fabric_fl.workspace import actions
+
+    if purpose is None and (epsilon, spent) != (None, None):
+        raise click.UsageError("you can only set your own organisation's privacy budget, and must name a PURPOSE")
+    with open_session(profile) as session:
+        if spent is not None:
+            known = session.ledger.budget(session.msp_id, purpose or "")
+            session.spending.answer(known, spent)
+        if participant in (None, session.msp_id):
+            session.spending.recall()
+        if epsilon is None:
+            budgets = session.ledger.budgets(participant or session.msp_id)
+            shown = [budget for budget in budgets if purpose in (None, budget.purpose)]
+            rows = [(budget.purpose, f"{spent_of(budget)} of {budget.epsilon} spent", budget.delta) for budget in shown]
+            value = [{**budget.to_json(), "used": budget.used} for budget in shown]
+            out.table(("PURPOSE", "BUDGET", "DELTA"), rows, value)
+            return
+        if purpose is None or participant is not None:
+            raise click.UsageError("you can only set your own organisation's privacy budget, and must name a PURPOSE")
+        done = actions.set_budget(session, purpose, epsilon, delta)
+    out.text(done.said, {**done.record.to_json(), "used": done.record.used})
+
+
+@click.command()
+@click.argument("purpose")
+@click.argument("number", type=click.IntRange(1))
+@with_profile
+@with_output
+def revoke(purpose: str, number: int, profile: Path, out: Output) -> None:
+    """Permanently revoke declaration NUMBER for PURPOSE. No later round trains on it, and its models are marked."""
+    from fabric_fl.workspace import actions
+
+    with open_session(profile) as session:
+        done = actions.revoke(session.ledger, purpose, number)
+    _tell(done, out)
+
+
+def _tell(done: Done[Record], out: Output) -> None:
+    """Say what was done, and what follows from it, with a command where there is one."""
+    lines = [str(done.said)]
+    for sentence, command in done.follows:
+        lines += [sentence] if sentence else []
+        lines += [f"  {runnable(command)}"] if command else []
+    out.text("\n".join(lines), done.record.to_json())
+
+
+@click.command()
+@click.option("--of", "participant", help="MSP ID of another organisation. Default: yours.")
+@with_profile
+@with_output
+def declarations(participant: str | None, profile: Path, out: Output) -> None:
+    """List the data that an organisation has declared."""
+    with open_session(profile) as session:
+        listed = session.ledger.declarations(participant or session.msp_id)
+    rows = [
+        (
+            declaration.purpose,
+            declaration.number,
+            declaration.num_examples,
+            declaration.last_round,
+            "revoked" if declaration.revoked else "valid",
+            declaration.digest,
+        )
+        for declaration in listed
+    ]
+    columns = ("PURPOSE", "NUMBER", "EXAMPLES", "LAST ROUND", "STATUS", "DIGEST")
+    out.table(columns, rows, [declaration.to_json() for declaration in listed])
+
+
+@click.command()
+@with_profile
+@with_output
+def todo(profile: Path, out: Output) -> None:
+    """List your organisation's pending steps in all tasks, and its open votes."""
+    with open_session(profile) as session:
+        pending = session.ledger.todo()
+    rows = [
+        (action.task, action.round, action.function, action.kind, action.when, _listed(action.about))
+        for action in pending
+    ]
+    records = [{**vars(action), "about": dict(action.about)} for action in pending]
+    out.table(("TASK", "ROUND", "FUNCTION", "VOTE", "WHEN", "ABOUT"), rows, records)
+
+
+def _listed(about: Mapping[str, Any]) -> str:
+    texts = {name: ",".join(value) if isinstance(value, list) else value for name, value in about.items()}
+    return " ".join(f"{name}={text}" for name, text in texts.items())
+
+
+COMMANDS = (update, suspend, reinstate, withdraw, declare, revoke, declarations, privacy, todo)

@@ -1,0 +1,39 @@
+"""An organisation's examples from a file, and the trainer that the task's model needs."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from fabric_fl.learning.factory import loaded
+from fabric_fl.learning.registry import make_trainer
+
+if TYPE_CHECKING:
+    from fabric_fl.data import ReadingOptions
+    from fabric_fl.devices import DeviceTrainer
+    from fabric_fl.learning import Trainer
+
+
+def trainer_for(kind: str, data: Path, holdout: Path | float | None, reading: ReadingOptions | None = None) -> Trainer:
+    """Return a trainer for models of this kind, on the examples in `data` and scoring on those in `holdout`.
+
+    Raises:
+        DataError: A file is missing, or holds something else than two arrays of numbers.
+        ModelError: No trainer is known for the kind (FL-MODEL-KIND).
+    """
+    examples, held_out = loaded(data), loaded(holdout, held_out=True)
+    return make_trainer(kind, examples, held_out, **({"reading": reading} if isinstance(examples, Path) else {}))
+
+
+def devices_trainer(
+    folder: Path, listen: str, holdout: Path | None, reading: ReadingOptions | None, **rules: int
+) -> DeviceTrainer:
+    """Return a trainer for an organisation's devices, scoring on the examples in `holdout`.
+
+    Raises:
+        DataError: The file is missing, or holds something else than examples.
+        DeviceError: No device is registered, or the address cannot be listened on.
+    """
+    from fabric_fl.devices import DeviceTrainer
+
+    return DeviceTrainer(folder, listen, loaded(holdout, held_out=True), reading=reading, **rules)

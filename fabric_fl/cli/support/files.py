@@ -1,0 +1,85 @@
+"""Files that a command reads, which it opens before it does anything else, and files that it writes."""
+
+from __future__ import annotations
+
+import difflib
+import os
+import secrets
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from fabric_fl.errors import FabricFLError
+from hlf.osutil.atomic_write import sync
+
+
+def require_files(*paths: Path | None) -> None:
+    """Open each file that people have named, so that a mistyped name is found at once and not after hours of waiting.
+
+    A folder is a packed one.
+
+    Raises:
+        FabricFLError: One cannot be opened (FL-DATA-FILE).
+    """
+    for path in paths:
+        if path is None:
+            continue
+        if path.is_dir():
+            from fabric_fl.data.formats.packed import open_arrays
+
+            open_arrays(path)
+            continue
+        try:
+            path.open("rb").close()
+        except OSError as error:
+            raise FabricFLError(
+                f"{path} cannot be read: {error.strerror}", code="FL-DATA-FILE", remedy=_remedy(path)
+            ) from error
+
+
+def _remedy(path: Path) -> str:
+    try:
+        names = [entry.name for entry in path.parent.iterdir() if entry.is_file() or (entry / "x.npy").exists()]
+    except OSError:
+        return f"There is no folder {path.parent}; name the file with its folder."
+    similar = difflib.get_close_matches(path.name, names, n=1, cutoff=0.8)
+    return (
+        f"Did you mean {path.with_name(similar[0])}?"
+        if similar
+        else ("Check the name, and that you have permission to read the file.")
+    )
+
+
+@contextmanager
+def new_file(path: Path) -> Iterator[Path]:
+    """Give the name of an empty file to write to; when that was done it is synced and gets its own name.
+
+    What stood there before stays until then. Enter it before any work: whether there is a place to write to is found
+    out at once.
+
+    Raises:
+        FabricFLError: The file cannot be written (FL-OUTPUT-FILE). Nothing was changed.
+    """
+    target = Path(os.path.realpath(path))  # what a link leads to is written, and not the link
+    temporary = target.with_name(f".{secrets.token_hex(8)}-{target.name}")  # Keras goes by how a name ends
+    try:
+        _check_plain(target)
+        temporary.touch(exist_ok=False)
+        yield temporary
+        sync(temporary)
+        temporary.replace(target)
+        sync(target.parent)  # without it the rename itself may be lost with the power
+    except OSError as error:
+        raise FabricFLError(
+            f"cannot write {path}: {error.strerror or error}",
+            code="FL-OUTPUT-FILE",
+            remedy="Choose a folder that exists, is writable and has free space. Nothing was changed.",
+        ) from error
+    finally:
+        with suppress(OSError):  # it was told already, or is there under its own name
+            temporary.unlink()
+
+
+def _check_plain(target: Path) -> None:
+    if target.exists() and not target.is_file():
+        raise OSError("it is not a plain file")

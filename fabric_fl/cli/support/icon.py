@@ -1,0 +1,78 @@
+"""An icon that opens the coordinator's page, and the address that the page was started at."""
+
+from __future__ import annotations
+
+import html
+import os
+import re
+import sys
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from fabric_fl.errors import FabricFLError
+from hlf.osutil.atomic_write import PRIVATE, write_whole
+
+_ADDRESS = "address"
+
+
+def remember_address(profile: Path, public: str, local: str) -> None:
+    """Write down how browsers call the page that starts now, where that is known.
+
+    Args:
+        profile: The organisation's folder.
+        public: Its public address; "" where it has none.
+        local: Where it listens on this machine; "" where others reach it.
+    """
+    if public or local:
+        # by this name browsers have passkeys for it, and by its number they have none
+        address = public or f"http://localhost:{urlsplit(local).port}"
+        write_whole(profile / "coordinator" / _ADDRESS, address, mode=PRIVATE)
+
+
+def started(profile: Path) -> str:
+    """Return the address of the page that was started last."""
+    try:
+        return (profile / "coordinator" / _ADDRESS).read_text(encoding="utf-8")
+    except FileNotFoundError as error:
+        message = "no web interface was started with this profile"
+        remedy = "Name its address, such as https://fl.hospital.example. `fabric-fl coordinator serve` starts one here."
+        raise FabricFLError(message, code="FL-LOGIN-ADDRESS", remedy=remedy) from error
+
+
+def forwarding_file(profile: Path, link: str) -> str:
+    """Return the address of a private file that forwards a browser to a log-in link.
+
+    Every user of the computer can read a browser's arguments, so the link itself must not be one.
+    """
+    file = profile.absolute() / "coordinator" / "login.html"
+    file.parent.mkdir(mode=0o700, exist_ok=True)
+    write_whole(file, f'<meta http-equiv="refresh" content="0;url={html.escape(link)}">\n', mode=PRIVATE)
+    return file.as_uri()
+
+
+def write_icon(msp_id: str, profile: Path, url: str | None, ca: Path | None) -> Path:
+    """Write a file by which desktops show a program, and return it.
+
+    References:
+        https://specifications.freedesktop.org/desktop-entry-spec/latest/
+    """
+    data = os.environ.get("XDG_DATA_HOME")
+    folder = (Path(data) if data else Path.home() / ".local" / "share") / "applications"
+    words = [
+        sys.executable,
+        "-m",
+        "fabric_fl.cli",
+        "login",
+        *([url] if url else []),
+        "--open",
+        "--profile",
+        str(profile),
+    ]
+    words += ["--ca", str(ca.absolute())] if ca else []
+    quoted = " ".join('"' + re.sub(r'(["`$\\])', r"\\\1", word).replace("%", "%%") + '"' for word in words)
+    quoted = quoted.replace("\\", "\\\\").replace("\n", "\\n")  # desktops unescape the value, and then its arguments
+    lines = ["[Desktop Entry]", "Type=Application", f"Name=fabric-fl, {msp_id}", f"Exec={quoted}", "Terminal=false"]
+    folder.mkdir(parents=True, exist_ok=True)
+    file = folder / f"fabric-fl-{msp_id}.desktop"
+    write_whole(file, "\n".join([*lines, "Categories=Science;", ""]))
+    return file

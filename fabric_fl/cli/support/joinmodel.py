@@ -1,0 +1,33 @@
+"""Try an invitation's model on a table, before the organisation joins."""
+
+from __future__ import annotations
+
+import base64
+import io
+from pathlib import Path
+
+from fabric_fl.analyses.jobs.external_validation import check_model
+from fabric_fl.analyses.stats.discrimination import Checked
+from fabric_fl.data import ReadingOptions
+from fabric_fl.errors import FabricFLError
+from fabric_fl.learning.models.model_file import SavedModel
+from fabric_fl.learning.trainer import TrainingTask
+from fabric_fl.network.membership.invitation import Invitation
+
+
+def try_model(
+    invitation: Invitation, data: Path, reading: ReadingOptions | None = None
+) -> tuple[Checked, tuple[str, ...]]:
+    """Return how well the invitation's model does on a table of one's own, and notes about the table.
+
+    Raises:
+        FabricFLError: There is no model, or the table does not fit it.
+    """
+    if not invitation.model:
+        raise FabricFLError(
+            "there is no model in this invitation",
+            code="FL-JOIN-MODEL",
+            remedy=f"Ask {invitation.host} for one with a model: `fabric-fl invite NAME --model TASK`.",
+        )
+    saved = SavedModel.load(io.BytesIO(base64.b64decode(invitation.model)))
+    return check_model(TrainingTask.from_spec(saved.task), saved.weights, data, reading)

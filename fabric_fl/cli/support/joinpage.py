@@ -1,0 +1,131 @@
+"""What the newcomer's page does: the steps of `fabric-fl join`, one at a time, in a folder."""
+
+from __future__ import annotations
+
+import datetime
+import logging
+import shlex
+import threading
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from fabric_fl.cli.support.joinmodel import try_model
+from fabric_fl.errors import FabricFLError
+from fabric_fl.network.directory import shown
+from fabric_fl.network.membership.invitation import Invitation, Request
+from fabric_fl.network.membership.joining import Newcomer
+from fabric_fl.workspace.isolated import apart, seconds_for
+from hlf.osutil.atomic_write import write_whole
+
+logger = logging.getLogger(__name__)
+
+
+class FolderJoining:
+    """Join from a folder, in which invitation and request lie.
+
+    Args:
+        folder: Whose files say how far the newcomer is.
+        home: The directory for its part of the network.
+    """
+
+    def __init__(self, folder: Path, home: Path) -> None:
+        self._invitation_file, self._request_file = folder / "invitation.fl", folder / "request.fl"
+        self._home = home
+        self._profile: Path | None = None
+        self._preparing = self.sent = False
+        self.problem = ""
+        self.invitation: Invitation | None = None
+        self._request: Request | None = None
+        if self._invitation_file.exists():
+            self.invitation = Invitation.from_bytes(self._invitation_file.read_bytes())
+        if self.invitation is not None and self._request_file.exists():
+            request = Request.from_text(self._request_file.read_bytes())
+            if request.invitation == self.invitation.digest:
+                self._request = request
+                self._start(self._finish)
+
+    @property
+    def state(self) -> str:
+        """How far the newcomer is."""
+        if self._profile is not None:
+            return "member"
+        if self._request is not None:
+            return "asked"
+        return "preparing" if self._preparing else "invited" if self.invitation else "new"
+
+    @property
+    def needs(self) -> Sequence[str]:
+        """What the newcomer must name beside itself."""
+        if self.invitation is None or self.invitation.engine != "fabric":
+            return ()
+        return ("host", "blobs") if self._newcomer().needs_address else ("blobs",)
+
+    @property
+    def words(self) -> Sequence[str]:
+        """The six words that the newcomer reads to the members."""
+        return self._request.words if self._request else ()
+
+    @property
+    def next(self) -> str:
+        """The command that serves the member's own pages."""
+        profile = shlex.quote(shown(self._profile)) if self._profile else "FOLDER"
+        return f"fabric-fl coordinator serve --sign --profile {profile}"
+
+    def take(self, content: str) -> None:
+        """Take an invitation, unless it has ended."""
+        invitation = Invitation.from_bytes(content.encode())
+        invitation.check_good(datetime.datetime.now().astimezone().date())
+        write_whole(self._invitation_file, invitation.to_bytes())
+        self.invitation = invitation
+
+    def tried(self, table: Path) -> str:
+        """Return how well the invitation's model does on a table."""
+        made, notes = apart(try_model, self._invited(), table, seconds=seconds_for(table.stat().st_size))
+        return " ".join([made.sentence, *notes, "Nothing has been sent."])
+
+    def ask(self, name: str, contact: str, host: str, blobs: str) -> None:
+        """Begin to prepare the own part; then wait for the members."""
+        self._invited()
+        if self._preparing or self._request is not None:
+            return
+        self.problem, self._preparing = "", True
+
+        def prepare() -> None:
+            request = self._newcomer().prepare(name, contact, host or "localhost", blobs or None)
+            write_whole(self._request_file, request.text)
+            self.sent = self._newcomer().send(request)
+            self._request = request
+            self._finish()
+
+        self._start(prepare)
+
+    def request(self) -> bytes:
+        """Return the file for the member who has invited."""
+        return self._request_file.read_bytes()
+
+    def _invited(self) -> Invitation:
+        if self.invitation is None:
+            raise FabricFLError(
+                "there is no invitation yet", code="FL-JOIN-INVITATION", remedy="Choose the file invitation.fl first."
+            )
+        return self.invitation
+
+    def _newcomer(self) -> Newcomer:
+        return Newcomer(self._invited(), self._home, tell=logger.info)
+
+    def _finish(self) -> None:
+        assert self._request is not None
+        newcomer = self._newcomer()
+        newcomer.wait(self._request)
+        self._profile = newcomer.begin(self._request)
+
+    def _start(self, step: Callable[[], None]) -> None:
+        def run() -> None:
+            try:
+                step()
+            except FabricFLError as error:
+                self.problem = f"{error.message}. {error.remedy}"
+            finally:
+                self._preparing = False
+
+        threading.Thread(target=run, name="join", daemon=True).start()

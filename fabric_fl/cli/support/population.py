@@ -1,0 +1,89 @@
+"""Which patients a drafted task is about: the answer to `--population`, to a prompt, or the program's proposal."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from fabric_fl.errors import FabricFLError
+
+if TYPE_CHECKING:
+    from fabric_fl.data import ReadingOptions
+    from fabric_fl.data.population import Population
+    from fabric_fl.learning.disclosure.populations import Proposal
+
+
+def chosen_population(
+    name: str | None, file: Path, schema: str, reading: ReadingOptions, profile: Path | None, *, is_question: bool
+) -> Population | None:
+    """Return the population for a draft's plan; None if nobody names one and none is proposed.
+
+    Args:
+        name: The value of `--population`: the name or ID of an earlier population, or a new name.
+        file: The analyst's table.
+        schema: The drafted schema, as YAML.
+        reading: How the table is read.
+        profile: The organisation's folder. Without it, no earlier questions are known.
+        is_question: Whether the draft is an analysis. Only then is the analyst asked to name the first population.
+    """
+    known, proposal = ((), None) if profile is None else _earlier(file, schema, reading, profile)
+    proposed = None if proposal is None else proposal.population
+    if proposal is not None and proposed is not None:
+        _say(f"{proposal.question.text} {proposal.reason}")
+    if name is None and sys.stdin.isatty() and (known or is_question):
+        if known:
+            _say(f"Earlier questions were about: {'; '.join(each.name for each in known)}.")
+        also = " If some are in an earlier question, give its name" if known else " Give a name such as Heart failure"
+        default = None if proposed is None else proposed.name
+        name = click.prompt(f"Who are these patients?{also}", default=default, err=True)
+    if name is not None and name.strip():
+        population = _named(name, known)
+        if known and population not in known:
+            _say(f"“{population.name}” is new. Each organisation will check that these are other patients.")
+        return population
+    if proposed is not None:
+        _say(f"The plan names “{proposed.name}”. If these are other patients, draft again with --population NAME.")
+    elif known or (is_question and profile is not None):
+        names = f" Earlier questions were about: {'; '.join(each.name for each in known)}." if known else ""
+        _say(f"The plan names no patients, so it is compared with all similar analyses. Use --population NAME.{names}")
+    return proposed
+
+
+def _earlier(
+    file: Path, schema: str, reading: ReadingOptions, profile: Path
+) -> tuple[Sequence[Population], Proposal | None]:
+    """Return the populations of earlier questions, and the proposal if there are any and the table can be read."""
+    from fabric_fl.cli.support.session import open_session
+    from fabric_fl.data import SchemaError
+    from fabric_fl.data.schemafile import schema_of
+    from fabric_fl.learning.disclosure.populations import propose
+    from fabric_fl.ledger.populations import populations_on
+    from fabric_fl.tabular.local_table import OwnTable
+    from hlf.osutil.strictyaml import loads
+    from hlf.profile import ConnectionProfile
+
+    with open_session(profile) as session:
+        known = populations_on(session.ledger)
+    if known:
+        private = ConnectionProfile.load(profile).participant.private
+        with suppress(FabricFLError):  # A draft may still have open questions.
+            columns = schema_of(loads(schema, "the draft", SchemaError))
+            return known, propose(OwnTable(file, reading=reading), columns, private, known)
+    return known, None
+
+
+def _named(name: str, known: Sequence[Population]) -> Population:
+    from fabric_fl.data.population import Population
+
+    new = Population.named(name)
+    same = (each for each in known if new.id == each.id or new.name.casefold() == each.name.casefold())
+    return next(same, new)
+
+
+def _say(text: str) -> None:
+    click.echo(text, err=True)

@@ -1,0 +1,106 @@
+"""How an organisation's data were named when it took part in a task, kept in its private folder.
+
+What comes after the training, such as a comparison of models, then reads the same records in the same way.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Self
+
+from fabric_fl.errors import FabricFLError
+from hlf.osutil.atomic_write import PRIVATE, write_whole
+
+if TYPE_CHECKING:
+    from fabric_fl.data import ReadingOptions
+
+_FILE = "data.json"
+
+
+@dataclass(frozen=True)
+class OwnData:
+    """What `participant run` was told.
+
+    Attributes:
+        data: The file to train on.
+        holdout: A share of it, or another file, that is kept for scoring; None where nothing is.
+        reading: What the file leaves open.
+        is_log: Whether the file is a log of decisions.
+    """
+
+    data: Path
+    holdout: Path | float | None
+    reading: ReadingOptions
+    is_log: bool = False
+
+    def keep(self, private: Path, task: str) -> None:
+        """Write it into the private folder.
+
+        Raises:
+            JournalError: It cannot be written.
+        """
+        from fabric_fl.jobs.journal import make_folder, writing
+
+        holdout = str(self.holdout.absolute()) if isinstance(self.holdout, Path) else self.holdout
+        record = {"data": str(self.data.absolute()), "holdout": holdout, "reading": asdict(self.reading)}
+        record |= {"is_log": True} if self.is_log else {}
+        file = private / task / _FILE
+        make_folder(file.parent)
+        with writing(file):
+            write_whole(file, json.dumps(record, ensure_ascii=False), mode=PRIVATE)
+
+    def options(self) -> list[str]:
+        """Return the options with which `participant run` and others read the same records again."""
+        words = ["--log" if self.is_log else "--data", _shown(self.data)]
+        if self.holdout is not None:
+            words += ["--holdout", _shown(self.holdout) if isinstance(self.holdout, Path) else str(self.holdout)]
+        return words + self.reading.arguments()
+
+    @classmethod
+    def kept(cls, private: Path, task: str) -> Self | None:
+        """Return what was kept for a task; None where nothing was, or it cannot be read."""
+        from fabric_fl.data.options import reading_of
+
+        try:
+            record = json.loads((private / task / _FILE).read_text(encoding="utf-8"))
+            holdout = record["holdout"]
+            return cls(
+                Path(record["data"]),
+                Path(holdout) if isinstance(holdout, str) else holdout,
+                reading_of(record["reading"]),
+                record.get("is_log", False),
+            )
+        except (OSError, ValueError, KeyError, TypeError):
+            return None
+
+
+def reading_in(file: Path) -> ReadingOptions:
+    """Return the reading options in a JSON file.
+
+    Raises:
+        FabricFLError: It cannot be read, or holds something else.
+    """
+    from fabric_fl.data.options import reading_of
+
+    try:
+        return reading_of(json.loads(file.read_text(encoding="utf-8")))
+    except (OSError, ValueError, KeyError, TypeError) as error:
+        remedy = "Match the table's columns again in the web interface, or pass options such as --column."
+        raise FabricFLError(f"{file} has no reading options: {error}", code="FL-DATA-OPTION", remedy=remedy) from error
+
+
+def _shown(path: Path) -> str:
+    here = Path.cwd()
+    return str(path.relative_to(here)) if path.is_relative_to(here) else str(path)
+
+
+def share_or_file(holdout: str | None) -> Path | float | None:
+    """Return what --holdout means: a share of the table such as 0.2, or another file."""
+    if holdout is None:
+        return None
+    try:
+        return float(holdout)
+    except ValueError:
+        return Path(holdout)

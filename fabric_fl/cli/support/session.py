@@ -1,0 +1,121 @@
+"""The organisation in whose name a command speaks to the ledger."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import cached_property, partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import click
+
+from fabric_fl.cli.support.printed_commands import remember
+
+if TYPE_CHECKING:
+    from fabric_fl.blobs import BlobReader, BlobStore
+    from fabric_fl.jobs.privacy_budget import Spending
+    from fabric_fl.ledger import FLLedger
+    from hlf.gateway import Network
+    from hlf.profile import ConnectionProfile, ParticipantFile
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+ASKED = "fabric_fl.asked"
+"""The key of a command's context under which the profile is that was used to ask the ledger."""
+_PATIENCE_SECONDS = 15.0  # a person waits for the answer
+
+
+@dataclass(frozen=True)
+class Session:
+    """A connection to the ledger, and the blob stores beside it."""
+
+    msp_id: str
+    network: Network
+    ledger: FLLedger
+    store: BlobStore
+    reader: BlobReader
+
+    @cached_property
+    def spending(self) -> Spending:
+        """The organisation's privacy budgets, as the ledger has them."""
+        from fabric_fl.jobs.privacy_budget import Spending
+
+        return Spending(self.msp_id, self.ledger, None)
+
+
+class _ConnectedSession(Session):
+    """A session that opens the blob stores when a command first uses them.
+
+    Most commands never do, and loading the stores' modules takes as long as all else.
+    """
+
+    _profile: ConnectionProfile
+    _settings: ParticipantFile
+
+    def __init__(self, network: Network, ledger: FLLedger, profile: ConnectionProfile) -> None:
+        settings = profile.participant
+        # a Session is frozen, and its own __init__ wants the stores
+        vars(self).update(msp_id=settings.msp_id, network=network, ledger=ledger, _profile=profile, _settings=settings)
+
+    @cached_property
+    def store(self) -> BlobStore:
+        from fabric_fl.jobs.stores import own_store
+
+        return own_store(self._settings)
+
+    @cached_property
+    def reader(self) -> BlobReader:
+        from fabric_fl.blobs import BlobReader
+        from fabric_fl.jobs.stores import NamedStores
+
+        return BlobReader(self.store, NamedStores(self._settings), self.msp_id)
+
+    @cached_property
+    def spending(self) -> Spending:
+        from fabric_fl.jobs.privacy_budget import Spending, SpentFile
+
+        return Spending(self.msp_id, self.ledger, SpentFile.of(self._profile), partial(click.echo, err=True))
+
+
+@contextmanager
+def open_session(profile: Path) -> Iterator[Session]:
+    """Connect as the organisation whose folder `profile` is.
+
+    Raises:
+        ProfileError: The folder lacks something.
+    """
+    from fabric_fl.ledger import FLLedger
+    from hlf.gateway import connect
+    from hlf.profile import ConnectionProfile
+
+    loaded = ConnectionProfile.load(profile)
+    settings = loaded.participant
+    with connect(loaded) as gateway:
+        network = gateway.network(settings.channel)
+        ledger = FLLedger.on(network, settings.chaincode, patience=_PATIENCE_SECONDS)
+        yield _ConnectedSession(network, ledger, loaded)
+    if (context := click.get_current_context(silent=True)) is not None:
+        context.find_root().meta[ASKED] = profile
+
+
+class _Folder(click.Path):
+    """An organisation's folder, which says what it is when the option is missing."""
+
+    def get_missing_message(self, param: click.Parameter, ctx: click.Context | None = None) -> str:
+        return "Which organisation is this for? Pass its folder, such as `--profile .network/org1`."
+
+
+def with_profile(command: F) -> F:
+    """Give the command the option --profile."""
+    option = click.option(
+        "--profile",
+        envvar="FABRIC_FL_PROFILE",
+        show_envvar=True,
+        required=True,
+        type=_Folder(path_type=Path),
+        callback=remember,
+        help="Your organisation's folder, such as .network/org1.",
+    )
+    return option(command)

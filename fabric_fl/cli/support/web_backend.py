@@ -1,0 +1,171 @@
+"""What a coordinator's page has its organisation do: recompute, export, create."""
+
+from __future__ import annotations
+
+import logging
+import tempfile
+import threading
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from fabric_fl.audit import RoundReplay, UncommittedRound, export
+from fabric_fl.audit.replay import Replay
+from fabric_fl.coordinator import TaskDraft, count_data, create_task
+from fabric_fl.devices.registry import FILE, Register
+from fabric_fl.errors import FabricFLError
+from fabric_fl.jobs.retry import Outage
+from fabric_fl.models import CommittedModels
+from fabric_fl.tabular.benefit.comparison import Comparison
+from fabric_fl.tasks.taskgroup import Question
+from fabric_fl.web.backend import Devices, Members, Recomputed
+from fabric_fl.workspace.approval_requests import decline
+from hlf.gateway import GatewayError
+from hlf.gateway.retry import is_outage
+
+if TYPE_CHECKING:
+    from fabric_fl.aggregation import ModelBlob
+    from fabric_fl.cli.support.session import Session
+    from fl_chaincode.records import Task
+
+
+logger = logging.getLogger(__name__)
+
+_LOOK_S = 2.0
+_PATIENCE_S = 300.0
+"""How long to wait while no store that answers has the counts."""
+
+
+class ConnectedOrganisation:
+    """An organisation at its own gateway, with its own blob store.
+
+    Args:
+        session: The connection.
+        chaincode: The contract's name.
+        signs: Whether people who are logged in may have it sign: create tasks, vote, declare.
+        private: The organisation's private folder; None where the pages do not show what it holds.
+        register: Where its devices are registered; None where the pages do not show them.
+        members: Changes who belongs to the network; None where it was not started from here.
+    """
+
+    def __init__(
+        self,
+        session: Session,
+        chaincode: str,
+        *,
+        signs: bool,
+        private: Path | None = None,
+        register: Path | None = None,
+        members: Members | None = None,
+    ) -> None:
+        self.members = members
+        self._register = register
+        self.private = private
+        self._session = session
+        self._chaincode = chaincode
+        self.signs = signs
+        self._failures: dict[str, str] = {}
+
+    @property
+    def connected(self) -> Session:
+        """Return its connection, for what people decide."""
+        return self._session
+
+    def recompute(self, task: str, number: int | None) -> Iterator[Recomputed]:
+        """Compute one round again, or all of them, and say of each what came out."""
+        with tempfile.TemporaryDirectory(prefix="fabric-fl-audit-") as folder:
+            replay = Replay(self._session.ledger, self._session.reader, task, Path(folder))
+            if number is not None:
+                yield _recomputed(replay.round(number))
+                return
+            yield from map(_recomputed, replay.rounds())
+            if replay.left:
+                yield Recomputed(0, "", "", "differs", tuple(map(str, replay.left)))
+
+    def export(self, task: str, file: Path, *, blobs: bool) -> None:
+        """Write all that an audit of the task needs."""
+        reader = self._session.reader if blobs else None
+        export(self._session.network, self._chaincode, task, file, reader, self._session.msp_id)
+
+    def initial(self, task: Task) -> bytes:
+        """Return the model that a task started from."""
+        weights = CommittedModels(self._session.ledger, self._session.reader, task, patience=0).weights(0)
+        return weights.path.read_bytes()
+
+    def model(self, task: Task, number: int) -> ModelBlob:
+        """Return a task's committed model; 0 is the one that it started from."""
+        return CommittedModels(self._session.ledger, self._session.reader, task, patience=0).read(number)
+
+    def compared(self, task: str) -> str:
+        """Return what the organisation found when it compared a task's model with its own; "" where it has not."""
+        comparison = Comparison.kept(self.private, task) if self.private else None
+        return comparison.sentence if comparison else ""
+
+    @property
+    def has_devices(self) -> bool:
+        """Whether machines take part for the organisation."""
+        return self._register is not None and (self._register / FILE).exists()
+
+    def devices(self) -> Devices:
+        """Return these machines."""
+        if self._register is None or not self.has_devices:
+            return Devices()
+        with Register(self._register) as register:
+            return Devices(register.devices(), register.last_round())
+
+    def decline(self, task: str) -> str:
+        """Tell the others that the organisation does not take part in a task. Return what they know now."""
+        return decline(self._session.ledger, task)
+
+    def create(self, draft: TaskDraft) -> Task:
+        """Create a task in the organisation's name; where its data is to be counted first, the task that counts it.
+
+        The task itself then follows by itself, as long as this process runs.
+        """
+        session = self._session
+        ready = count_data(session.ledger, session.store, session.reader, draft)
+        if ready is not None:
+            return create_task(session.ledger, session.store, session.msp_id, ready)
+        threading.Thread(target=self._create_when_counted, args=(draft,), name="counted", daemon=True).start()
+        counting = Question(session.ledger, draft.spec["id"]).counts
+        assert counting is not None  # made just now
+        return counting
+
+    def _create_when_counted(self, draft: TaskDraft) -> None:
+        name, outage = draft.spec["id"], Outage(_PATIENCE_S, logger.warning)
+        while True:
+            time.sleep(_LOOK_S)
+            try:
+                if outage.outlast(lambda: self._create_if_counted(draft), None):
+                    return
+                outage.end()
+            except GatewayError as error:
+                if not is_outage(error):
+                    self._give_up(name, error)
+                    return
+            except FabricFLError as error:
+                self._give_up(name, error)
+                return
+
+    def _give_up(self, task: str, error: FabricFLError | GatewayError) -> None:
+        logger.warning("%s is not created: %s", task, error)
+        self._failures[task] = f"{error.message}. {error.remedy}"
+
+    def not_created(self, task: str) -> str:
+        """Return why a task could not be created after its initial counts; "" if nothing has failed."""
+        return self._failures.get(task, "")
+
+    def _create_if_counted(self, draft: TaskDraft) -> bool:
+        session = self._session
+        ready = count_data(session.ledger, session.store, session.reader, draft)
+        if ready is not None:
+            create_task(session.ledger, session.store, session.msp_id, ready)
+        return ready is not None
+
+
+def _recomputed(replayed: RoundReplay | UncommittedRound) -> Recomputed:
+    said = tuple(map(str, (*replayed.findings, *replayed.beside)))
+    if isinstance(replayed, UncommittedRound):
+        return Recomputed(replayed.number, "", "", "differs" if replayed.findings else replayed.status, said)
+    return Recomputed(replayed.number, replayed.committed, replayed.recomputed or "", replayed.outcome, said)

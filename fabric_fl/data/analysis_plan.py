@@ -1,0 +1,143 @@
+"""What people were asked before they took part: the question, and by which model it is to be answered."""
+
+from __future__ import annotations
+
+import datetime
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from fabric_fl.data.population import Population, population_of
+from hlf.osutil.strictyaml import Field
+
+_LINE, _TEXT = r"[^\x00-\x1f\x7f]{1,300}", r"[^\x00-\x09\x0b-\x1f\x7f]{1,2000}"
+_ID = r"[a-z0-9][a-z0-9-]{0,62}"
+_MOST_LOOKS = 100
+_EARLIER_FIELDS = ("question", "model", "about", "trial", "until", "message", "curves")
+
+FIRST_DAY, BEFORE_RANDOMISATION = "first-day", "before-randomisation"
+COMPETING_EVENTS, SAME_LENGTH = "competing-events", "same-length"
+DESIGN = (FIRST_DAY, BEFORE_RANDOMISATION, COMPETING_EVENTS, SAME_LENGTH)
+"""Keys of the questions about a study's design, which no table answers."""
+
+
+@dataclass(frozen=True)
+class Plan:
+    """The plan of a task, to which its participants agree.
+
+    Attributes:
+        question: In words.
+        model: The kind of model that answers it, and its options, as a task file has them.
+        curves: Options of the survival study that is made after it from the same tables; none where none is.
+        about: The column that was asked about; "" where it was asked about all.
+        trial: Whether that column was randomised.
+        until: The last day on which somebody joins who has not yet, as 2026-01-31; "" for any day.
+        message: What the sponsor writes to the others.
+        replaces: The ID of an earlier question that this one corrects. It counts only if both have the same creator.
+        population: The patients that the question is about. Only analyses of the same ones are compared.
+        predicts: Whether the question is how likely the outcome is for a new person.
+        design: The analyst's answers to the questions in `DESIGN`.
+        looks: How often the analysis will be run at most, as more patients arrive; 0 if that is not planned.
+        at: The time up to which risks are compared, in the unit of the time column; None to let the follow-up decide.
+        impossible: By column, the levels in which the outcome cannot occur. All organisations exclude these people.
+    """
+
+    question: str
+    model: Mapping[str, Any] = field(default_factory=dict)
+    about: str = ""
+    trial: bool = False
+    until: str = ""
+    message: str = ""
+    curves: Mapping[str, Any] = field(default_factory=dict)
+    replaces: str = ""
+    population: Population | None = None
+    predicts: bool = False
+    design: Mapping[str, bool] = field(default_factory=dict)
+    looks: int = 0
+    at: float | None = None
+    impossible: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+
+    @property
+    def requires_answers(self) -> bool:
+        """Return whether open questions about a table stop an organisation. Under earlier plans, they only warn."""
+        return bool(self.to_json().keys() - _EARLIER_FIELDS)
+
+    @property
+    def has_lapsed(self) -> bool:
+        """Return whether its last day is over, everywhere on earth."""
+        today = datetime.datetime.now(datetime.UTC) - datetime.timedelta(hours=12)
+        return bool(self.until) and today.date().isoformat() > self.until
+
+    def to_json(self) -> dict[str, Any]:
+        """Return its fields as a task file has them, without those that say nothing."""
+        said = {"question": self.question, "model": dict(self.model), "about": self.about, "trial": self.trial}
+        said |= {"until": self.until, "message": self.message, "curves": dict(self.curves)}
+        said |= {"replaces": self.replaces, "population": self.population and self.population.to_json()}
+        said |= {"predicts": self.predicts, "design": dict(self.design), "looks": self.looks, "at": self.at}
+        said |= {"impossible": {name: list(levels) for name, levels in self.impossible.items()}}
+        return {name: value for name, value in said.items() if value}
+
+
+def plan_of(place: Field) -> Plan:
+    """Read what stands at this place of a document.
+
+    Raises:
+        Exception: As reading a field raises it; it names the field.
+    """
+    later = ("replaces", "population", "predicts", "design", "looks", "at", "impossible")
+    fields = place.mapping(_EARLIER_FIELDS[:1], (*_EARLIER_FIELDS[1:], *later))
+    trial = "trial" in fields and fields["trial"].boolean()
+    if trial and "about" not in fields:
+        raise fields["trial"].error("say with `about` which column was randomised")
+    until = fields["until"].string(r"[0-9-]+", "a day such as 2026-01-31") if "until" in fields else ""
+    if until and not _is_day(until):
+        raise fields["until"].error(f"expected a day such as 2026-01-31, found {until}")
+    return Plan(
+        question=fields["question"].string(_LINE, "a question of up to 300 characters"),
+        model=fields["model"].json() if "model" in fields else {},
+        about=fields["about"].string(_LINE, "the name of a column") if "about" in fields else "",
+        trial=trial,
+        until=until,
+        message=fields["message"].string(_TEXT, "a text of up to 2,000 characters") if "message" in fields else "",
+        curves=_curves(fields["curves"]) if "curves" in fields else {},
+        predicts="predicts" in fields and fields["predicts"].boolean(),
+        design=_design(fields["design"]) if "design" in fields else {},
+        looks=fields["looks"].integer(1, _MOST_LOOKS) if "looks" in fields else 0,
+        at=_horizon(fields["at"]) if "at" in fields else None,
+        impossible=_impossible(fields["impossible"]) if "impossible" in fields else {},
+        replaces=fields["replaces"].string(_ID, "the ID of an earlier question") if "replaces" in fields else "",
+        population=population_of(fields["population"]) if "population" in fields else None,
+    )
+
+
+def _design(place: Field) -> dict[str, bool]:
+    return {key: answer.boolean() for key, answer in place.mapping((), DESIGN).items()}
+
+
+def _impossible(place: Field) -> dict[str, tuple[str, ...]]:
+    def level(given: Field) -> str:
+        return next(filter(given.is_text, ("yes", "no")), "") or given.word(_LINE, "the name of a level")
+
+    columns = place.named(_LINE, "the name of a column")
+    return {name: tuple(map(level, levels.sequence() if levels.is_list else [levels])) for name, levels in columns}
+
+
+def _horizon(place: Field) -> float:
+    time = place.number()
+    if not 0 < time < 10**9:
+        raise place.error(f"expected a time after 0 in the unit of the time column, such as 365, found {time}")
+    return int(time) if time == int(time) else float(time)
+
+
+def _curves(place: Field) -> dict[str, Any]:
+    place.mapping(("time",), ("by", "step"))
+    options: dict[str, Any] = place.json()
+    return options
+
+
+def _is_day(text: str) -> bool:
+    try:
+        return bool(re.fullmatch(r"\d{4}-\d\d-\d\d", text)) and bool(datetime.date.fromisoformat(text))
+    except ValueError:
+        return False

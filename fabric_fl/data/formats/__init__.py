@@ -1,0 +1,1 @@
+"""Read and write file formats: delimited text, workbooks, arrays and packed folders."""

@@ -1,0 +1,82 @@
+"""The values of a column as they are read, one stretch of rows after another: in memory, or in a file."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Iterator
+from pathlib import Path
+
+import numpy as np
+
+from fabric_fl.data.parsing.chunk import Integers
+
+_WAITING = 1 << 16  # bytes that are written at once
+_AT_ONCE = 1 << 18  # values that are read at once
+
+
+class Parts:
+    """Values in memory."""
+
+    def __init__(self) -> None:
+        self._parts: list[Integers] = []
+
+    def add(self, part: Integers) -> None:
+        """Take the values of the next rows."""
+        self._parts.append(part)
+
+    def __len__(self) -> int:
+        return sum(map(len, self._parts))
+
+    def __iter__(self) -> Iterator[Integers]:
+        return iter(self._parts)
+
+    def whole(self) -> Integers:
+        """Return all values."""
+        return np.concatenate(self._parts) if self._parts else np.zeros(0, np.int8)
+
+
+class PartsOnDisk(Parts):
+    """Values in a file, for tables that are larger than the memory.
+
+    Args:
+        folder: Where the file is made. Whoever names the folder removes it.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        super().__init__()
+        self._path = folder / secrets.token_hex(8)
+        self._count = self._waiting = 0
+        self._kind = np.dtype(np.int8)
+
+    def add(self, part: Integers) -> None:
+        if not len(part):
+            return
+        self._kind = part.dtype  # the same for all of a column
+        self._parts.append(part)
+        self._count += len(part)
+        self._waiting += part.nbytes
+        if self._waiting >= _WAITING:
+            self._write()
+
+    def __len__(self) -> int:
+        return self._count
+
+    def __iter__(self) -> Iterator[Integers]:
+        whole = self.whole()
+        return (whole[start : start + _AT_ONCE] for start in range(0, len(whole), _AT_ONCE))
+
+    def whole(self) -> Integers:
+        self._write()
+        return np.memmap(self._path, self._kind, "r") if self._count else np.zeros(0, np.int8)
+
+    def _write(self) -> None:
+        if self._parts:
+            with self._path.open("ab") as file:
+                file.write(b"".join(part.tobytes() for part in self._parts))
+            self._parts.clear()
+            self._waiting = 0
+
+
+def new_parts(folder: Path | None) -> Parts:
+    """Return where a column's values go: into a file of this folder, or into memory."""
+    return Parts() if folder is None else PartsOnDisk(folder)

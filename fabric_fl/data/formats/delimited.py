@@ -1,0 +1,187 @@
+"""Tables in text files, as spreadsheets and programs write them: Python's csv, after the encoding is known."""
+
+from __future__ import annotations
+
+import csv
+import re
+from collections import deque
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import partial
+from itertools import islice
+from pathlib import Path
+from typing import TextIO
+
+from fabric_fl.data.errors import TableError
+from fabric_fl.data.formats.source import HEAD, Layout, Row
+from fabric_fl.data.parsing.header import header_row
+from fl_device.textfile import BLANKS, OR_WINDOWS, Encoding, encoding_of, joined, mended, told_of
+
+MAX_BYTES = 2 << 30
+MAX_LINE = 1 << 20  # characters
+
+_SEPARATORS = {"commas": ",", "semicolons": ";", "tabs": "\t", "vertical bars": "|", "blanks": BLANKS}
+_MANY_ZEROS = re.compile("\0{5,}")
+_SEPARATED = re.compile(r"[;|,]$")  # where cells end so, blanks separate nothing
+
+
+def text_layouts(path: Path, encoding: str | None = None, known: str = "", *, any_size: bool = False) -> list[Layout]:
+    """Return the file as a table with each separator.
+
+    Args:
+        path: The file.
+        encoding: Its encoding; None for finding it out.
+        known: A text with words that may stand there, such as the schema.
+        any_size: Whether it may be larger than what is read into memory.
+
+    Raises:
+        TableError: It is too large, or no text.
+    """
+    size = path.stat().st_size
+    if size > MAX_BYTES and not any_size:
+        raise TableError(
+            f"{path.name} has {size / 1e9:.1f} GB, and up to {MAX_BYTES / 1e9:.1f} GB are read",
+            code="FL-DATA-SIZE",
+            remedy="Pack it once, which needs little memory: `fabric-fl data pack FILE --task TASK --out FOLDER`. "
+            "Then name the folder instead of the file.",
+        )
+    chosen = _encoding(path, known) if encoding is None else _named(encoding)
+    told = told_of(chosen.guess)
+    notes = () if told is None else (told,)
+    layouts: list[Layout] = []
+    errors: list[TableError] = []
+    for name, separator in _SEPARATORS.items():
+        text = _Text(path, chosen, separator)
+        rows: Callable[[], Iterator[Row]] = text.rows
+        head: list[Row] = []
+        try:
+            head.extend(islice(rows(), HEAD))
+        except TableError as error:  # with another separator the quotation marks stand elsewhere
+            errors.append(error)
+        if separator == BLANKS and any(_SEPARATED.search(str(cell)) for row in head for cell in row):
+            continue
+        if head:  # where this is the right one, reading all of it tells the error again
+            if _has_row_names(head):
+                head, rows = [["", *head[0]], *head[1:]], partial(_named_rows, rows)
+            exact = separator == BLANKS
+            layouts.append(
+                Layout(f"a text with {name}", head, rows, exact=exact, notes=notes, text=None if exact else text)
+            )
+    if errors and not layouts:
+        raise errors[0]
+    return _without_words(layouts)
+
+
+def _without_words(layouts: list[Layout]) -> list[Layout]:
+    """Leave out the layout with blanks where these stand between words, and something else between the cells."""
+    separated = [layout for layout in layouts if not layout.exact and header_row(layout) is not None]
+    if any(layout.name == "a text with tabs" for layout in separated):
+        return [layout for layout in layouts if not layout.exact]
+    return [layout for layout in layouts if not (layout.exact and separated) or _is_even(layout)]
+
+
+def _is_even(layout: Layout) -> bool:
+    """Return whether most rows have as many cells as the header."""
+    number = header_row(layout)
+    if number is None:
+        return False
+    widths = [len(row) for row in layout.head[number + 1 :] if row]
+    return widths.count(len(layout.head[number])) * 2 > len(widths)
+
+
+def _has_row_names(head: list[Row]) -> bool:
+    """Return whether it is R's write.table: rows begin with a name or number, above which the header has no cell."""
+    header, *rows = [row for row in head if row]
+    if not rows or any(len(row) != len(header) + 1 for row in rows):
+        return False
+    names = [str(row[0]) for row in rows]
+    numbered = all(name.isdigit() and int(name) == number for number, name in enumerate(names, 1))
+    return numbered or (len({*names}) == len(names) > 1 and not any(re.match(r"[-+.,\d]|$", name) for name in names))
+
+
+def _named_rows(rows: Callable[[], Iterator[Row]]) -> Iterator[Row]:
+    """Yield the rows with an empty cell above the rows' names."""
+    lines = rows()
+    yield ["", *next(lines)]
+    yield from lines
+
+
+def _named(encoding: str) -> Encoding:
+    """Return the encoding that the file's owner has named; some programs mix UTF-8 with Windows-1252."""
+    return Encoding(encoding, OR_WINDOWS if encoding.startswith("utf-8") else "replace")
+
+
+def _encoding(path: Path, known: str) -> Encoding:
+    if not path.stat().st_size:
+        raise TableError(f"{path.name} is empty", remedy="Export it again.")
+    encoding = encoding_of(path, known)
+    if encoding is None:
+        raise TableError(f"{path.name} is neither text nor a workbook", remedy="Save it as CSV or as .xlsx.")
+    return encoding
+
+
+@dataclass(frozen=True)
+class _Text:
+    """A file with an encoding and a separator (`fabric_fl.data.formats.source.Text`)."""
+
+    path: Path
+    encoding: Encoding
+    separator: str
+
+    @property
+    def size(self) -> int:
+        return self.path.stat().st_size
+
+    @contextmanager
+    def opened(self, skipped: int = 0) -> Iterator[TextIO]:
+        try:
+            with self.path.open(encoding=self.encoding.name, errors=self.encoding.errors, newline="") as file:
+                deque(islice(self._split(file), skipped), 0)
+                yield file
+        except LookupError as error:
+            raise TableError(
+                f"there is no encoding {self.encoding.name!r}", remedy="Name one such as cp1250 or utf-16."
+            ) from error
+        except OSError as error:
+            raise TableError(f"{self.path} cannot be read: {error.strerror}", code="FL-DATA-FILE") from None
+
+    def rows(self, position: int = 0, number: int = 0) -> Iterator[Row]:
+        try:
+            with self.opened() as file:
+                file.seek(position)
+                for row in self._split(file):
+                    number += 1
+                    yield row
+        except csv.Error as error:
+            raise TableError(
+                f"{self.path.name}, row {number + 1}: a quotation mark is not closed, or is in the middle of a cell "
+                f"({error})",
+                code="FL-DATA-QUOTES",
+                remedy="Open the file in a spreadsheet and save it again as CSV.",
+            ) from None
+
+    def _split(self, file: TextIO) -> Iterator[Row]:
+        lines = _lines(file, self.path)
+        lines = map(joined, lines) if self.separator == BLANKS else lines
+        return csv.reader(lines, delimiter=self.separator, skipinitialspace=True, strict=True)
+
+
+def _lines(file: TextIO, path: Path) -> Iterator[str]:
+    """Yield the lines as the program wrote them, without what a power cut left."""
+    line = ""
+    while part := file.readline(MAX_LINE):
+        line += part
+        if len(part) == MAX_LINE:  # perhaps because zeros stand there
+            line = _MANY_ZEROS.sub("\0" * 4, line)
+        if len(line) >= MAX_LINE:
+            raise TableError(
+                f"{path.name} has a line of more than {MAX_LINE} characters",
+                code="FL-DATA-SIZE",
+                remedy="This is not a table with a row on each line: export it again as CSV.",
+            )
+        if len(part) < MAX_LINE or part.endswith(("\n", "\r")):
+            yield mended(line)
+            line = ""
+    if line:
+        yield mended(line)

@@ -1,0 +1,74 @@
+"""The columns of a packed table, which stay in its files."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.data.formats.arrayfile import ArrayFile
+from fabric_fl.data.parsing.chunk import Integers
+
+_AT_ONCE = 1 << 16  # records
+_KEPT = 1 << 26  # bytes of columns that are read together, because whoever asks for one asks for the next one
+
+
+class FileColumns(Mapping[str, Integers]):
+    """Values by column, read when they are asked for.
+
+    Args:
+        features: An element for each record, with a field for each column but the target.
+        target: The target's values.
+        name: What the target is called.
+        places: Which records these are, in their order; all without it.
+    """
+
+    def __init__(
+        self, features: ArrayFile, target: ArrayFile, name: str, places: np.ndarray[Any, Any] | None = None
+    ) -> None:
+        self._features, self._target, self._name = features, target, name
+        self._places = np.arange(len(features)) if places is None else places
+        self._kept: dict[str, Integers] = {}
+
+    def __getitem__(self, name: str) -> Integers:
+        """Return the values of one column."""
+        if name == self._name:
+            return self._target[self._places]
+        if name not in self._kept:
+            self._kept = self._columns_from(name)
+        return self._kept[name]
+
+    def __iter__(self) -> Iterator[str]:
+        yield from self._features.dtype.names or ()
+        yield self._name
+
+    def __len__(self) -> int:
+        return len(self._features.dtype.names or ()) + 1
+
+    def take(self, chosen: Any) -> FileColumns:
+        """Return the columns of these records."""
+        return FileColumns(self._features, self._target, self._name, self._places[chosen])
+
+    def read(self) -> dict[str, Integers]:
+        """Return all columns in memory; each file is read once."""
+        rows = self._features[self._places]
+        return {name: np.ascontiguousarray(rows[name]) for name in rows.dtype.names or ()} | {
+            self._name: self._target[self._places]
+        }
+
+    def _columns_from(self, name: str) -> dict[str, Integers]:
+        """Return this column and the next ones that are read together with it."""
+        names, kinds = list(self._features.dtype.names or ()), self._features.dtype
+        columns: dict[str, Integers] = {}
+        if name not in names:
+            raise KeyError(name)
+        for column in names[names.index(name) :]:
+            if columns and sum(values.nbytes for values in columns.values()) >= _KEPT:
+                break
+            columns[column] = np.empty(len(self._places), kinds[column])
+        for start in range(0, len(self._places), _AT_ONCE):
+            rows = self._features[self._places[start : start + _AT_ONCE]]
+            for column, values in columns.items():
+                values[start : start + _AT_ONCE] = rows[column]
+        return columns

@@ -1,0 +1,95 @@
+"""Packed folders: an organisation's data in files of numpy, of which as much is read as is needed at a time.
+
+`x.npy` and `y.npy` have an element for each example, and so has `weights.npy` where examples count unequally.
+
+Where a table was packed, `x.npy` has a field for each column but the target, with values as `Block` describes them,
+`y.npy` has the target's, and `terms.json` says what they mean. They are not scaled: scaling follows from what everybody
+counts, for which the same folder serves. Where the schema names a `group`, `groups.npy` tells patients or
+machines apart.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from fabric_fl.data.errors import TableError
+from fabric_fl.data.formats.arrayfile import ArrayFile
+from fabric_fl.data.formats.filecolumns import FileColumns
+from fabric_fl.data.schema import Schema
+from fabric_fl.data.schemafile import read_schema
+from fabric_fl.data.table import Table
+
+X, Y, WEIGHTS, GROUPS, TERMS = "x.npy", "y.npy", "weights.npy", "groups.npy", "terms.json"
+_AGAIN = "Pack it again: `fabric-fl data pack FILE --task TASK --out FOLDER`."
+
+
+class Arrays(NamedTuple):
+    """The files of a packed folder."""
+
+    x: ArrayFile
+    y: ArrayFile
+    weights: ArrayFile | None
+
+
+def is_folder(data: Any) -> bool:
+    """Return whether it names a folder, which can only be a packed one."""
+    return isinstance(data, str | Path) and Path(data).is_dir()
+
+
+def holds_table(folder: Path) -> bool:
+    """Return whether a table was packed into the folder, and not arrays."""
+    return (folder / TERMS).exists()
+
+
+def open_arrays(folder: Path) -> Arrays:
+    """Open the files of a packed folder.
+
+    Raises:
+        TableError: One is missing (FL-DATA-FILE), or they are not equally long (FL-DATA-SHAPE).
+    """
+    if not (folder / X).exists() or not (folder / Y).exists():
+        raise TableError(
+            f"{folder} is a folder without {X} and {Y}",
+            code="FL-DATA-FILE",
+            remedy="Name a table, or pack one: `fabric-fl data pack FILE --task TASK --out FOLDER`. "
+            "docs/data.md shows its files.",
+        )
+    x, y = ArrayFile(folder / X), ArrayFile(folder / Y)
+    weights = ArrayFile(folder / WEIGHTS) if (folder / WEIGHTS).exists() else None
+    for file in (y, weights):
+        if file is not None and len(file) != len(x):
+            message = f"{x.path} has {len(x)} rows, and {file.path} has {len(file)}"
+            raise TableError(message, code="FL-DATA-SHAPE", remedy="Write both again. Nothing was sent.")
+    return Arrays(x, y, weights)
+
+
+def open_table(folder: Path, schema: Schema) -> Table:
+    """Return a packed table, whose records stay in their files.
+
+    Raises:
+        TableError: The folder holds arrays or a table in other terms (FL-DATA-TYPE), or a file is damaged.
+    """
+    x, y, _ = open_arrays(folder)
+    if not holds_table(folder):
+        raise TableError(
+            f"{folder} holds arrays, but this task has a schema and needs a table",
+            code="FL-DATA-TYPE",
+            remedy="Name a table, or pack one: `fabric-fl data pack FILE --task TASK --out FOLDER`.",
+        )
+    if read_schema(folder / TERMS) != schema:
+        message = f"{folder} was packed for a task with another schema"
+        raise TableError(message, code="FL-DATA-TYPE", remedy=_AGAIN)
+    if x.dtype.names != tuple(column.name for column in schema.features) or y.dtype.kind != "i":
+        raise TableError(f"{x.path} does not have the columns of {TERMS}", code="FL-DATA-SHAPE", remedy=_AGAIN)
+    groups = None
+    if schema.group is not None:
+        file = ArrayFile(folder / GROUPS)
+        if len(file) != len(x) or file.dtype != np.int64:
+            raise TableError(
+                f"{file.path} does not have the same records as {x.path}", code="FL-DATA-SHAPE", remedy=_AGAIN
+            )
+        groups = file[:]
+    return Table(schema, FileColumns(x, y, schema.target), np.arange(1, len(x) + 1), groups=groups)

@@ -1,0 +1,179 @@
+"""The rows of a large text file, split and converted a column at a time by polars, if it is installed.
+
+polars decides nothing. It gets only lines that Python's `csv` would split in the same way, and its cells go through
+the same checks in blocks of the same size. So values, messages and questions do not depend on it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from functools import cached_property, partial
+from itertools import chain, islice
+from typing import Any
+
+import numpy as np
+import numpy.typing as npt
+import polars as pl
+
+from fabric_fl.data.formats.source import Row, Stretch, Text, TypedCells
+from fabric_fl.data.parsing.chunk import Mask
+from fabric_fl.data.parsing.distinct import distinct
+
+_CELLS = 500_000  # Cells that are converted at once, unless one block has more.
+_MOST_BLOCKS = 10
+_LONGEST = 1 << 16  # Characters of a line. Python's csv rejects a cell of twice as many.
+
+Floats = npt.NDArray[np.float64]
+
+
+class TypedReader:
+    """Read blocks of rows for as long as each line is one row with `width` cells.
+
+    Args:
+        text: The file.
+        width: The number of cells in its header; at least two.
+    """
+
+    def __init__(self, text: Text, width: int) -> None:
+        self._text, self._width = text, width
+        self._schema = {str(position): pl.String for position in range(width)}
+        self._position = self._number = 0
+        self._unread = pl.DataFrame()  # Rows before the position that were in no block yet.
+
+    def blocks(self, skipped: int, size: int) -> Iterator[Stretch]:
+        """Yield blocks of `size` rows, after the first `skipped` rows of the file."""
+        count = size * min(max(_CELLS // (size * self._width), 1), _MOST_BLOCKS)
+        with self._text.opened(skipped) as file:
+            lines = iter(partial(file.readline, min(2048 + 64 * self._width, _LONGEST)), "")
+            self._position, self._number = file.tell(), skipped
+            while (frame := self._frame(list(islice(lines, count)))) is not None:
+                self._position, self._number = file.tell(), self._number + frame.height
+                whole = _Frame(frame)
+                for start in range(0, frame.height, size):
+                    self._unread = frame.slice(start + size)
+                    yield _Block(whole, slice(start, min(start + size, frame.height)))
+
+    def rest(self) -> Iterator[Row]:
+        """Return the rows after the latest block, as Python's `csv` reads them."""
+        return chain(self._unread.iter_rows(), self._text.rows(self._position, self._number))
+
+    def hashes(self, rows: Stretch) -> npt.NDArray[np.int64]:
+        """Return a hash of each row. Equal rows have the same, whichever reader has split them."""
+        if isinstance(rows, _Block):
+            return rows.frame.hashes[rows.rows_of_frame]
+        return _Frame(
+            pl.DataFrame([list(rows.column(at)) for at in range(self._width)], self._schema, orient="col")
+        ).hashes
+
+    def _frame(self, lines: list[str]) -> pl.DataFrame | None:
+        separator = self._text.separator
+        data = _plain("".join(lines).encode(), separator.encode(), len(lines), self._width) if lines else None
+        if data is None:
+            return None
+        header = f"{separator.join(self._schema)}\n".encode()  # Without it, polars would look for a BOM or for gzip.
+        return pl.read_csv(header + data, separator=separator, quote_char=None, schema=self._schema).fill_null("")
+
+
+def _plain(data: bytes, separator: bytes, count: int, width: int) -> bytes | None:
+    """Return lines without quotation marks and without blanks before cells; None unless each is a row of this width.
+
+    A quoted cell that contains a separator, a quotation mark or a line break is left to Python's `csv`.
+    """
+    if b"\r" in data:
+        data = data.replace(b"\r\n", b"\n")
+    structure = data.translate(None, bytes(set(range(256)) - set(b'\n\r\0"' + separator)))
+    if structure.replace(b'""', b"") != (separator * (width - 1) + b"\n") * count:
+        return None
+    if b" " in data:
+        data = re.sub(b"([\n%b]) +" % re.escape(separator), rb"\1", data.lstrip(b" "))
+    if quotes := structure.count(b'"'):
+        opening = data.count(separator + b'"') + data.count(b'\n"') + data.startswith(b'"')
+        closing = data.count(b'"' + separator) + data.count(b'"\n')
+        return data.replace(b'"', b"") if quotes == 2 * opening == 2 * closing else None
+    return data
+
+
+class _Column:
+    """One column of a frame. Each view of it is computed for all its blocks at once, when one of them needs it."""
+
+    def __init__(self, series: pl.Series) -> None:
+        self.series = series
+
+    @cached_property
+    def with_point(self) -> Floats:
+        return self.series.cast(pl.Float64, strict=False).to_numpy()
+
+    @cached_property
+    def with_comma(self) -> Floats:
+        swapped = self.series.str.replace_many([",", "."], [".", ","])
+        return swapped.cast(pl.Float64, strict=False).to_numpy()
+
+    @cached_property
+    def has_mark(self) -> Mask:
+        return self.series.str.contains_any([".", ","]).to_numpy()
+
+    @cached_property
+    def words(self) -> tuple[list[str], npt.NDArray[np.integer[Any]]]:
+        """The different cells, and each row's index among them."""
+        different = self.series.unique()
+        return different.to_list(), self.series.cast(pl.Enum(different)).to_physical().to_numpy()
+
+
+class _Frame:
+    def __init__(self, frame: pl.DataFrame) -> None:
+        self.frame = frame
+        self.columns = [_Column(series) for series in frame.get_columns()]
+
+    @cached_property
+    def hashes(self) -> npt.NDArray[np.int64]:
+        return self.frame.hash_rows().to_numpy().view(np.int64)
+
+
+class _Cells(TypedCells):
+    def __init__(self, column: _Column, rows: slice) -> None:
+        self._column, self._rows = column, rows
+
+    @cached_property
+    def _texts(self) -> list[str]:
+        return self._column.series[self._rows].to_list()
+
+    def __len__(self) -> int:
+        return int(self._rows.stop - self._rows.start)
+
+    def __iter__(self) -> Iterator[object]:
+        return iter(self._texts)
+
+    def __getitem__(self, index: Any) -> Any:
+        return self._texts[index]
+
+    def numbers(self, mark: str) -> Floats:
+        return (self._column.with_point if mark == "." else self._column.with_comma)[self._rows]
+
+    def has_mark(self) -> bool:
+        numbers = self.numbers(".")
+        first = self._column.series[self._rows.start + int(np.argmax(numbers != np.rint(numbers)))]  # Saves a search.
+        return "." in first or "," in first or bool(self._column.has_mark[self._rows].any())
+
+    def words(self, among: Mask | None = None) -> tuple[list[str], npt.NDArray[np.intp]]:
+        if among is not None and not among.any():
+            return [], np.zeros(0, np.intp)
+        words, codes = self._column.words
+        used = distinct(codes[self._rows][slice(None) if among is None else among].astype(np.int64))
+        return [words[code] for code in used.values.tolist()], used.places
+
+    def are_in(self, texts: Sequence[object]) -> Mask:
+        return self._column.series[self._rows].is_in(texts).to_numpy()
+
+
+class _Block(Stretch):
+    def __init__(self, frame: _Frame, rows: slice) -> None:
+        self.frame, self.rows_of_frame = frame, rows
+        self._columns = [_Cells(column, rows) for column in frame.columns]
+        super().__init__([self._columns])
+
+    def column(self, position: int) -> Sequence[object]:
+        return self._columns[position]
+
+    def row(self, index: int) -> list[object]:
+        return list(self.frame.frame.row(self.rows_of_frame.start + index))

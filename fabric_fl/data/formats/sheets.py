@@ -1,0 +1,103 @@
+"""Which part of a workbook is the table: one sheet or several, such as one for each month, and its hidden rows."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from itertools import islice
+
+from fabric_fl.data.clarifications import ALL_SHEETS, HIDDEN_ROWS, Question
+from fabric_fl.data.errors import TableError
+from fabric_fl.data.formats.source import HEAD, Layout, Row, Skipped
+from fabric_fl.data.parsing.header import distinct_names, headed_layout, header_row
+from fabric_fl.data.words import heading
+
+_ABOVE = Skipped("")  # a title or header of a later sheet
+
+
+def sheet_question(names: Sequence[str], assumed: str = "") -> Question:
+    """Return the question which of several sheets with the same columns are meant."""
+    choices = {ALL_SHEETS: "all of these sheets are read as one table"}
+    choices |= {name: f"only the sheet {name} is read" for name in names}
+    return Question(f"{len(names)} sheets have these columns. Which should be read?", "", choices, "sheet", assumed)
+
+
+def hidden_rows_question(hidden: int, rows: int) -> Question:
+    """Return the question whether the rows that a spreadsheet hides belong to the table."""
+    text = f"{hidden:,} of {rows:,} rows are hidden in the sheet, by hand or by a filter. Should they be excluded?"
+    return Question.of(HIDDEN_ROWS, text, assumed="include")
+
+
+def like_sheets(layouts: Sequence[Layout]) -> list[Layout]:
+    """Return the sheet with most columns and those that have more than half of its columns, each once."""
+    widest = set(_names(headed_layout(layouts)[0]))
+    like = [layout for layout in layouts if layout.sheet and len(widest & {*_names(layout)}) * 2 > len(widest)]
+    return [
+        next(layout for layout in like if layout.sheet == name) for name in dict.fromkeys(each.sheet for each in like)
+    ]
+
+
+def joined_sheets(layouts: Sequence[Layout], *, is_chosen: bool) -> Layout:
+    """Return one table of the sheets that have the same columns, in any order. Their rows are numbered through.
+
+    Args:
+        layouts: The sheets.
+        is_chosen: Whether the table's owner has named each of them.
+
+    Raises:
+        TableError: One of the named sheets has other columns.
+    """
+    sheets = like_sheets(layouts)
+    others = sorted({layout.sheet for layout in layouts if layout.head} - {sheet.sheet for sheet in sheets})
+    if others and is_chosen:
+        raise TableError(f"the sheet {others[0]} has other columns", remedy="Name only sheets with the same columns.")
+    header: dict[str, object] = {}
+    for sheet in sheets:
+        header |= {
+            name: sheet.head[header_row(sheet) or 0][at] for name, at in _names(sheet).items() if name not in header
+        }
+    places = [[_names(sheet).get(name) for name in header] for sheet in sheets]
+
+    def rows() -> Iterator[Row]:
+        for index, (sheet, positions) in enumerate(zip(sheets, places, strict=True)):
+            number = header_row(sheet) or 0
+            yield from [_ABOVE] * number
+            yield _ABOVE if index else list(header.values())
+            for row in islice(sheet.rows(), number + 1, None):
+                yield ["" if position is None else row[position] for position in positions] if row else row
+
+    start, starts, hidden, notes = 0, [], [], []
+    merged: dict[int, list[range]] = defaultdict(list)
+    uncalculated, hidden_columns = set[int](), set[int]()
+    for sheet, positions in zip(sheets, places, strict=True):
+        starts.append(f"{sheet.sheet} from row {start + 1}")
+        hidden += [start + row for row in sheet.hidden_rows]
+        for place, position in enumerate(positions):
+            if position is None:
+                notes.append(
+                    f"the sheet {sheet.sheet} has no column {[*header.values()][place]}: its values count as missing"
+                )
+                continue
+            merged[place] += [range(start + rows.start, start + rows.stop) for rows in sheet.merged.get(position, ())]
+            uncalculated |= {place} if position in sheet.uncalculated else set()
+            hidden_columns |= {place} if position in sheet.hidden_columns else set()
+        start += sum(1 for _ in sheet.rows())
+    notes.insert(0, f"{len(sheets)} sheets are read as one table: {', '.join(starts)}")
+    notes += [f"the sheet {name} has other columns, and is not read" for name in others]
+    return Layout(
+        "several sheets",
+        list(islice(rows(), HEAD)),
+        rows,
+        uncalculated=frozenset(uncalculated),
+        notes=tuple(notes),
+        hidden_rows=hidden,
+        hidden_columns=frozenset(hidden_columns),
+        merged=merged,
+    )
+
+
+def _names(layout: Layout) -> dict[str, int]:
+    """Return the positions of a sheet's columns, by their headers as they are compared."""
+    number = header_row(layout)
+    names = [] if number is None else distinct_names(layout.head[number])
+    return {heading(name): position for position, name in enumerate(names) if heading(name)}

@@ -1,0 +1,176 @@
+"""Tables in workbooks (.xlsx, .xls and .ods), as a spreadsheet shows them. python-calamine reads their values."""
+
+from __future__ import annotations
+
+import zipfile
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from itertools import islice
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+from xml.parsers import expat
+
+from fabric_fl.data.clarifications import ALL_SHEETS
+from fabric_fl.data.errors import TableError
+from fabric_fl.data.formats.source import HEAD, Layout, Row, Skipped
+from fabric_fl.data.formats.workbook_styles import Appearance, TooLargeError, appearances
+from fabric_fl.data.parsing.header import header_row
+from fabric_fl.data.parsing.units import Quantity
+
+if TYPE_CHECKING:
+    import python_calamine as calamine
+
+MAX_CELLS = 20_000_000
+MAX_BYTES = 512 << 20
+_OLE = b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1"
+_MEMORY = 20_000  # numbers of a column whose cell is remembered
+
+
+def is_workbook(start: bytes) -> bool:
+    """Return whether a file that begins with these bytes is one, or claims to be."""
+    return start.startswith((b"PK\x03\x04", _OLE))
+
+
+def sheet_layouts(path: Path, wanted: str | None = None, *, skips_hidden: bool = False) -> list[Layout]:
+    """Return each visible sheet, or those that are named.
+
+    Args:
+        path: The workbook.
+        wanted: A sheet's name, or several names separated by "/".
+        skips_hidden: Whether hidden rows are excluded.
+
+    Raises:
+        TableError: It is too large, protected by a password, damaged, or has no such sheet.
+    """
+    import python_calamine as calamine
+
+    if path.stat().st_size > MAX_BYTES:
+        raise _too_large(path)
+    try:
+        book = None if zipfile.is_zipfile(path) else calamine.load_workbook(path)  # first: it recognises a password
+        seen = appearances(path, MAX_CELLS)
+        book = book or calamine.load_workbook(path)
+        sheets = [sheet for sheet in book.sheets_metadata if sheet.typ == calamine.SheetTypeEnum.WorkSheet]
+        names = [sheet.name for sheet in sheets if sheet.visible == calamine.SheetVisibleEnum.Visible]
+        if wanted not in (None, ALL_SHEETS):
+            names = list(dict.fromkeys(str(wanted).split("/")))
+        if not names or not {*names} <= {sheet.name for sheet in sheets}:
+            raise TableError(
+                f"{path.name} has no such sheet", remedy="Name one of its sheets as it is written on its tab."
+            )
+        chosen = [(name, book.get_sheet_by_name(name)) for name in names]
+    except TooLargeError:
+        raise _too_large(path) from None
+    except calamine.PasswordError as error:
+        raise TableError(f"{path.name} is protected by a password", remedy="Save it without a password.") from error
+    except (calamine.CalamineError, zipfile.BadZipFile, expat.ExpatError, OSError, ValueError) as error:
+        raise TableError(
+            f"{path.name} cannot be read as a workbook: it is damaged or of another kind",
+            code="FL-DATA-FILE",
+            remedy="Open it in a spreadsheet and save it as .xlsx.",
+        ) from error
+    return [
+        _Sheet(sheet, seen.get(name, Appearance()), skips_hidden=skips_hidden).layout(name) for name, sheet in chosen
+    ]
+
+
+class _Sheet:
+    """The rows of a sheet as they look: 46% for 0.46, and the value of a merged cell in each of its rows."""
+
+    def __init__(self, sheet: calamine.CalamineSheet, seen: Appearance, *, skips_hidden: bool) -> None:
+        self._sheet, self._seen, self._skips_hidden = sheet, seen, skips_hidden
+        self._left = sheet.start[1] if sheet.start is not None else 0  # empty columns before the table are not read
+        head = list(islice(self._values(), HEAD))
+        first = (
+            header_row(Layout("", head, self._values)) or 0
+        ) + 1  # a title or a header is neither filled nor hidden
+        end = sheet.end[0] + 1 if sheet.end is not None else 0
+        self._hidden = sorted(
+            {row for rows in seen.hidden_rows for row in range(max(rows.start, first), min(rows.stop, end))}
+        )
+        self._merged: dict[int, list[range]] = defaultdict(list)
+        for rows, column in seen.merged:
+            if first <= rows.start < rows.stop - 1 and 0 <= column - self._left < sheet.width:
+                self._merged[column - self._left].append(range(rows.start + 1, min(rows.stop, end)))
+
+    def layout(self, name: str) -> Layout:
+        """Return the sheet as a layout."""
+        return Layout(
+            f"the sheet {name}",
+            list(islice(self._rows(), HEAD)),
+            self._rows,
+            uncalculated=frozenset(column - self._left for column in self._seen.uncalculated),
+            sheet=name,
+            hidden_rows=() if self._skips_hidden else [row + 1 for row in self._hidden],
+            hidden_columns=frozenset(column - self._left for column in self._seen.hidden_columns),
+            merged={
+                position: [range(rows.start + 1, rows.stop + 1) for rows in merged]
+                for position, merged in self._merged.items()
+            },
+        )
+
+    def _values(self) -> Iterator[list[object]]:
+        return iter(self._sheet.iter_rows() if self._sheet.start is not None else ())  # type: ignore[arg-type]
+
+    def _rows(self) -> Iterator[Row]:
+        rows = self._values()
+        units = [
+            (column - self._left, _Quantities(unit), frozenset(indices))
+            for (column, unit), indices in self._seen.units.items()
+            if 0 <= column - self._left < self._sheet.width
+        ]
+        if units:
+            rows = _with_units(rows, units)
+        if self._merged:
+            rows = _filled(rows, self._merged)
+        if self._skips_hidden:
+            hidden = frozenset(self._hidden)
+            return (Skipped("hidden rows") if index in hidden else row for index, row in enumerate(rows))
+        return rows
+
+
+class _Quantities(dict[float, Quantity]):
+    """Numbers as a format with a unit shows them, each made once."""
+
+    def __init__(self, unit: str) -> None:
+        self._unit = unit
+
+    def __missing__(self, number: float) -> Quantity:
+        shown = Quantity(float(f"{number * 100:.15g}") if self._unit == "%" else number, self._unit)
+        if len(self) < _MEMORY:
+            self[number] = shown
+        return shown
+
+
+def _with_units(
+    rows: Iterator[list[Any]], units: Sequence[tuple[int, _Quantities, frozenset[int]]]
+) -> Iterator[list[object]]:
+    """Yield the rows with units. `units` has a position, its unit, and the indices of the rows that show it."""
+    for index, row in enumerate(rows):
+        for position, quantities, indices in units:
+            if index in indices and type(row[position]) in (int, float):
+                row[position] = quantities[row[position]]
+        yield row
+
+
+def _filled(rows: Iterator[list[object]], merged: dict[int, list[range]]) -> Iterator[list[object]]:
+    """Yield the rows, with the value of a merged cell in each row that continues it."""
+    starts = defaultdict(list)
+    for position, ranges in merged.items():
+        for continued in ranges:
+            starts[continued.start - 1].append((position, continued.stop))
+    open_cells: dict[int, tuple[object, int]] = {}
+    for index, row in enumerate(rows):
+        open_cells = {position: cell for position, cell in open_cells.items() if index < cell[1]}
+        for position, (value, _) in open_cells.items():
+            row[position] = value
+        open_cells |= {position: (row[position], end) for position, end in starts.get(index, ())}
+        yield row
+
+
+def _too_large(path: Path) -> TableError:
+    return TableError(
+        f"{path.name} has more than {MAX_CELLS} cells, according to its own description",
+        code="FL-DATA-SIZE",
+        remedy="Delete the cells far outside the table, or save the sheet as CSV.",
+    )

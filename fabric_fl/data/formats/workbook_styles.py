@@ -1,0 +1,374 @@
+"""What a spreadsheet shows beside the values of a workbook: number formats, merged cells, hidden rows and columns.
+
+python-calamine reads values only. The rest is collected in the pass that measures each sheet before it is loaded:
+calamine reserves memory for every cell between the first and the last, so a small file could ask for any amount.
+"""
+
+from __future__ import annotations
+
+import io
+import posixpath
+import re
+import struct
+import zipfile
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterator, Mapping
+from dataclasses import dataclass, field
+from functools import lru_cache
+from pathlib import Path
+from typing import IO
+from xml.parsers import expat
+
+from fabric_fl.data.parsing.units import is_common_unit
+
+MAX_XML = 1 << 30  # bytes of a sheet when unpacked
+_CHUNK = 1 << 20
+_MOST_COLUMNS = 16_384
+_TRUE = ("1", "true")
+_PERCENT_FORMATS = {"9": "0%", "10": "0.00%"}  # built into every workbook
+
+_FORMULA = re.compile(
+    rb"<(?:[a-z]+:)?c (?![^>]*\bt=[\"']str)[^>]{0,400}?\br=[\"']([A-Z]{1,3})[0-9]{1,7}[\"'][^>]{0,400}>\s*"
+    rb"<(?:[a-z]+:)?f\b(?:[^>]*/>|[^>]*>[^<]*</(?:[a-z]+:)?f>)\s*"
+    rb"(?:<(?:[a-z]+:)?v\s*/>|<(?:[a-z]+:)?v>(0?)</(?:[a-z]+:)?v>)?\s*</(?:[a-z]+:)?c>"
+)
+"""A formula without a result, or with the result 0: its column and that 0. One that gives text may give none."""
+_UNUSUAL = tuple(
+    map(
+        re.compile,
+        (rb'<c (?!r="[A-Z]{1,3}[0-9]{1,7}"(?: s="|(?: t="\w+")?/?>))', rb'<row(?! r="|B)', rb"<c>", rb":c[ >]"),
+    )
+)
+"""Rows and cells that are not written as spreadsheets write them, with the place first and then the style."""
+_COLUMN, _ROW_NUMBER = re.compile(rb'<c r="([A-Z]+)'), re.compile(rb'<c r="[A-Z]+([0-9]+)')
+_LAYOUT_TAG = re.compile(rb"<(col|mergeCell|row(?=[^>]*(?:hidden=.[1t]|ht=.0[\"']))) ([^>]*)>")
+_ATTRIBUTE = re.compile(r"(\w+)=[\"']([^\"']*)")
+_REFERENCE = re.compile(r"\$?([A-Z]{1,3})\$?([0-9]{1,7})")
+_LITERAL = re.compile(r'"([^"]*)"|\\(.)|\[[^\]]*\]|[_*].')
+_AFTER_NUMBER = re.compile(r"[-0-9.,' \u00a0\u202f]+([^0-9]{1,20})")
+
+# records of .xls files, as Microsoft's specification [MS-XLS] numbers them
+_BEGIN, _END, _BOUNDSHEET, _ROW, _COLINFO, _MERGECELLS, _MULRK = 0x809, 0x0A, 0x85, 0x208, 0x7D, 0xE5, 0xBD
+_NUMBERS = frozenset((0x203, 0x27E, 0x06, _MULRK))  # Number, RK, Formula, and several RK in one record
+_RECORD, _TAB = struct.Struct("<HH"), struct.Struct("<IBB")
+
+Attributes = Mapping[str, str]
+
+
+class TooLargeError(Exception):
+    """A part of the workbook unpacks to more than `MAX_XML` bytes."""
+
+
+@dataclass
+class Appearance:
+    """How one sheet looks. Rows and columns count from 0.
+
+    Attributes:
+        height: The number of rows up to the last cell.
+        width: The number of columns up to the last cell.
+        units: By column and by the unit that a number format shows, such as %, the rows of these cells.
+        merged: The rows and the first column of each merged cell.
+        hidden_rows: Rows that are hidden by hand or by a filter.
+        hidden_columns: Likewise.
+        uncalculated: Columns that have formulas without a result.
+    """
+
+    height: int = 0
+    width: int = 0
+    units: dict[tuple[int, str], list[int]] = field(default_factory=lambda: defaultdict(list))
+    merged: list[tuple[range, int]] = field(default_factory=list)
+    hidden_rows: list[range] = field(default_factory=list)
+    hidden_columns: set[int] = field(default_factory=set)
+    uncalculated: set[int] = field(default_factory=set)
+
+
+def appearances(path: Path, most_cells: int) -> dict[str, Appearance]:
+    """Return how each sheet of an .xlsx, .ods or .xls file looks, by its name.
+
+    Raises:
+        TooLargeError: A sheet has more than `most_cells` cells, according to its own description.
+        ValueError: The file is damaged. So it is with the errors of zipfile and expat.
+    """
+    if not zipfile.is_zipfile(path):
+        return _of_xls(path)  # which has at most 65,536 rows of 256 cells
+    with zipfile.ZipFile(path) as archive:
+        parts = {part.filename.lower(): part for part in archive.infolist()}
+        if any(part.file_size > MAX_XML for name, part in parts.items() if name.endswith((".xml", ".bin"))):
+            raise TooLargeError
+        if "xl/workbook.bin" in parts:
+            raise ValueError("a binary workbook")
+        if "content.xml" in parts:
+            document = _OdsDocument(most_cells)
+            with archive.open(parts["content.xml"]) as file:
+                _parse(file, document.start, document.end, document.text)
+            return document.sheets
+        sheets = _of_xlsx(archive, parts)
+    if any(sheet.height * sheet.width > most_cells for sheet in sheets.values()):
+        raise TooLargeError
+    return sheets
+
+
+@lru_cache(1024)
+def unit_of_format(code: str) -> str | None:
+    """Return the unit that a number format shows: % for 0.0%, kg for 0.0 "kg"; None if it shows none."""
+    first = code.partition(";")[0]
+    if "%" in _LITERAL.sub("", first):
+        return "%"
+    return _shown_unit("".join(quoted + escaped for quoted, escaped in _LITERAL.findall(first)))
+
+
+@lru_cache(1024)
+def _shown_unit(text: str) -> str | None:
+    """Return the text after a number if it is a unit. Currencies and a literal % change nothing about the number."""
+    unit = text.strip()
+    return unit if is_common_unit(unit) and unit.upper() not in ("%", "€", "$", "£", "EUR", "USD", "K", "M") else None
+
+
+def _parse(
+    file: IO[bytes],
+    start: Callable[[str, Attributes], None],
+    end: Callable[[str], None] | None = None,
+    text: Callable[[str], None] | None = None,
+) -> None:
+    parser = expat.ParserCreate()
+    parser.buffer_text = True
+    parser.StartElementHandler, parser.EndElementHandler, parser.CharacterDataHandler = start, end, text
+    parser.ParseFile(file)
+
+
+def _of_xlsx(archive: zipfile.ZipFile, parts: Mapping[str, zipfile.ZipInfo]) -> dict[str, Appearance]:
+    def elements(name: str) -> list[tuple[str, Attributes]]:
+        tags: list[tuple[str, Attributes]] = []
+        if name in parts:
+            with archive.open(parts[name]) as file:
+                _parse(file, lambda tag, attributes: tags.append((_local(tag), attributes)))
+        return tags
+
+    book, units = elements("xl/workbook.xml"), _units_of_styles(elements("xl/styles.xml"))
+    targets = {each.get("Id"): each.get("Target", "") for _, each in elements("xl/_rels/workbook.xml.rels")}
+    # some programs write 0 for each formula, and ask the spreadsheet to calculate all of them
+    zeros = any(attributes.get("fullCalcOnLoad") in _TRUE for _, attributes in book)
+    sheets = {}
+    for attributes in (attributes for tag, attributes in book if tag == "sheet"):
+        target = targets.get(next((value for key, value in attributes.items() if _local(key) == "id"), ""), "")
+        name = posixpath.normpath(posixpath.join("xl", target)).lstrip("/").lower()
+        if (part := parts.get(name) or parts.get(target.lower())) is None:
+            raise ValueError("a sheet is missing")
+        sheets[attributes.get("name", "")] = _XlsxSheet(units, zeros=zeros).read(lambda part=part: archive.open(part))  # type: ignore[misc]
+    return sheets
+
+
+def _local(name: str) -> str:
+    return name.rpartition(":")[2]
+
+
+def _units_of_styles(elements: list[tuple[str, Attributes]]) -> dict[str, str]:
+    """Return the unit that each style of cells shows, by the style's number; nothing for styles that show none."""
+    formats, styles, section = dict(_PERCENT_FORMATS), [], ""
+    for tag, attributes in elements:
+        section = tag if tag in ("numFmts", "cellStyleXfs", "cellXfs", "dxfs") else section
+        if (section, tag) == ("numFmts", "numFmt"):
+            formats[attributes.get("numFmtId", "")] = attributes.get("formatCode", "")
+        elif (section, tag) == ("cellXfs", "xf"):
+            styles.append(attributes.get("numFmtId", ""))
+    return {str(style): unit for style, code in enumerate(styles) if (unit := unit_of_format(formats.get(code, "")))}
+
+
+class _XlsxSheet:
+    """Collect the appearance of a sheet from its XML.
+
+    Regular expressions read the XML that spreadsheets write, several times faster than a parser. Any other XML goes
+    through the parser.
+
+    Args:
+        units: By style, the unit that it shows.
+        zeros: Whether a formula whose result is 0 has not been calculated either.
+    """
+
+    def __init__(self, units: Mapping[str, str], *, zeros: bool) -> None:
+        self._units, self._zeros = units, zeros
+        self._styled = re.compile(b'<c r="([A-Z]+)([0-9]+)" s="(%s)"' % "|".join(units).encode())
+        self._sheet = Appearance()
+        self._row = self._column = -1
+
+    def read(self, open_part: Callable[[], IO[bytes]]) -> Appearance:
+        """Return the appearance of the sheet whose XML this function opens."""
+        uncalculated, is_usual = set[int](), True
+        with open_part() as file:
+            for text in _whole_rows(file):
+                formulas = _FORMULA.findall(text) if b"<f" in text or b":f" in text else ()
+                uncalculated |= {_index(column.decode()) for column, result in formulas if self._zeros or not result}
+                is_usual = is_usual and not any(pattern.search(text) for pattern in _UNUSUAL)
+                if is_usual:
+                    self._scan(text)
+        if not is_usual:
+            self._sheet, self._row = Appearance(), -1
+            with open_part() as file:
+                _parse(file, lambda tag, attributes: self._start(_local(tag), attributes))
+        self._sheet.uncalculated = uncalculated
+        return self._sheet
+
+    def _scan(self, text: bytes) -> None:
+        sheet = self._sheet
+        if columns := set(_COLUMN.findall(text)):
+            sheet.width = max(sheet.width, *(_index(column.decode()) + 1 for column in columns))
+            sheet.height = max(sheet.height, *map(int, set(_ROW_NUMBER.findall(text))))
+        for column, row, style in self._styled.findall(text) if self._units else ():
+            sheet.units[_index(column.decode()), self._units[style.decode()]].append(int(row) - 1)
+        if any(word in text for word in (b"hidden=", b"<mergeCell ", b' ht="0"', b"<col ")):
+            for tag, attributes in _LAYOUT_TAG.findall(text):
+                self._start(tag.decode(), dict(_ATTRIBUTE.findall(attributes.decode(errors="replace"))))
+
+    def _start(self, tag: str, attributes: Attributes) -> None:
+        sheet = self._sheet
+        if tag == "c":
+            place = _REFERENCE.fullmatch(attributes.get("r", ""))
+            row, self._column = (int(place[2]) - 1, _index(place[1])) if place else (self._row, self._column + 1)
+            sheet.height, sheet.width = max(sheet.height, row + 1), max(sheet.width, self._column + 1)
+            if unit := self._units.get(attributes.get("s", "0")):
+                sheet.units[self._column, unit].append(row)
+        elif tag == "row":
+            self._row, self._column = int(attributes.get("r", self._row + 2)) - 1, -1
+            if attributes.get("hidden") in _TRUE or attributes.get("ht") == "0":
+                sheet.hidden_rows.append(range(self._row, self._row + 1))
+        elif tag == "col" and (attributes.get("hidden") in _TRUE or attributes.get("width") == "0"):
+            first, last = (min(int(attributes.get(end, 1)), _MOST_COLUMNS) for end in ("min", "max"))
+            sheet.hidden_columns.update(range(max(first - 1, 0), last))
+        elif tag == "mergeCell" and len(ends := _REFERENCE.findall(attributes.get("ref", ""))) == 2:
+            sheet.merged.append((range(int(ends[0][1]) - 1, int(ends[1][1])), _index(ends[0][0])))
+
+
+def _whole_rows(file: IO[bytes]) -> Iterator[bytes]:
+    """Yield the XML of a sheet in parts that end with a row, or at least with a tag."""
+    rest = b""
+    while chunk := file.read(_CHUNK):
+        text = rest + chunk
+        end = text.rfind(b"row>") + 4 if b"row>" in chunk else text.rfind(b">") + 1 or len(text)
+        yield text[:end]
+        rest = text[end:]
+    yield rest
+
+
+@lru_cache(_MOST_COLUMNS)
+def _index(letters: str) -> int:
+    """Return the index of a column, 0 for A."""
+    number = 0
+    for letter in letters:
+        number = number * 26 + ord(letter) - 64
+    return number - 1
+
+
+class _OdsDocument:
+    """Follow an OpenDocument file, in which one element may stand for a million equal cells or rows."""
+
+    def __init__(self, most_cells: int) -> None:
+        self.sheets: dict[str, Appearance] = {}
+        self._most_cells = most_cells
+        self._sheet = Appearance()
+        self._rows, self._columns = range(0), range(0)  # of the current row and cell
+        self._declared = self._width = 0
+        self._units: list[tuple[range, str]] = []  # of the current row
+        self._is_number = False
+
+    def start(self, name: str, attributes: Attributes) -> None:
+        if name in ("table:table-cell", "table:covered-table-cell"):
+            self._start_cell(attributes)
+        elif name == "table:table-row":
+            self._rows = _next(self._rows.stop, attributes.get("table:number-rows-repeated", "1"))
+            self._columns, self._width, self._units = range(0), 0, []
+            if attributes.get("table:visibility", "visible") != "visible":
+                self._sheet.hidden_rows.append(self._rows)
+        elif name == "table:table-column":
+            columns = _next(self._declared, attributes.get("table:number-columns-repeated", "1"))
+            self._declared = columns.stop
+            if attributes.get("table:visibility", "visible") != "visible":
+                self._sheet.hidden_columns.update(columns[:_MOST_COLUMNS] if columns.start < _MOST_COLUMNS else ())
+        elif name == "table:table":
+            self._sheet = self.sheets[attributes.get("table:name", "")] = Appearance()
+            self._rows, self._declared = range(0), 0
+
+    def _start_cell(self, attributes: Attributes) -> None:
+        self._columns = _next(self._columns.stop, attributes.get("table:number-columns-repeated", "1"))
+        kind = attributes.get("office:value-type")
+        self._is_number = kind == "float"
+        if kind is None:
+            return
+        self._width = self._columns.stop
+        if kind == "percentage":
+            self._units.append((self._columns, "%"))
+        if spanned := attributes.get("table:number-rows-spanned"):
+            self._sheet.merged.append((_next(self._rows.start, spanned), self._columns.start))
+
+    def text(self, shown: str) -> None:
+        is_plain = not self._is_number or shown[-1:].isdigit()
+        if not is_plain and (match := _AFTER_NUMBER.fullmatch(shown)) and (unit := _shown_unit(match[1])):
+            self._units.append((self._columns, unit))
+
+    def end(self, name: str) -> None:
+        if name == "table:table-row" and self._width:
+            sheet = self._sheet
+            sheet.height, sheet.width = self._rows.stop, max(sheet.width, self._width)
+            if sheet.height * sheet.width > self._most_cells:
+                raise TooLargeError
+            for columns, unit in self._units:
+                for column in columns:
+                    sheet.units[column, unit] += self._rows
+
+
+def _next(start: int, count: str) -> range:
+    return range(start, start + max(1, int(count)))
+
+
+def _of_xls(path: Path) -> dict[str, Appearance]:
+    """Read the formats with xlrd, and the sheets record by record: xlrd would read all values again, and slowly."""
+    import xlrd
+
+    content, log = path.read_bytes(), io.StringIO()
+    try:
+        book = xlrd.open_workbook(file_contents=content, formatting_info=True, on_demand=True, logfile=log)
+        document = xlrd.compdoc.CompDoc(content, logfile=log)
+        stream = document.get_named_stream("Workbook") or document.get_named_stream("Book")
+        formats = {key: unit_of_format(each.format_str or "") for key, each in book.format_map.items()}
+        units = {index: unit for index, style in enumerate(book.xf_list) if (unit := formats.get(style.format_key))}
+        tabs = [_TAB.unpack_from(stream, at) for _, at, _ in _records(stream, 0, {_BOUNDSHEET})]
+        starts = [start for start, _, kind in tabs if kind == 0]  # others are charts and macros
+        return {name: _xls_sheet(stream, at, units) for name, at in zip(book.sheet_names(), starts, strict=True)}
+    except Exception as error:  # xlrd raises errors of many kinds on a damaged file
+        raise ValueError("not an .xls workbook") from error
+
+
+def _records(stream: bytes, at: int, kinds: Collection[int]) -> Iterator[tuple[int, int, int]]:
+    """Yield kind, start and size of the records of these kinds, in the part of a workbook that begins here."""
+    depth, unpack = 0, _RECORD.unpack_from
+    while True:
+        kind, size = unpack(stream, at)
+        at += 4 + size
+        if kind in kinds:
+            yield kind, at - size, size
+        elif kind in (_BEGIN, _END) and not (depth := depth + (1 if kind == _BEGIN else -1)):
+            return
+
+
+def _xls_sheet(stream: bytes, start: int, units: Mapping[int, str]) -> Appearance:
+    sheet = Appearance()
+    for kind, at, size in _records(stream, start, {_ROW, _COLINFO, _MERGECELLS, *(_NUMBERS if units else ())}):
+        if kind in _NUMBERS:
+            words = _words(size // 2 if kind == _MULRK else 4).unpack_from(stream, at)
+            for column, style in enumerate(words[2:-1:3], words[1]):
+                if style in units:
+                    sheet.units[column, units[style]].append(words[0])
+        elif kind == _ROW and stream[at + 12] & 0x20:
+            row = _RECORD.unpack_from(stream, at)[0]
+            sheet.hidden_rows.append(range(row, row + 1))
+        elif kind == _COLINFO and stream[at + 8] & 1:
+            first, last = _RECORD.unpack_from(stream, at)
+            sheet.hidden_columns.update(range(first, last + 1))
+        elif kind == _MERGECELLS:
+            areas = struct.iter_unpack("<4H", stream[at + 2 : at + size])
+            sheet.merged += [(range(top, bottom + 1), left) for top, bottom, left, _ in areas]
+    return sheet
+
+
+@lru_cache(512)
+def _words(count: int) -> struct.Struct:
+    return struct.Struct(f"<{count}H")

@@ -1,0 +1,122 @@
+"""Who the people of a table are, in its own words: what is compared with another organisation's, and never sent."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.data.clarifications import ORDER
+from fabric_fl.data.errors import TableError
+from fabric_fl.data.formats.packed import is_folder
+from fabric_fl.data.formats.source import Row
+from fabric_fl.data.options import ReadingOptions
+from fabric_fl.data.parsing.chunk import Integers, missing_in
+from fabric_fl.data.parsing.dates import ORDERS, days_of
+from fabric_fl.data.reader import numbered_rows
+from fabric_fl.data.subject_ids import ROUNDED, GroupCells, chosen, is_identity, is_rounded, rank
+from fabric_fl.data.table import Table
+from fabric_fl.data.words import heading, word_of
+
+
+def people_of(
+    data: Any, table: Table, headers: Mapping[str, str], dates: Sequence[str], options: ReadingOptions | None = None
+) -> dict[str, list[str]]:
+    """Return by word what each record of a table has under its header; "" for nothing.
+
+    Args:
+        data: The table's file, or DataFrame.
+        table: What was read of it.
+        headers: Of the table, by word.
+        dates: Which words are dates; they are written as 1980-12-31.
+        options: What the table leaves open.
+
+    Raises:
+        TableError: It lacks a header, or leaves open how its dates are to be read.
+    """
+    if is_folder(data):
+        raise TableError(
+            "a packed table no longer has the columns that identify people",
+            code="FL-DATA-FILE",
+            remedy="Name the file from which it was made.",
+        )
+    _, header, rows = numbered_rows(data, table.schema, options)
+    places = {word: _place(header, name) for word, name in headers.items()}
+    wanted = frozenset(table.rows.tolist())
+    cells = {row: [line[place] for place in places.values()] for row, line in rows if row in wanted}
+    if len(cells) < len(wanted):
+        raise TableError(
+            "this table can be read only once, but a linked analysis reads it twice",
+            code="FL-DATA-FILE",
+            remedy="Give a file or a DataFrame instead of a query's cursor.",
+        )
+    people: dict[str, list[str]] = {}
+    for number, word in enumerate(places):
+        column = [cells[row][number] for row in table.rows.tolist()]
+        if (row := next((row for row in cells if is_rounded(cells[row][number])), None)) is not None:
+            raise TableError(f"row {row}, {headers[word]}: {ROUNDED}", remedy="Then run the command again.")
+        people[word] = _dates(headers[word], column, options) if word in dates else list(_texts(column))
+    return people
+
+
+def patient_numbers(data: Any, table: Table, options: ReadingOptions | None = None) -> tuple[int, Integers] | None:
+    """Return the kind (see `groups.rank`) and the distinct fingerprints of a table's patient numbers, if it has any.
+
+    They come from the schema's `group`, or else from a column of the file whose header says so.
+
+    Args:
+        data: The table's file or DataFrame. Cursors and packed tables cannot be read again.
+        table: What was read of it.
+        options: What the table leaves open.
+    """
+    if table.groups is not None and table.schema.group is not None:
+        kind, fingerprints = rank(table.schema.group.name), table.groups
+    elif (isinstance(data, str | Path) and not is_folder(data)) or hasattr(data, "columns"):
+        _, header, rows = numbered_rows(data, table.schema, options)
+        place = chosen({place: str(cell) for place, cell in enumerate(header) if is_identity(str(cell))})
+        if place is None:
+            return None
+        cells = GroupCells(frozenset())
+        kind, fingerprints = (
+            rank(str(header[place])),
+            cells.read([cells.glance([row[place] for _, row in rows])]).values,
+        )
+    else:
+        return None
+    known = np.unique(fingerprints[fingerprints != missing_in(fingerprints)])
+    return (kind or 0, known) if len(known) else None
+
+
+def _place(header: Row, name: str) -> int:
+    places = [place for place, cell in enumerate(header) if heading(str(cell)) == heading(name)]
+    if len(places) != 1:
+        known = ", ".join(str(cell) for cell in header if word_of(cell))
+        raise TableError(
+            f"{len(places) or 'no'} columns are called {name!r}, which identifies people",
+            code="FL-DATA-HEADER",
+            remedy=f"The table has {known[:400]}. What `people` names is in the creator's schema.",
+        )
+    return places[0]
+
+
+def _texts(column: Sequence[object]) -> Iterator[str]:
+    for cell in column:
+        yield cell if isinstance(cell, str) else word_of(cell)
+
+
+def _dates(name: str, column: Sequence[object], options: ReadingOptions | None) -> list[str]:
+    """Return dates in the order of day and month under which most cells are one."""
+    asked, answers = (options.dates, options.answers) if options is not None else (None, {})
+    is_swapped = answers.get(f"{name}:{ORDER}") == "swapped"
+    read = {order: days_of(column, order, answers, is_swapped=is_swapped) for order in ((asked,) if asked else ORDERS)}
+    counts = {order: sum(map(bool, days)) for order, days in read.items()}
+    best = [order for order, count in counts.items() if count == max(counts.values())]
+    if any(read[order] != read[best[0]] for order in best):
+        raise TableError(
+            f"{name}: is the day or the month first? Both are plausible",
+            code="FL-DATA-AMBIGUOUS",
+            remedy=f"Say which: --dates {' or '.join(ORDERS)}.",
+        )
+    return read[best[0]]

@@ -1,0 +1,309 @@
+"""What columns of different organisations mean, and by which words they know the same people.
+
+On the ledger it is one schema. Each column says whose it is (`from`), and each organisation's part, how many records it
+brings at most, and which headers of its table tell who somebody is.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from decimal import Decimal
+from fractions import Fraction
+from itertools import pairwise
+from pathlib import Path
+from typing import Any
+
+from fabric_fl.data.errors import SchemaError
+from fabric_fl.data.schema import Category, Column, Level, Number, Schema
+from fabric_fl.data.schemafile import UNANSWERED, claim_headers, column_of
+from hlf.osutil.strictyaml import Field, load
+
+WORDS = ("number", "name", "date")
+"""Kinds of words by which people are known."""
+TRUSTED = "trusted"
+
+_TEXT = r"[^\x00-\x1f\x7f]{1,200}"
+_WORD = r"[a-z][a-z0-9_]{0,30}"
+_CUTS = 40
+_MOST_RECORDS = 1 << 24
+
+
+class CrossingFileError(SchemaError):
+    """Columns of different organisations cannot be analysed together as the files say."""
+
+    code = "FL-TASK-CROSSING"
+    remedy = "Correct that line; docs/crossing.md shows complete files."
+
+
+@dataclass(frozen=True)
+class Part:
+    """What one organisation brings beside its columns.
+
+    Attributes:
+        owner: Its registered name, or its MSP id.
+        records: So many at most.
+        people: Headers of its table, by the words of the link.
+        missing: Words of its table that stand for no value.
+        name: Its registered name where `owner` is its MSP id.
+    """
+
+    owner: str
+    records: int
+    people: Mapping[str, str]
+    missing: tuple[str, ...] = ()
+    name: str | None = None
+
+    def to_json(self) -> dict[str, Any]:
+        fields: dict[str, Any] = {"from": self.owner, "records": self.records, "people": dict(self.people)}
+        fields |= {"missing": list(self.missing)} if self.missing else {}
+        return fields | ({"name": self.name} if self.name else {})
+
+
+@dataclass(frozen=True)
+class Crossing:
+    """Whose each column is, and how people are known.
+
+    Attributes:
+        parts: Of the organisations that bring columns.
+        owners: Of the columns, by name.
+        cuts: Where numbers are cut into levels, by column, ascending.
+        words: The kind of each word by which people are known.
+        by: The words that have to be the same, one rule after the other.
+        trusted: Whether numbers may stay numbers.
+    """
+
+    parts: tuple[Part, ...]
+    owners: Mapping[str, str]
+    cuts: Mapping[str, tuple[str, ...]]
+    words: Mapping[str, str]
+    by: tuple[tuple[str, ...], ...]
+    trusted: bool = False
+
+    def to_json(self, schema: Schema) -> dict[str, Any]:
+        """Return the fields of a task's `data`."""
+        fields = schema.to_json()
+        for column in fields["columns"]:
+            column["from"] = self.owners[column["name"]]
+            if column["name"] in self.cuts:
+                column["cuts"] = list(self.cuts[column["name"]])
+        fields["parts"] = [part.to_json() for part in self.parts]
+        fields["link"] = {"words": dict(self.words), "by": [list(rule) for rule in self.by]}
+        return fields | ({"numbers": TRUSTED} if self.trusted else {})
+
+    def part(self, owner: str) -> Part | None:
+        """Return what an organisation brings; None for one without columns."""
+        return next((part for part in self.parts if part.owner == owner), None)
+
+    def schema_of(self, schema: Schema, owner: str) -> Schema:
+        """Return the schema of one organisation's own table."""
+        part = self.part(owner)
+        columns = tuple(column for column in schema.columns if self.owners[column.name] == owner)
+        return replace(schema, columns=columns, missing=part.missing if part else ())
+
+    def renamed(self, ids: Mapping[str, str], names: Mapping[str, str]) -> Crossing:
+        """Return it with the MSP ids of its owners, and their registered names beside them."""
+        return replace(
+            self,
+            parts=tuple(replace(part, owner=ids[part.owner], name=names[part.owner]) for part in self.parts),
+            owners={column: ids[owner] for column, owner in self.owners.items()},
+        )
+
+    def levelled(self, schema: Schema) -> Schema:
+        """Return the schema with the levels of numbers that are cut."""
+        return replace(schema, columns=tuple(self.levels_of(column) for column in schema.columns))
+
+    def levels_of(self, column: Column) -> Column:
+        """Return the category that a number is cut into; any other column as it is."""
+        if column.name not in self.cuts or not isinstance(column, Number):
+            return column
+        cuts = [f"{Decimal(cut):,}" for cut in self.cuts[column.name]]
+        unit = f" {column.unit}" if column.unit else ""
+        between = [f"{low} to {high}" for low, high in pairwise(cuts)]
+        names = [*(f"{name}{unit}" for name in (f"below {cuts[0]}", *between)), f"{cuts[-1]}{unit} or more"]
+        levels = tuple(map(Level, names))
+        return Category(column.name, column.aliases, column.missing, column.flagged, levels)
+
+
+@dataclass
+class _Columns:
+    """Columns as they are read, one organisation's after the other's."""
+
+    columns: list[Column] = field(default_factory=list)
+    owners: dict[str, str] = field(default_factory=dict)
+    cuts: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    headers: dict[str, dict[str, str]] = field(default_factory=dict)
+
+    def add(self, place: Field, owner: str) -> None:
+        fields = dict(place.named(r"[a-z_]+", "the name of a field"))
+        own = place.without("from", "cuts")
+        column = column_of(own)
+        if column.name in self.owners:
+            raise place.error(
+                f"{self.owners[column.name]} has a column {column.name!r}, too: give one of them another name, and the "
+                "old one under `aliases`"
+            )
+        claim_headers(own, column, self.headers.setdefault(owner, {}))
+        self.columns.append(column)
+        self.owners[column.name] = owner
+        if "cuts" in fields:
+            self.cuts[column.name] = _cuts(fields["cuts"], column)
+
+
+def read_parts(paths: Sequence[Path], link: Field, *, trusted: bool) -> tuple[Schema, Crossing]:
+    """Read the parts of the organisations that bring columns.
+
+    Args:
+        paths: Their files.
+        link: Where the task file says how people are known.
+        trusted: Whether it says `numbers: trusted`.
+
+    Raises:
+        CrossingFileError: It names file, line and field.
+    """
+    words, rules = _link(link)
+    known, parts, targets = _Columns(), list[Part](), list[tuple[Field, str]]()
+    for path in paths:
+        root = load(path, CrossingFileError)
+        fields = root.mapping(("from", "records", "people", "columns"), ("target", "missing"))
+        part = _part(fields, words, rules)
+        if any(part.owner == other.owner for other in parts):
+            raise fields["from"].error(f"there are two parts from {part.owner}")
+        parts.append(part)
+        for place in fields["columns"].sequence():
+            known.add(place, part.owner)
+        if "target" in fields:
+            targets.append((fields["target"], fields["target"].word(_TEXT, "the name of a column")))
+    if len(targets) != 1:
+        files = " and ".join(str(path) for path in paths)
+        raise CrossingFileError(
+            f"{files}: {len(targets) or 'none'} of them name a `target`; exactly one organisation must hold the target"
+        )
+    ((place, target),) = targets
+    if target not in known.owners:
+        raise place.error(f"no column is named {target!r}")
+    schema = Schema(tuple(known.columns), target)
+    crossing = Crossing(tuple(parts), known.owners, known.cuts, words, rules, trusted)
+    _check(schema, crossing)
+    return schema, crossing
+
+
+def crossing_of(root: Field) -> tuple[Schema, Crossing]:
+    """Read a task's `data` as its record has it.
+
+    Raises:
+        CrossingFileError: It is of another form.
+    """
+    fields = root.mapping(("columns", "target", "parts", "link"), ("numbers",))
+    words, rules = _link(fields["link"])
+    parts = tuple(
+        _part(place.mapping(("from", "records", "people"), ("missing", "name")), words, rules)
+        for place in fields["parts"].sequence()
+    )
+    known = _Columns()
+    for place in fields["columns"].sequence():
+        given = dict(place.named(r"[a-z_]+", "the name of a field"))
+        if "from" not in given:
+            raise place.error("`from` is missing: name the organisation that holds this column")
+        owner = given["from"].word(_TEXT, "the organisation that holds it")
+        if all(part.owner != owner for part in parts):
+            raise given["from"].error(f"{owner} has no part")
+        known.add(place, owner)
+    target = fields["target"].word(_TEXT, "the name of a column")
+    if target not in known.owners:
+        raise fields["target"].error(f"no column is named {target!r}")
+    if "numbers" in fields:
+        fields["numbers"].string(TRUSTED, TRUSTED)
+    schema = Schema(tuple(known.columns), target)
+    crossing = Crossing(parts, known.owners, known.cuts, words, rules, "numbers" in fields)
+    _check(schema, crossing)
+    return schema, crossing
+
+
+def proposed_cuts(usual: tuple[str, str]) -> list[str]:
+    """Return where a number may be cut into four levels, by what is usual."""
+    start, end = map(Fraction, usual)
+    return [_short(value) for value in (start, (start + end) / 2, end)]
+
+
+def _short(value: Fraction) -> str:
+    return f"{Decimal(value.numerator) / Decimal(value.denominator):.6g}" if value.denominator > 1 else str(value)
+
+
+def _check(schema: Schema, crossing: Crossing) -> None:
+    if not 2 <= len(crossing.parts) <= 4:
+        raise CrossingFileError(f"{len(crossing.parts)} organisations provide columns; expected two to four")
+    for part in crossing.parts:
+        if part.owner not in crossing.owners.values():
+            raise CrossingFileError(f"{part.owner} provides no column")
+    for column in schema.columns:
+        if not isinstance(column, Number) or column.name in crossing.cuts:
+            continue
+        name, owner = column.name, crossing.owners[column.name]
+        if column.usual is None:
+            raise CrossingFileError(
+                f"{name} of {owner} is a number without `cuts`",
+                remedy="Say where to cut it into levels, such as `cuts: [20, 40, 60]`: `task draft --part` does. To "
+                "use the number uncut, give its `usual` range, and write `numbers: trusted` into the task file.",
+            )
+        if not crossing.trusted:
+            cuts = ", ".join(proposed_cuts(column.usual))
+            raise CrossingFileError(
+                f"{name} of {owner} is a number, and a holder that invents numbers can read single people's outcomes",
+                remedy=f"Cut it into levels: `cuts: [{cuts}]`. Or write `numbers: trusted` into the task file, if all "
+                "four trust each other not to invent numbers.",
+            )
+
+
+def _link(place: Field) -> tuple[dict[str, str], tuple[tuple[str, ...], ...]]:
+    """Read by which words people are known."""
+    fields = place.mapping(("words", "by"))
+    words = {
+        word: kind.string("|".join(WORDS), "number, name or date")
+        for word, kind in fields["words"].named(_WORD, "a word")
+    }
+    rules = []
+    for rule in fields["by"].sequence(1, 9):
+        names = tuple(name.word(_TEXT, "a word") for name in rule.sequence())
+        for name in names:
+            if name not in words:
+                raise rule.error(f"{name} is not among the words")
+        rules.append(names)
+    return words, tuple(rules)
+
+
+def _part(fields: Mapping[str, Field], words: Mapping[str, str], rules: Sequence[Sequence[str]]) -> Part:
+    for place in (fields["from"], *(header for _, header in fields["people"].named(_WORD, "a word"))):
+        if place.is_text(UNANSWERED):
+            raise place.error("still to be answered")
+    people = {word: header.word(_TEXT, "a header") for word, header in fields["people"].named(_WORD, "a word")}
+    for word in people:
+        if word not in words:
+            raise fields["people"].error(f"the task's link has no word {word!r}; it has {', '.join(words)}")
+    if not any(all(word in people for word in rule) for rule in rules):
+        wanted = " or ".join(" and ".join(rule) for rule in rules)
+        raise fields["people"].error(f"this does not identify a person: name the headers of {wanted}")
+    return Part(
+        fields["from"].word(_TEXT, "the organisation that holds it"),
+        fields["records"].integer(1, _MOST_RECORDS),
+        people,
+        tuple(word.word(_TEXT, "text") for word in fields["missing"].sequence()) if "missing" in fields else (),
+        fields["name"].word(_TEXT, "a registered name") if "name" in fields else None,
+    )
+
+
+def _cuts(place: Field, column: Column) -> tuple[str, ...]:
+    """Read where a number is cut, ascending."""
+    if not isinstance(column, Number):
+        raise place.error("only a number is cut into levels")
+    cuts = tuple(_decimals(place))
+    values = [Fraction(cut) for cut in cuts]
+    inside = Fraction(column.low) < values[0] and values[-1] <= Fraction(column.high)
+    if not inside or any(low >= high for low, high in pairwise(values)):
+        raise place.error(f"expected ascending numbers above {column.low} and up to {column.high}")
+    return cuts
+
+
+def _decimals(place: Field) -> Iterator[str]:
+    for number in place.sequence(1, _CUTS):
+        yield number.word(r"-?[0-9]{1,15}(\.[0-9]{1,15})?", "a number")

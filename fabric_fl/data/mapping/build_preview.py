@@ -1,0 +1,401 @@
+"""Look at an organisation's own table in the terms of a schema: match its columns, read it, and list what is open."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from itertools import islice
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import numpy as np
+
+from fabric_fl.data.clarifications import UNIT, without_options
+from fabric_fl.data.errors import CELL, MEANING, MORE_CELLS, RANGE, OpenQuestionError, Problem, TableError
+from fabric_fl.data.labels import spoken
+from fabric_fl.data.mapping.matching import Match, Own, matches, own_columns
+from fabric_fl.data.mapping.preview import ASKED, CHECK, LACKS, Line, Look, Need, Option, accepted, as_value, is_time
+from fabric_fl.data.mapping.replies import in_sentences
+from fabric_fl.data.options import ReadingOptions, and_also, column_of, meanings
+from fabric_fl.data.parsing.categories import words_of
+from fabric_fl.data.parsing.codes import Code, codes_of
+from fabric_fl.data.parsing.dates import is_date
+from fabric_fl.data.parsing.header import SINCE, UNTIL, HeaderFinder
+from fabric_fl.data.parsing.header_codes import split_legend
+from fabric_fl.data.parsing.units import conversions, offered_units, unit_in
+from fabric_fl.data.quality.plausible_ranges import same_measure
+from fabric_fl.data.reader import Examination, examine
+from fabric_fl.data.schema import Category, Column, Level, Number, Schema, YesNo
+from fabric_fl.data.table import Table
+from fabric_fl.data.words import NO, YES, folded, is_birthday, word_of
+
+_LARGE = 200 << 20  # bytes of a text whose values are written to the disk
+_COUNTED = 100_000  # records whose words are counted
+_FIRST = 3  # records that are shown
+_LOOKED_AT, _MOST = 200, 0.9  # words of a column, and the share of them that makes it one of dates
+_MOST_DATES = 20  # columns whose pairs are offered
+_MOST_LEVELS = 6  # in a summary
+_DATE_AS_NUMBER = re.compile(r"[0-9]{5}|([0-9]{1,2}[./-])?(19|20)[0-9]{2}(-[0-9]{2})?")
+_ABOUT_FILE = {"decimal": "Which decimal mark does {} use?", "dates": "What comes first in the dates of {}?"}
+_CORRECT = "Correct your file and choose it again. Your answers are kept."
+
+
+@dataclass(frozen=True)
+class Known:
+    """How an earlier table had a column. Its key is the column's name; `NAME.since` or `NAME.until` for a date.
+
+    Attributes:
+        header: The column's header in that table.
+        yes: Words that meant yes there.
+        no: Words that meant no.
+        unit: The unit of its numbers; empty for the schema's own.
+        levels: What its words meant.
+    """
+
+    header: str
+    yes: Sequence[str] = ()
+    no: Sequence[str] = ()
+    unit: str = ""
+    levels: Mapping[str, str] = field(default_factory=dict)
+
+
+def look(data: Path, schema: Schema, said: ReadingOptions, known: Mapping[str, Known] | None = None) -> Look:
+    """Return how a table is understood.
+
+    Args:
+        data: The file.
+        schema: In whose terms it is read.
+        said: What its owner has said so far.
+        known: By column, how an earlier table had it.
+
+    Raises:
+        TableError: It is not a table.
+    """
+    with TemporaryDirectory() as folder:
+        return _Looking(data, schema, said, known or {}).run(Path(folder) if data.stat().st_size > _LARGE else None)[0]
+
+
+def look_and_read(data: Path, schema: Schema, said: ReadingOptions) -> tuple[Look, Table | None]:
+    """Return what `look` returns, and the records; None instead of these if a question must be answered first."""
+    return _Looking(data, schema, said, {}).run(None)
+
+
+class _Looking:
+    """One table, with its columns matched to those of a schema."""
+
+    def __init__(self, data: Path, schema: Schema, said: ReadingOptions, known: Mapping[str, Known]) -> None:
+        self._data = data
+        self._schema = schema
+        self._own = {column.header: column for column in own_columns(data, said, _COUNTED)}
+        self._chosen = {header: name for header, name in said.columns.items() if header in self._own}
+        for header, end in self._known_ends(said, known):
+            self._chosen[header] = and_also(self._chosen.get(header, ""), end)
+        self._match = self._matched(said, known)
+        columns = self._chosen | {match.header: name for name, match in self._match.items() if match.header}
+        self._headers = {name: header for header, name in columns.items()}
+        proposed = {name: each for name, each in known.items() if columns.get(each.header) == name}
+        for column in schema.columns:
+            if explained := _explained(column, self._headers.get(column.name, "")):
+                proposed.setdefault(column.name, explained)
+        self._reading = _applicable(_with_proposals(replace(said, columns=columns), proposed, schema), schema)
+
+    def run(self, folder: Path | None) -> tuple[Look, Table | None]:
+        """Read the table, into a folder if one is given."""
+        lacking = [column for column in self._schema.of_files if not self._has(column)]
+        reading = replace(self._reading, absent=tuple({*self._reading.absent, *(column.name for column in lacking)}))
+        table, notes = None, list[str]()
+        try:
+            # Until a column is matched, the reader cannot find the row with the headers.
+            is_unmatched = len(lacking) == len(self._schema.of_files)
+            examined = Examination(None, ()) if is_unmatched else examine(self._data, self._schema, reading, folder)
+        except OpenQuestionError as error:
+            needs = [self._about_file(error)]
+        else:
+            table, notes = examined.table, [*filter(None, map(without_options, examined.notes))]
+            asked = (
+                Need.of(question, question.key.rpartition(":")[0] or question.key) for question in examined.questions
+            )
+            needs = [*self._about_columns(lacking)]
+            settled = {need.column for need in needs}
+            for problem in _first_of_each_word(examined.problems):
+                needs += () if problem.column in settled else self._about(problem)
+            needs = [*{(need.field, need.text): need for need in (*needs, *asked)}.values()]
+        complete = 0 if table is None else int(np.count_nonzero(table.complete()))
+        if not needs and complete < self._schema.least:
+            needs = [self._too_few(complete)]
+        about = {need.column for need in needs}
+        seen = Look(
+            lines=[self._line(column, table, about) for column in self._schema.of_files],
+            headers=[*self._own],
+            dates=[header for header, own in self._own.items() if _are_dates(own, also_numbers=True)][:_MOST_DATES],
+            needs=needs,
+            replies=dict(in_sentences(self._reading, self._headers)),
+            notes=notes,
+            records=0 if table is None else len(table),
+            complete=complete,
+            reading=self._reading,
+        )
+        return seen, table
+
+    def _known_ends(self, said: ReadingOptions, known: Mapping[str, Known]) -> list[tuple[str, str]]:
+        """Return the dates between which an earlier table's times were counted, as header and meaning."""
+        settled = self._settled(said)
+        free = {header for header in self._own if self._chosen.get(header, SINCE).endswith((SINCE, UNTIL))}
+        known_ends = []
+        for column in self._schema.of_files:
+            if is_time(column) and column.name not in settled:
+                ends = [
+                    (known[end].header, end) for role in (SINCE, UNTIL) if (end := f"{column.name}.{role}") in known
+                ]
+                known_ends += ends if all(header in free for header, _ in ends) else []
+        return known_ends
+
+    def _settled(self, said: ReadingOptions) -> set[str]:
+        """Return the columns whose place is chosen."""
+        return {*said.absent, *(column_of(meaning) for each in self._chosen.values() for meaning in meanings(each))}
+
+    def _matched(self, said: ReadingOptions, known: Mapping[str, Known]) -> dict[str, Match]:
+        """Return what is proposed for the columns whose place is not chosen."""
+        settled = {*self._settled(said), *self._ends}
+        taken = {*self._chosen, *(header for ends in self._ends.values() for header in ends.values())}
+        free = [column for header, column in self._own.items() if header not in taken]
+        headers = {name: each.header for name, each in known.items() if each.header not in taken}
+        return matches(free, [column for column in self._schema.of_files if column.name not in settled], headers)
+
+    @cached_property
+    def _ends(self) -> dict[str, dict[str, str]]:
+        """The headers of two dates between which a column is counted, by column."""
+        headers = [*self._own]
+        places = HeaderFinder(self._schema, ReadingOptions(columns=self._chosen)).read(headers).places
+        return {
+            name: {role: headers[place.positions[role]] for role in (SINCE, UNTIL) if role in place.positions}
+            for name, place in places.items()
+            if {SINCE, UNTIL} & place.positions.keys()
+        }
+
+    def _has(self, column: Column) -> bool:
+        return column.name in self._headers or column.name in self._ends
+
+    def _about_file(self, error: OpenQuestionError) -> Need:
+        """Return the question without whose answer the file cannot be read at all."""
+        need, header = Need.of(error.question), self._headers.get(error.column)
+        text = _ABOUT_FILE.get(error.question.option)
+        return need if text is None else replace(need, text=text.format(f"“{header}”" if header else "your table"))
+
+    def _about_columns(self, lacking: Collection[Column]) -> Iterator[Need]:
+        """Yield a need for each column that was not found, or that should be counted between two dates."""
+        for column in self._schema.of_files:
+            if column.name in self._reading.absent:
+                continue
+            if span := self._span(column):
+                yield span
+            elif column in lacking:
+                why = f"The question needs {accepted(column)}."
+                yield Need(
+                    f"column.{column.name}", f"Which of your columns is “{column.name}”?", why, column=column.name
+                )
+
+    def _span(self, column: Column) -> Need | None:
+        """Return the proposal to count a time between two dates, if the table has these instead of the time."""
+        header = self._headers.get(column.name, "")
+        if not isinstance(column, Number) or not is_time(column) or column.name in self._ends:
+            return None
+        if header and not _are_dates(self._own[header]):
+            return None
+        dates = [each for each, own in self._own.items() if _are_dates(own)]
+        births = [each for each in dates if is_birthday(each)]
+        if header in births or same_measure(column.name, "age"):
+            since = header or next(iter(births), "")
+            starts = [ends[SINCE] for ends in self._ends.values() if SINCE in ends]
+            stops = [ends[UNTIL] for ends in self._ends.values() if UNTIL in ends]
+            until = next((each for each in (*starts, *dates) if each not in {since, *births, *stops}), "")
+        else:
+            others = [each for each in dates if each not in births]
+            since, until = (others[0], others[-1]) if len(others) > 1 else ("", "")
+        if not since or not until:
+            return None
+        text = f"Should “{column.name}” be counted from “{since}” to “{until}”?"
+        why = f"The question needs it in {column.unit}, and your table has dates. If not, choose its column below."
+        option = Option(as_value(since, until), f"Yes, count the {column.unit}")
+        command = ReadingOptions({since: f"{column.name}.{SINCE}", until: f"{column.name}.{UNTIL}"}).arguments()
+        return Need(f"span.{column.name}", text, why, [option], column.name, f"{text} Count it: {shlex.join(command)}")
+
+    def _about(self, problem: Problem) -> Iterator[Need]:
+        """Yield what the owner can do about a problem."""
+        name, header = problem.column, self._headers.get(problem.column, problem.column)
+        if problem.question is not None:
+            yield Need.of(problem.question, name)
+        elif problem.kind == MEANING and len(problem.choices) == 2 and not self._reading.said(name):
+            event = spoken(name)
+            means = event if name == self._schema.target and not event.startswith("the event") else "yes"
+            text = f"“{header}” has {' and '.join(problem.choices)}. Which one means {means}?"
+            options = [Option(code.word, code.word, code.told) for code in self._codes(name, problem.choices)]
+            yield Need(f"yes.{name}", text, options=options, column=name, sentence=problem.text)
+        elif problem.kind == MEANING:
+            yield from (replace(self._about_word(name, word), sentence=problem.text) for word in problem.choices)
+        elif problem.kind == CELL:
+            yield self._about_word(name, problem.shown, problem.row, problem.fault)
+        elif problem.kind == RANGE and problem.choices and name not in self._ends:
+            options = [Option(unit, unit) for unit in problem.choices]
+            why = f"{problem.fault}."
+            yield Need(f"unit.{name}", f"In which unit is “{header}”?", why, options, name, problem.text)
+        elif problem.kind == RANGE:
+            why = "Check the column, its unit and the plausible range, or correct your file."
+            yield Need("", f"In “{header}”, {problem.fault}.", why, column=name, sentence=problem.text)
+        elif problem.kind != MORE_CELLS:
+            yield Need("", f"{without_options(problem.told(values=True))}.", _CORRECT, (), name, problem.text)
+
+    def _about_word(self, name: str, word: str, row: int = 0, fault: str = "") -> Need:
+        """Return the need for all cells of a column that have one word."""
+        column, same = self._schema.column(name), word_of(word)
+        headers = [self._headers[name]] if name in self._headers else [*self._ends.get(name, {}).values()]
+        counts = {each: sum(word_of(cell) == same for cell in self._own[each].cells) for each in headers}
+        header = max(counts, key=counts.__getitem__, default=name)
+        count = max(counts.get(header, 0), 1)
+        level = ["level"] * isinstance(column, Category)
+        options = [Option(as_value(name, word, answer, *level), answer) for answer in column.answers]
+        options.append(Option(as_value(name, word, ""), "Treat as missing"))
+        where = f"{header}, row {row}" if count == 1 else f"{header}, {count:,} cells, first in row {row}"
+        cells = f"row {row}" if count == 1 and row else f"{count:,} rows" + f", first in row {row}" * bool(row)
+        if column.answers:
+            text, why = f"What does “{word}” in “{header}” mean?", f"It is in {cells}."
+        else:
+            text, why = f"“{word}” in “{header}” {without_options(fault)}.", f"It is in {cells}. {_CORRECT} Or:"
+        return Need(f"means.{name}.{same}", text, why, options, name, f"{where}: expected {accepted(column)}")
+
+    def _codes(self, name: str, words: Sequence[str]) -> Sequence[Code]:
+        """Return how many people have each of two words; for the outcome, also how long they were followed."""
+        own = self._own.get(self._headers.get(name, ""))
+        counted = [Code(word, own.words[word] if own else 0) for word in words]
+        times = [each for each in self._schema.columns if is_time(each) and self._has(each)]
+        times = [each for each in times if not same_measure(each.name, "age")]
+        if name != self._schema.target or len(times) != 1:
+            return counted
+        others = {column.name for column in self._schema.of_files} - {name, times[0].name}
+        reading = replace(self._reading.without(others), yes={}, no={}, levels={})
+        coded = Category(name, levels=tuple(map(Level, words)))
+        with suppress(TableError):
+            examined = examine(self._data, Schema((coded, times[0]), name), reading)
+            codes = counted if examined.table is None else codes_of(examined.table, name, times[0].name)
+            is_unit_open = any(question.key == f"{times[0].name}:{UNIT}" for question in examined.questions)
+            return [replace(code, unit="") for code in codes] if is_unit_open else codes
+        return counted
+
+    def _too_few(self, complete: int) -> Need:
+        text = f"{complete} records are complete, and an organisation needs {self._schema.least} to take part"
+        absent = ", ".join(f"“{name}”" for name in self._reading.absent)
+        why = f"Your table has no {absent}. " * bool(absent) + "Choose another file."
+        return Need("", f"{text}.", why, sentence=text)
+
+    def _line(self, column: Column, table: Table | None, asked: Collection[str]) -> Line:
+        name = column.name
+        line = Line(column, self._headers.get(name, ""), tuple(self._ends.get(name, {}).values()))
+        if name in self._reading.absent:
+            return replace(line, why="not in your table: counts as missing")
+        if not self._has(column):
+            return replace(line, state=LACKS)
+        is_unit_open = False
+        if isinstance(column, Number) and line.header and len(units := offered_units(column)) > 1:
+            named = unit_in(line.header, conversions(column))
+            line = replace(line, units=[*dict.fromkeys(filter(None, (named[0], *units)))])
+            is_unit_open = bool(column.units) and name not in self._reading.units and named == (None, None)
+        if name in asked:
+            return replace(line, state=ASKED)
+        if name in self._match and not self._match[name].fits:
+            line = replace(line, state=CHECK, why="a guess")
+        elif name in self._match and is_unit_open:
+            line = replace(line, state=CHECK, why=f"in {line.units[0]}?")
+        return line if table is None or name not in table.values else _with_values(line, table)
+
+
+def _first_of_each_word(problems: Sequence[Problem]) -> list[Problem]:
+    """Return the problems without those of later cells that have the same word in the same column."""
+    first: dict[object, Problem] = {}
+    for problem in problems:
+        first.setdefault((problem.column, word_of(problem.shown)) if problem.kind == CELL else problem, problem)
+    return [*first.values()]
+
+
+def _with_values(line: Line, table: Table) -> Line:
+    """Return a line with what was read of its column."""
+    column, given = line.column, table.given(line.name)
+    values = table.values[line.name]
+    unit = f" {column.unit}" if isinstance(column, Number) and column.unit else ""
+    first = [
+        _written(column, int(value)) + unit if is_given else "missing"
+        for value, is_given in zip(values[:_FIRST], given[:_FIRST], strict=True)
+    ]
+    known, middle = np.asarray(values[given], np.int64), None
+    if not len(known):
+        parts = []
+    elif isinstance(column, Number):
+        low, median, high = (int(each) for each in np.quantile(known, (1 / 6, 1 / 2, 5 / 6), method="nearest"))
+        step = 10**column.decimals
+        middle = (low / step, median / step, high / step)
+        ends = " to ".join(_written(column, int(end)) for end in (known.min(), known.max()))
+        parts = [f"{ends}{unit}", f"median {_written(column, median)}"]
+    else:
+        counts = zip(column.answers, np.bincount(known, minlength=len(column.answers)).tolist(), strict=False)
+        parts = [f"{answer}: {count:,}" for answer, count in counts][:: -1 if isinstance(column, YesNo) else 1]
+        if len(parts) > _MOST_LEVELS:
+            parts[_MOST_LEVELS - 1 :] = [f"{len(parts) - _MOST_LEVELS + 1} more"]
+    parts += [f"missing: {len(given) - len(known):,}"] * (len(known) < len(given))
+    return replace(line, first=first, summary=", ".join(parts), middle=middle)
+
+
+def _written(column: Column, value: int) -> str:
+    return column.answers[value] if column.answers else str(column.written(value))
+
+
+def _explained(column: Column, header: str) -> Known | None:
+    """Return what the legend in a header says about a column's words; None if it says nothing that fits."""
+    legend = {code: folded(meaning) for code, meaning in split_legend(header)[1].items()}
+    if isinstance(column, Category):
+        words = words_of(column)
+        levels = {code: column.answers[words[meaning]] for code, meaning in legend.items() if meaning in words}
+        return Known(header, levels=levels) if levels else None
+    yes, no = ([code for code, meaning in legend.items() if meaning in words] for words in (YES, NO))
+    return Known(header, yes, no) if yes and no else None
+
+
+def _with_proposals(said: ReadingOptions, proposed: Mapping[str, Known], schema: Schema) -> ReadingOptions:
+    """Return what was said, completed by what earlier tables and legends propose."""
+    units = ReadingOptions(units={name: each.unit for name, each in proposed.items() if each.unit})
+    unsaid = {name: each for name, each in proposed.items() if name not in said.yes and name not in said.no}
+    levels = {name: each.levels for name, each in proposed.items()}
+    return replace(
+        said,
+        units={**units.for_another_table(schema).units, **said.units},
+        yes={name: each.yes for name, each in unsaid.items()} | dict(said.yes),
+        no={name: each.no for name, each in unsaid.items()} | dict(said.no),
+        levels=levels | {name: meant and {**levels.get(name, {}), **meant} for name, meant in said.levels.items()},
+    )
+
+
+def _applicable(reading: ReadingOptions, schema: Schema) -> ReadingOptions:
+    """Return the options that fit a schema. Another question may have had other units, categories or columns."""
+    yes_no = {column.name for column in schema.of_files if isinstance(column, YesNo)}
+    units = {column.name: conversions(column) for column in schema.of_files if isinstance(column, Number)}
+    levels = {
+        column.name: {word: level for word, level in reading.levels[column.name].items() if level in column.answers}
+        for column in schema.of_files
+        if isinstance(column, Category) and column.name in reading.levels
+    }
+    return replace(
+        reading,
+        units={name: unit for name, unit in reading.units.items() if unit in units.get(name, ())},
+        yes={name: words for name, words in reading.yes.items() if words and name in yes_no},
+        no={name: words for name, words in reading.no.items() if words and name in yes_no},
+        levels={name: meant for name, meant in levels.items() if meant},
+    )
+
+
+def _are_dates(own: Own, *, also_numbers: bool = False) -> bool:
+    """Return whether most cells of a column are dates; with `also_numbers`, years and numbers of days count too."""
+    words = [*islice(own.words, _LOOKED_AT)]
+    dates = [word for word in words if is_date(word) or (also_numbers and _DATE_AS_NUMBER.fullmatch(word))]
+    return len(dates) > _MOST * len(words)

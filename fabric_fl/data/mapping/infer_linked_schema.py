@@ -1,0 +1,107 @@
+"""What one organisation brings to a cross-industry task, drafted from its table for its people to correct."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from fabric_fl.data.mapping.infer_schema import SchemaDraft, count_records, draft_schema, flow, headers_of
+from fabric_fl.data.options import ReadingOptions
+from fabric_fl.data.schemafile import UNANSWERED
+from fabric_fl.data.words import heading
+
+_PEOPLE = {
+    "insured": r"(sv|social security|insurance|versicherten?|sozialversicherungs?|nhs|ssn|insured)"
+    r"( ?(number|no|nr|nummer|id))?|svnr|ssn",
+    "family": r"(family|last|sur)( ?name)?|nach ?name|familien ?name|nom|apellidos?",
+    "first": r"(first|given)( ?names?)?|vor ?name|prénom|nombre",
+    "born": r"(date of )?birth( ?(date|day))?|born|dob|geburts ?(datum|tag)|geboren( am)?",
+}
+"""How headers are called that tell who somebody is, by the words that docs/crossing.md uses for them."""
+_ROOM = 1.2  # times as many records may come until the task begins
+
+
+@dataclass(frozen=True)
+class PartDraft:
+    """A part that people still have to read.
+
+    Attributes:
+        owner: The registered name of the organisation that holds it.
+        records: So many at most.
+        people: Headers that tell who somebody is, by word.
+        schema: The columns.
+    """
+
+    owner: str
+    records: int
+    people: Mapping[str, str]
+    schema: SchemaDraft
+    columns: Sequence[Mapping[str, Any]] = field(default_factory=list)
+
+    @property
+    def questions(self) -> list[str]:
+        """Return what only people know."""
+        asked = ["the organisation that holds it"] if self.owner == UNANSWERED else []
+        asked += ["which header identifies a person"] if UNANSWERED in self.people.values() else []
+        return asked + [f"what is plausible for {name}" for name in self.schema.questions]
+
+    def to_yaml(self) -> str:
+        """Return the part's file."""
+        lines = ["# What we bring to an analysis over columns of different organisations. The table stays here."]
+        lines += [f"from: {flow(self.owner)}", f"records: {self.records}  # at most"]
+        lines += [f"people: {flow(dict(self.people))}  # headers in this table"]
+        lines += ["columns:", *(f"- {flow(column)}" for column in self.columns)]
+        lines += [f"target: {flow(self.schema.target)}"] if self.schema.target else []
+        lines += [f"missing: {flow(list(self.schema.missing))}"] if self.schema.missing else []
+        lines += [f"# left out: {flow(header)}, {why}" for header, why in self.schema.left_out.items()]
+        return "\n".join(lines) + "\n"
+
+
+def draft_part(data: Any, target: str | None, owner: str | None, options: ReadingOptions | None = None) -> PartDraft:
+    """Draft what an organisation brings.
+
+    Args:
+        data: Its table.
+        target: The header of what is to be predicted, where this organisation has it.
+        owner: Its registered name; None where nobody knows it yet.
+        options: What the table leaves open.
+
+    Raises:
+        TableError: It is not a table, or has no such column.
+    """
+    schema = draft_schema(data, target, options)
+    people = {
+        word: header
+        for word, pattern in _PEOPLE.items()
+        for header in headers_of(data, options)
+        if re.fullmatch(pattern, heading(header))
+    }
+    telling = {heading(header): header for header in people.values() if header != schema.target}
+    schema = replace(
+        schema,
+        columns=[column for column in schema.columns if heading(column["name"]) not in telling],
+        left_out={**schema.left_out, **dict.fromkeys(telling.values(), "it identifies a person")},
+    )
+    records = round(count_records(data, options) * _ROOM)
+    columns = [_with_cuts(column, schema) for column in schema.columns]
+    return PartDraft(
+        owner or UNANSWERED, int(float(f"{records:.1e}")) or 1, people or {"insured": UNANSWERED}, schema, columns
+    )
+
+
+def _with_cuts(column: Mapping[str, Any], schema: SchemaDraft) -> dict[str, Any]:
+    """Return a column with the levels that a number is cut into; what is predicted stays a number."""
+    fields = dict(column)
+    if fields["kind"] != "number":
+        return fields
+    quarters = [float(cut) if "." in cut else int(cut) for cut in schema.quarters.get(fields["name"], ())]
+    if fields["name"] == schema.target:
+        fields["usual"] = [quarters[0], quarters[-1]] if len(quarters) > 1 else UNANSWERED
+        return fields
+    low, high = fields["low"], fields["high"]
+    if UNANSWERED not in (low, high):
+        quarters = [cut for cut in quarters if low < cut <= high]
+    fields["cuts"] = quarters or UNANSWERED
+    return fields

@@ -1,0 +1,717 @@
+"""A schema drafted from one organisation's file, for its people to correct.
+
+No value of the file goes into the draft but the words of categories that enough records share. Ranges are common
+knowledge; where nobody knows one, the draft asks.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+import sys
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import date, time
+from decimal import Decimal
+from fractions import Fraction
+from functools import cached_property
+from itertools import islice, pairwise
+from typing import Any, TypeVar
+
+import yaml
+
+from fabric_fl.data.clarifications import HIDDEN_ROWS, ROWS
+from fabric_fl.data.errors import TableError
+from fabric_fl.data.formats.sheets import hidden_rows_question, like_sheets, sheet_question
+from fabric_fl.data.formats.source import HEAD, Layout, Row, Stretch, columns_of
+from fabric_fl.data.options import ReadingOptions
+from fabric_fl.data.parsing.booleans import Meanings
+from fabric_fl.data.parsing.categories import WordCells
+from fabric_fl.data.parsing.dates import is_date
+from fabric_fl.data.parsing.header import HeaderFinder, distinct_names, headed_layout, unit_columns, units_below
+from fabric_fl.data.parsing.numbers import (
+    COMMA,
+    MARK_NAMES,
+    MARKS,
+    POINT,
+    hours_in,
+    is_number,
+    number_in,
+    unit_behind,
+    without_flag,
+)
+from fabric_fl.data.parsing.units import (
+    SECONDS,
+    Quantity,
+    is_common_unit,
+    split_ending,
+    split_header,
+    unit_in,
+    unit_key,
+    usual_name,
+    without_unit,
+)
+from fabric_fl.data.quality.plausible_ranges import Plausible, plausible
+from fabric_fl.data.quality.row_grain import count_column, count_in, counts_question
+from fabric_fl.data.quality.total_rows import Totals
+from fabric_fl.data.reader import layouts_of, said_twice
+from fabric_fl.data.schema import LEAST, Column, Number, Schema, YesNo
+from fabric_fl.data.schemafile import MOST_COLUMNS, TOO_WIDE, UNANSWERED, ratio
+from fabric_fl.data.schemafile import headers_of as headers_in_files
+from fabric_fl.data.subject_ids import are_repeated, group_line, is_identity
+from fabric_fl.data.subject_ids import chosen as likeliest
+from fabric_fl.data.words import (
+    ERRORS,
+    NO,
+    NOTHING,
+    YES,
+    folded,
+    heading,
+    is_birthday,
+    is_personal,
+    without_zeros,
+    word_of,
+)
+from fl_device.rows import begins_totals
+
+_LIMITS = "<>≤≥"
+_MOST_ROWS = 50_000
+_CODES = 6  # whole numbers of so few kinds are codes for something, unless the column is a known number
+_LEVELS = 40
+_LONG = 10**13  # whole numbers with so many digits identify something, and measure nothing
+_WRITTEN = 4  # decimals that people write; more of them come out of a calculation
+_ODD = 0.02  # of the cells may be something else: totals, a remark, a row of units
+_NUMBERED = re.compile(
+    r"(patient|case|subject|record|fall|rownames|row|unnamed|index)( ?(no|nr|number|nummer|id|[0-9]+))?"
+)
+DATES = "dates; the time between two of them can be a column: see since and until"
+"""Why a column of dates is left out."""
+PERSONAL = "it may identify a person"
+COUNTS = "it counts the records that each row stands for"
+YES_NO, NUMBER, CATEGORY, DATE = KINDS = ("yes-no", "number", "category", "date")
+"""What a column can be."""
+
+Numbers = Counter[Decimal]
+Q = TypeVar("Q", int, Decimal)
+
+
+@dataclass(frozen=True)
+class SchemaDraft:
+    """A schema that people still have to read.
+
+    Attributes:
+        columns: Fields of each column, as the schema's file has them.
+        target: The column to be predicted.
+        missing: Words of the file that stand for no value.
+        left_out: Headers that the schema does not name, and why.
+        notes: What the owner of the file should know.
+        group: The header of the column that tells patients or machines apart, where some have several records.
+        quarters: Where the values of each number fall into quarters, with two digits.
+        around: A range around each number's values, rounded outwards to 1, 2 or 5 and zeros.
+        codes: Of a column that somebody has called one of yes and no, its two words, where nobody knows which is yes.
+        with_unit: The numbers whose unit the file names.
+        headers: By column, its header in the file.
+    """
+
+    columns: Sequence[Mapping[str, Any]]
+    target: str
+    missing: Sequence[str] = ()
+    left_out: Mapping[str, str] = field(default_factory=dict)
+    notes: Sequence[str] = ()
+    group: str | None = None
+    quarters: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    around: Mapping[str, tuple[str, str]] = field(default_factory=dict)
+    codes: Mapping[str, tuple[tuple[str, int], ...]] = field(default_factory=dict)
+    with_unit: Sequence[str] = ()
+    headers: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def questions(self) -> list[str]:
+        """Return the names of the columns whose range nobody knows."""
+        return [column["name"] for column in self.columns if UNANSWERED in column.values()]
+
+    def to_yaml(self) -> str:
+        """Return the schema's file."""
+        lines = ["# What the columns of everybody's tables mean. Read it together with the others who take part."]
+        if self.questions:
+            lines += [f"# {UNANSWERED} asks for the lowest or highest value that is plausible anywhere, not only here"]
+        lines += ["columns:"]
+        for column in self.columns:
+            lines.append(f"- {flow(column)}")
+        lines.append(f"target: {flow(self.target)}")
+        if self.missing:
+            lines.append(f"missing: {flow(list(self.missing))}")
+        if self.group is not None:
+            lines.append("# tells apart who has several records: read at home, sent to nobody")
+            lines.append(group_line(self.group))
+        lines += [f"# left out: {flow(header)}, {why}" for header, why in self.left_out.items()]
+        return "\n".join(lines) + "\n"
+
+
+def draft_schema(
+    data: Any, target: str | None, options: ReadingOptions | None = None, kinds: Mapping[str, str] | None = None
+) -> SchemaDraft:
+    """Draft a schema from a file, a DataFrame or a cursor.
+
+    Args:
+        data: The table.
+        target: The header of the column that is to be predicted; None where another organisation has it.
+        options: What the file leaves open.
+        kinds: By header, which of `KINDS` a column is that would be taken for another one.
+
+    Raises:
+        TableError: It is not a table, has no such column, or none that could be predicted.
+    """
+    options = options or ReadingOptions()
+    sheet = _read(data, options, target=target)
+    mark = options.decimal or _decimal_mark(sheet.cells) or (COMMA if sheet.layout.has_commas else POINT)
+    chosen = None if target is None else sheet.names[_find(sheet, target)]
+    said = {sheet.names[_find(sheet, name)]: options.said(name) for name in (*options.yes, *options.no)}
+    chosen_kinds = {sheet.names[_find(sheet, name)]: kind for name, kind in (kinds or {}).items()}
+    drafts: dict[str, dict[str, Any]] = {}
+    left_out: dict[str, str] = {}
+    repeated: dict[str, str] = {}
+    nothing, claimed, notes = set[str](), set[str](), list(sheet.notes)
+    # first the target, which keeps its name where another column has it too
+    for name, column in sorted(zip(sheet.names, sheet.cells, strict=True), key=lambda pair: pair[0] != chosen):
+        unused = None if name == chosen or name in chosen_kinds else sheet.unused.get(name)
+        drafted = unused or column.drafted(
+            mark,
+            said.get(name, {}),
+            is_told=options.decimal is not None,
+            is_target=name == chosen,
+            kind=chosen_kinds.get(name, ""),
+        )
+        if isinstance(drafted, str):
+            left_out[name] = drafted
+            if column.is_repeated:
+                repeated[name] = column.header
+            continue
+        headers = {heading(header) for header in headers_in_files(_column(drafted))}
+        if headers & claimed:
+            left_out[name] = "another column has the same name"
+            continue
+        claimed |= headers
+        drafts[name] = drafted
+        nothing |= column.nothing
+        notes += column.notes
+    if chosen is not None and chosen in left_out:
+        raise TableError(
+            f"{chosen!r} cannot be predicted: {left_out[chosen]}",
+            code="FL-DATA-TARGET",
+            remedy="Name a column with yes and no, a few classes, or numbers.",
+        )
+    if len(drafts) < 2 and target is not None:
+        reasons = "".join(f"; {name!r}: {why}" for name, why in list(left_out.items())[:5])
+        raise TableError(
+            f"no column can be used to predict {target!r}{reasons}",
+            code="FL-DATA-TARGET",
+            remedy="Use a table that also has numbers, yes-no columns or categories.",
+        )
+    if len(drafts) > MOST_COLUMNS:
+        raise TableError(
+            f"{len(drafts):,} columns could be used, and a schema has {MOST_COLUMNS:,} columns at most",
+            code="FL-DATA-SIZE",
+            remedy=TOO_WIDE,
+        )
+    columns = [drafts[name] for name in sheet.names if name in drafts]
+    schema = Schema(tuple(map(_column, columns)), drafts[chosen]["name"] if chosen is not None else "")
+    twice = HeaderFinder(schema, options).read(sheet.header).twice
+    notes += [said_twice(name, ways) for name, ways in twice.items()]
+    group = likeliest(repeated)
+    if group is not None:
+        del left_out[group]
+        notes.append(
+            f"{group} identifies people with several records: each person's records are all trained on, or all held out"
+        )
+    quarters = {
+        drafts[name]["name"]: column.quarters
+        for name, column in zip(sheet.names, sheet.cells, strict=True)
+        if name in drafts
+    }
+    around = {
+        drafts[name]["name"]: column.around
+        for name, column in zip(sheet.names, sheet.cells, strict=True)
+        if name in drafts and column.around is not None
+    }
+    codes = {
+        drafts[name]["name"]: column.codes
+        for name, column in zip(sheet.names, sheet.cells, strict=True)
+        if name in drafts and column.codes
+    }
+    named = [
+        drafts[name]["name"]
+        for name, column in zip(sheet.names, sheet.cells, strict=True)
+        if name in drafts and split_ending(column.header)[1]
+    ]
+    sources = {fields["name"]: header for header, fields in drafts.items()}
+    return SchemaDraft(
+        columns, schema.target, sorted(nothing), left_out, notes, group, quarters, around, codes, named, sources
+    )
+
+
+def _column(fields: Mapping[str, Any]) -> Column:
+    """Return a drafted column as far as its headers go."""
+    if fields["kind"] != "number":
+        return YesNo(fields["name"])
+    return Number(fields["name"], unit=fields.get("unit"), units=dict.fromkeys(fields.get("units", ()), "1"))
+
+
+def headers_of(data: Any, options: ReadingOptions | None = None) -> list[str]:
+    """Return what stands above the columns of a table.
+
+    Raises:
+        TableError: It is not a table.
+    """
+    return _read(data, options or ReadingOptions(), most=0).names
+
+
+class _Cells:
+    """One column of the file.
+
+    Attributes:
+        header: What stands above it.
+        nothing: Its words for no value.
+        notes: What its owner should know.
+        quarters: As in `SchemaDraft`; none where it is no number, or the file has another unit than the schema.
+        around: Likewise.
+        codes: As in `SchemaDraft`.
+    """
+
+    def __init__(self, header: str, counts: Counter[object], missing: Sequence[str] = ()) -> None:
+        """Look at a column's cells, each with the number of records that have it."""
+        no_value = NOTHING | {without_zeros(folded(word)) for word in missing}
+        self.nothing = set[str]()
+        self.notes: list[str] = []
+        self.quarters: list[str] = []
+        self.around: tuple[str, str] | None = None
+        self.codes: tuple[tuple[str, int], ...] = ()
+        self._counts: Counter[str] = Counter()
+        self._spelled: dict[str, object] = {}  # for each word, as most cells have it
+        counts = _with_hours(counts)
+        words = {cell: without_zeros(word_of(cell)) for cell in counts}
+        if sum(counts[cell] for cell, word in words.items() if word[-1:].isdigit()) * 4 > counts.total():
+            words = {cell: _without_flag(word) for cell, word in words.items()}
+        known = {*words.values()} | YES | NO | no_value
+        unit = _unit_in_cells(Counter({word: counts[cell] for cell, word in words.items()}))
+        for cell, count in counts.most_common():
+            word = words[cell]
+            if word.endswith(".") and word.rstrip(".") in known:
+                word = word.rstrip(".")
+            if unit and word.endswith(unit):
+                word = word.removesuffix(unit).strip()
+            if word in no_value:
+                self.nothing.add(word)
+            elif word and word not in ERRORS:
+                self._counts[word] += count
+                self._spelled.setdefault(word, cell.number if unit and isinstance(cell, Quantity) else cell)
+        if unit and split_header(header)[1] is None:
+            written = next(str(cell).strip() for cell, word in words.items() if word.endswith(unit))
+            header = f"{header} ({written[-len(unit) :]})"
+        self.header = header
+        self._name, written_unit = split_header(header)
+        if written_unit is None and unit_key(ending := split_ending(header)[1] or "") in SECONDS:
+            written_unit = ending
+        self._unit = written_unit and usual_name(written_unit)
+        self._given = self._counts.total()
+        self._lacks = self._given < counts.total()
+
+    @cached_property
+    def _read(self) -> tuple[dict[str, Numbers], Counter[str], bool]:
+        """The numbers with each decimal mark, how many cells prove a mark, and whether others leave it open."""
+        numbers: dict[str, Numbers] = {mark: Counter() for mark in MARKS}
+        proofs, is_open = Counter[str](), False
+        for word, count in self._counts.items():
+            is_text = isinstance(self._spelled[word], str)  # what a workbook has as a number is one already
+            values = {mark: number_in(word.lstrip(_LIMITS), mark if is_text else POINT) for mark in MARKS}
+            given = {mark: value for mark, value in values.items() if value is not None}
+            for mark, value in given.items():
+                numbers[mark][value] += count
+            if len(given) == 1:
+                proofs[next(iter(given))] += count
+            is_open |= len({*given.values()}) > 1
+        return numbers, proofs, is_open
+
+    @property
+    def proofs(self) -> Counter[str]:
+        """How many cells are numbers with one decimal mark alone."""
+        return self._read[1]
+
+    @property
+    def is_repeated(self) -> bool:
+        """Whether some words stand in several records."""
+        return are_repeated(self._counts)
+
+    def drafted(
+        self, mark: str, said: Mapping[str, int], *, is_told: bool, is_target: bool, kind: str = ""
+    ) -> dict[str, Any] | str:
+        """Return the column's fields, or why it is left out.
+
+        Args:
+            mark: What stands before decimals in this file, as far as one can see.
+            said: What its owner has said that words mean, 1 for yes and 0 for no.
+            is_told: Whether its owner has said so.
+            is_target: Whether it is to be predicted.
+            kind: The kind that the user has chosen; "" if there is none.
+        """
+        if not self._given:
+            return "no record has a value"
+        if len(self._counts) == 1:
+            return "it is the same in all records"
+        if kind:
+            return self._chosen(kind, mark, said, is_told=is_told, is_target=is_target)
+        if not is_target and is_birthday(self.header) and self._are_dates():
+            return DATES
+        if not is_target and (is_personal(self.header) or _NUMBERED.fullmatch(heading(self.header))):
+            return PERSONAL
+        fields: dict[str, Any] = {"name": self._name}
+        if said:
+            return fields | {"kind": "yes-no"} | self._meanings(said) | self._flag(is_target)
+        if self._counts.keys() <= YES | NO:
+            return fields | {"kind": "yes-no"} | self._flag(is_target)
+        if not is_target and is_identity(self.header):
+            return PERSONAL
+        if self._are_dates():
+            return DATES
+        numbers = self._numbers(mark, is_told=is_told)
+        known = plausible(self.header)
+        if numbers is None or (
+            known is None and len(self._counts) <= _CODES and all(number == int(number) for number in numbers)
+        ):
+            return self._category(fields, is_target)
+        if known is None and len(self._counts) == self._given > LEAST and _follow_each_other(numbers):
+            return "it numbers the records"
+        if not is_target and min(numbers) >= _LONG and all(number == int(number) for number in numbers):
+            return PERSONAL
+        return fields | {"kind": "number"} | self._range(numbers, known) | self._flag(is_target)
+
+    def _chosen(
+        self, kind: str, mark: str, said: Mapping[str, int], *, is_told: bool, is_target: bool
+    ) -> dict[str, Any] | str:
+        """Return the fields of a column of a kind that somebody has chosen, or why it cannot be one."""
+        fields: dict[str, Any] = {"name": self._name}
+        if kind == DATE:
+            return DATES if any(map(self._is_date, self._spelled.items())) else "none of its cells is a date"
+        if kind == CATEGORY:
+            return self._category(fields, is_target)
+        if kind == YES_NO:
+            if not said and len(self._counts) == 2 and not self._counts.keys() <= YES | NO:
+                self.codes = tuple(sorted(self._counts.items()))
+            return fields | {"kind": kind} | (self._meanings(said) if said else {}) | self._flag(is_target)
+        numbers = self._numbers(mark, is_told=is_told) or max(self._read[0].values(), key=Counter.total)
+        if not numbers:
+            return "none of its cells is a number"
+        return fields | {"kind": kind} | self._range(numbers, plausible(self.header)) | self._flag(is_target)
+
+    def _meanings(self, said: Mapping[str, int]) -> dict[str, list[str]]:
+        """Return the words that mean yes and no here and not everywhere.
+
+        Raises:
+            TableError: The file's owner has left open what one of them means.
+        """
+        codes = WordCells(YesNo(self._name), frozenset(), said).meanings(self._counts)
+        meanings = Meanings.of(self._name, codes, said)
+        if question := meanings.question():
+            raise TableError(
+                question.text, code="FL-DATA-AMBIGUOUS", remedy="Pass the answer as an option of this command."
+            )
+        if meanings.opposite is not None:
+            codes |= dict.fromkeys(meanings.unknown, meanings.opposite)
+        own = {
+            "means_yes": [word for word, code in codes.items() if code == 1 and word not in YES],
+            "means_no": [word for word, code in codes.items() if code == 0 and word not in NO],
+        }
+        return {name: sorted(words) for name, words in own.items() if words}
+
+    def _flag(self, is_target: bool) -> dict[str, str]:
+        return {"if_missing": "flag"} if self._lacks and not is_target else {}
+
+    def _are_dates(self) -> bool:
+        some = [*islice(self._spelled.items(), 200)]
+        return sum(map(self._is_date, some)) > len(some) * (1 - _ODD)
+
+    @staticmethod
+    def _is_date(spelled: tuple[str, object]) -> bool:
+        """Return whether a word, as a cell has it, is a date."""
+        word, cell = spelled
+        return isinstance(cell, date | time) or is_date(word)
+
+    def _numbers(self, mark: str, *, is_told: bool) -> Numbers | None:
+        """Return the numbers, with the decimal mark that most cells have; None where this is not a column of them."""
+        numbers, proofs, is_open = self._read
+        taken = max(MARKS, key=lambda each: (numbers[each].total(), each == mark))
+        best = numbers[taken]
+        odd = self._given - best.total()
+        if odd > max(2, _ODD * self._given) or best.total() <= 2:
+            return None
+        if limits := sum(count for word, count in self._counts.items() if word[0] in _LIMITS):
+            self.notes.append(
+                f"{self._name}: {limits} cells have < or >, and are limits: write numbers there, or --missing"
+            )
+        if is_open and not proofs[taken] and not is_told:
+            name = MARK_NAMES[taken]
+            self.notes.append(
+                f"{self._name}: is the decimal mark a point or a comma? The draft assumes a {name}. "
+                f"If that is right, read the file with --decimal {name}; otherwise draft it again with the other one"
+            )
+        return best
+
+    def _category(self, fields: dict[str, Any], is_target: bool) -> dict[str, Any] | str:
+        common = {word: count for word, count in self._counts.items() if count >= LEAST}
+        rare = len(self._counts) - len(common)
+        if not common or len(common) > _LEVELS or sum(common.values()) * 2 < self._given:
+            return "free text, or too many different words"
+        if len(common) == 1 and not rare:
+            return "it is the same in nearly all records"
+        spelled = (without_zeros(" ".join(str(self._spelled[word]).split())) for word in common)
+        levels: list[Any] = sorted(spelled, key=lambda name: (len(name), name) if name.isdigit() else (99, name))
+        if is_target and len(levels) == 2 and not rare:
+            no, yes = levels
+            words = flow({"kind": "yes-no", "means_yes": [yes], "means_no": [no]})[1:-1]
+            self.notes.append(
+                f"{self._name}: {no} and {yes} are two classes. If {yes} means yes, write {words} instead"
+            )
+        if rare:
+            other = next(name for name in ("other", "others", "any other") if name not in common)
+            levels.append({"name": other, "aliases": ["*"]})
+            self.notes.append(f"{self._name}: words of fewer than {LEAST} records count as {other} ({rare})")
+        return fields | {"kind": "category", "levels": levels}
+
+    def _range(self, numbers: Numbers, known: Plausible | None) -> dict[str, Any]:
+        decimals = _decimals(numbers)
+        self.quarters = _quarters(numbers)
+        self.around = _around(numbers)
+        unknown = {"low": UNANSWERED, "high": UNANSWERED, "decimals": decimals}
+        of_header = ({"unit": self._unit} if self._unit else {}) | unknown
+        if known is None:
+            return of_header
+        named, other_unit = unit_in(self.header, (*filter(None, [known.unit]), *known.units))
+        if other_unit or (self._unit and not named):
+            return of_header
+        fitting = [unit for unit in ([named] if named else [known.unit, *known.units]) if _fits(numbers, known, unit)]
+        if not fitting:
+            return unknown
+        unit, spread = fitting[0], {"low": _plain(known.low), "high": _plain(known.high), "decimals": decimals}
+        about: dict[str, Any] = {"unit": known.unit} if known.unit else {}
+        if known.units:
+            about["units"] = {
+                other: {"factor": _plain(factor), "zero": _plain(known.zeros[other])}
+                if other in known.zeros
+                else _plain(factor)
+                for other, factor in known.units.items()
+            }
+        if unit != known.unit:
+            self.quarters = []
+            spread["decimals"] = max(decimals, 1)
+        if named is None and (unit != known.unit or len(fitting) > 1):
+            self.notes.append(_which_unit(self._name, known.unit, fitting))
+        return about | spread
+
+
+def _quarters(numbers: Numbers) -> list[str]:
+    """Return where the numbers fall into quarters, with two digits, so that no value of the file is told."""
+    rounded = {Decimal(f"{_quantile(numbers, share):.1e}") for share in (0.25, 0.5, 0.75)}
+    return [f"{value:f}" for value in sorted(rounded)]
+
+
+def _around(numbers: Numbers) -> tuple[str, str]:
+    """Return a range that holds the numbers with room to spare; a few that are far off are mistakes, and not in it."""
+
+    def outwards(share: float, end: Decimal) -> str:
+        usual = _quantile(numbers, share)
+        value = abs(end if abs(end) <= 5 * abs(usual) else usual) * 3 / 2
+        steps = (Decimal(digit).scaleb(value.adjusted()) for digit in (1, 2, 5, 10))
+        return f"{next(step for step in steps if step >= value):f}"
+
+    low, high = min(numbers), max(numbers)
+    return (f"-{outwards(0.005, low)}" if low < 0 else "0", outwards(0.995, high) if high > 0 else "0")
+
+
+def _which_unit(name: str, unit: str | None, fitting: Sequence[str | None]) -> str:
+    others = " or ".join(str(other) for other in fitting if other != unit)
+    option = shlex.quote(f"{name}={next(other for other in fitting if other != unit)}")
+    if unit in fitting:
+        return f"{name}: the draft assumes {unit}. If your file has {others}, read it with --unit {option}"
+    return f"{name}: your numbers look like {others}: read them with --unit {option}"
+
+
+def count_records(data: Any, options: ReadingOptions | None = None) -> int:
+    """Return how many records a table has, whatever its columns mean.
+
+    Raises:
+        TableError: It is not a table.
+    """
+    return _read(data, options or ReadingOptions(), most=sys.maxsize >> 1).records
+
+
+@dataclass(frozen=True)
+class _Found:
+    """A table as it stands in its file.
+
+    Attributes:
+        layout: How it is laid out.
+        header: The row with the columns' names.
+        names: Of the columns, each of them once.
+        cells: Below each name.
+        records: How many records were read.
+        notes: What the table's owner should know of its sheets and rows.
+        unused: By name, why a column is no feature whatever its cells are.
+    """
+
+    layout: Layout
+    header: Row
+    names: list[str]
+    cells: list[_Cells]
+    records: int
+    notes: list[str]
+    unused: dict[str, str]
+
+
+def _read(data: Any, options: ReadingOptions, most: int = _MOST_ROWS, target: str | None = None) -> _Found:
+    layouts = layouts_of(data, options)
+    layout, number = headed_layout(layouts)
+    header = layout.head[number]
+    names, places = distinct_names(header), [position for position, cell in enumerate(header) if word_of(cell)]
+    units = units_below(layout.head, number)
+    start = number + 1 + bool(units)
+    rows = _records(islice(layout.rows(), start, start + most), header)
+    notes, unused = list(layout.notes), dict.fromkeys(layout.hidden_columns, "it is hidden in the sheet")
+    if len(sheets := [sheet.sheet for sheet in like_sheets(layouts)]) > 1:
+        notes.append(sheet_question(sheets, layout.sheet).sentence)
+    if layout.hidden_rows and HIDDEN_ROWS not in options.answers:
+        notes.append(hidden_rows_question(len(layout.hidden_rows), max(len(rows), len(layout.hidden_rows))).sentence)
+    weights = [1] * len(rows)
+    counted = count_column(header, rows, options.answers.get(ROWS))
+    if counted is not None and heading(names[counted]) != heading(target or ""):
+        weights, unused[counted] = [count_in(row[counted]) or 0 for row in rows], COUNTS
+    for place, beside in unit_columns(header, rows[:HEAD]).items():
+        unit = Counter(filter(None, (str(row[beside] or "").strip() for row in rows))).most_common(1)[0][0]
+        units.setdefault(place, unit)
+        unused[beside] = f"it has the unit of {names[place]}"
+        for row in rows:  # the range is drafted from the values in the most frequent unit
+            row[place] = row[place] if unit_key(str(row[beside])) == unit_key(unit) else ""
+    cells = []
+    for place in places:
+        counts = Counter[object]()
+        for (cell, weight), times in Counter(zip((row[place] for row in rows), weights, strict=True)).items():
+            counts[cell] += weight * times
+        name = " ".join(str(header[place]).split())
+        unit = f" ({units[place]})" if is_common_unit(units.get(place, "")) and split_header(name)[1] is None else ""
+        cells.append(_Cells(name + unit, +counts, options.missing))
+    if COUNTS in unused.values() and ROWS not in options.answers:
+        question = counts_question(names[counted or 0])
+        notes.append(f"{question.text} The draft assumes that it does. {question.remedy}")
+    why = {names[place]: unused[place] for place in places if place in unused}
+    return _Found(layout, header, [names[place] for place in places], cells, len(rows), notes, why)
+
+
+def _records(rows: Iterable[Row], header: Row) -> list[list[object]]:
+    """Return the rows that are records, each as wide as the header."""
+    width = len(header)
+    even = [[*row[:width], *[""] * (width - len(row))] for row in rows if not _is_no_record(row, header)]
+    labels = [_label_of_totals(row) for row in even]
+    counts = Counter(labels)  # A label that many full rows have is a value, such as "Total knee replacement".
+    pairs = zip(even, labels, strict=True)
+    even = [row for row, label in pairs if not label or (counts[label] > 1 and 2 * row.count("") < width)]
+    totals = Totals(even[:HEAD]).among(Stretch([columns_of(even)]), len(even)) if even else set()
+    return [row for index, row in enumerate(even) if index not in totals]
+
+
+def _with_hours(counts: Counter[object]) -> Counter[object]:
+    """Return a column of durations such as 36:15:00 in hours, and any other column as it is."""
+    hours = {cell: length for cell in counts if (length := hours_in(cell)) is not None}
+    if not any(length >= 24 or not isinstance(cell, str) for cell, length in hours.items()):
+        return counts  # these may be times of day
+    converted = Counter[object]()
+    for cell, count in counts.items():
+        converted[Quantity(round(hours[cell], 2), "hours") if cell in hours else cell] += count
+    return converted
+
+
+def _without_flag(word: str) -> str:
+    return number if (number := without_flag(word)) != word and is_number(number) else word
+
+
+def _is_no_record(row: Row, header: Row) -> bool:
+    """Return whether a row is empty, has one cell of several, or is the header again."""
+    filled = list(islice((cell for cell in row if cell != "" and word_of(cell)), 2))
+    return len(filled) < (2 if len(header) > 2 else 1) or list(row) == list(header)
+
+
+def _label_of_totals(row: Row) -> str:
+    """Return a row's first text if it begins with a word such as "Total"; otherwise an empty text."""
+    first = next((cell for cell in row if cell != "" and word_of(cell)), None)
+    return label if isinstance(first, str) and begins_totals(label := heading(first)) else ""
+
+
+def _unit_in_cells(words: Counter[str]) -> str:
+    """Return the unit that stands behind most numbers of a column; "" where none does, or several do."""
+    units = Counter[str]()
+    for word, count in words.items():
+        units[unit_behind(word)] += count
+    unit, count = units.most_common(1)[0] if units else ("", 0)
+    others = [other for other in units if other not in ("", unit) and is_common_unit(other)]
+    return unit if is_common_unit(unit) and not others and count * 2 > words.total() else ""
+
+
+def _find(found: _Found, target: str) -> int:
+    """Return which column is to be predicted."""
+    for index, (name, column) in enumerate(zip(found.names, found.cells, strict=True)):
+        if heading(target) in map(heading, (name, column.header, without_unit(column.header))):
+            return index
+    raise TableError(
+        f"the table has no column {target!r}",
+        code="FL-DATA-TARGET",
+        remedy=f"Name one of {', '.join(found.names[:40])}.",
+    )
+
+
+def _decimal_mark(columns: Sequence[_Cells]) -> str | None:
+    """Return the mark that stands before decimals in this file; None where no cell says it."""
+    proofs = sum((column.proofs for column in columns), Counter[str]())
+    return proofs.most_common(1)[0][0] if proofs else None
+
+
+def _follow_each_other(numbers: Numbers) -> bool:
+    return all(later - earlier == 1 for earlier, later in pairwise(sorted(numbers)))
+
+
+def _decimals(numbers: Numbers) -> int:
+    """Return how many decimals nearly all of the numbers have; programs write some with all digits of a fraction."""
+    lengths: Counter[int] = Counter()
+    for number, count in numbers.items():
+        lengths[max(0, -int(number.normalize().as_tuple().exponent))] += count
+    most = _quantile(lengths, 0.99)
+    if most <= _WRITTEN:
+        return most
+    spread = _quantile(numbers, 0.75) - _quantile(numbers, 0.25)
+    return next((decimals for decimals in range(1, 9) if spread.scaleb(decimals) >= 1000), 9)
+
+
+def _quantile(values: Counter[Q], share: float) -> Q:
+    """Return the value below which so many of them lie."""
+    left = share * values.total()
+    for value in sorted(values):
+        left -= values[value]
+        if left < 0:
+            return value
+    return max(values)
+
+
+def _fits(numbers: Numbers, known: Plausible, unit: str | None) -> bool:
+    factor = Fraction(ratio(known.units.get(unit or "", "1")))
+    zero = Fraction(known.zeros.get(unit or "", "0"))
+    low, high = Fraction(known.low) / factor + zero, Fraction(known.high) / factor + zero
+    return sum(count for number, count in numbers.items() if low <= number <= high) >= 0.95 * numbers.total()
+
+
+def _plain(text: str) -> Any:
+    """Return a number as YAML writes it without quotes; a ratio stays text."""
+    return text if "/" in text else float(text) if "." in text else int(text)
+
+
+def flow(value: Any) -> str:
+    """Return a value as YAML on one line."""
+    text = yaml.safe_dump(value, default_flow_style=True, sort_keys=False, allow_unicode=True, width=10**9)
+    return text.removesuffix("...\n").strip()

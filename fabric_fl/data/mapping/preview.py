@@ -1,0 +1,188 @@
+"""A table as the program understands it, and what only its owner can say. It quotes cells: show it to the owner only.
+
+`looking.look` makes a `Look`, for the analyst and for the data manager. `replies.replied` applies their replies.
+"""
+
+from __future__ import annotations
+
+import json
+import zlib
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+from fabric_fl.data.clarifications import Question
+from fabric_fl.data.options import ReadingOptions
+from fabric_fl.data.schema import SPANS, Category, Column, Number, YesNo
+
+FITS, CHECK, ASKED, LACKS = "fits", "look here", "asked above", "which one?"
+"""The states of a column, as `data match` prints them."""
+ABSENT = "-"
+"""Is chosen instead of a header for a column that the table does not have."""
+
+
+@dataclass(frozen=True)
+class Option:
+    """One possible reply.
+
+    Attributes:
+        value: What a form sends.
+        text: What people read.
+        hint: What helps to choose, such as how many records have a word.
+    """
+
+    value: str
+    text: str
+    hint: str = ""
+
+
+@dataclass(frozen=True)
+class Need:
+    """Something that only a person can say or correct.
+
+    Attributes:
+        field: The form field that takes the reply, such as `yes.died`; empty if something else must be corrected.
+        text: The question, or what is wrong.
+        why: More about it, or the remedy.
+        options: The possible replies; none if the reply is a text or a column.
+        column: The schema's column that it is about; empty if it is about the whole table.
+        sentence: The same for a terminal: with the options of a command, and without cells.
+        chosen: The reply that was given or is proposed; empty while it is open.
+        stays: Whether it is still shown after it is answered.
+    """
+
+    field: str
+    text: str
+    why: str = ""
+    options: Sequence[Option] = ()
+    column: str = ""
+    sentence: str = ""
+    chosen: str = ""
+    stays: bool = False
+
+    @property
+    def anchor(self) -> str:
+        """An ID for a page, which differs from that of any other need."""
+        return f"need-{zlib.crc32(f'{self.field} {self.text}'.encode()):x}"
+
+    @classmethod
+    def of(cls, question: Question, column: str = "") -> Need:
+        """Return the need for an answer to a question."""
+        is_unit = question.option == "unit"
+        options = [Option(answer, answer if is_unit else meaning) for answer, meaning in question.choices.items()]
+        name = f"{question.option}.{question.key}" if question.key else question.option
+        return cls(name, question.text, options=options, column=column, sentence=question.sentence)
+
+
+@dataclass(frozen=True)
+class Line:
+    """One column of the schema, and where the table has it.
+
+    Attributes:
+        column: What the schema says of it.
+        header: The table's own column; empty if there is none.
+        dates: The headers of the two dates between which it is counted; none if it is not.
+        state: `FITS`, `CHECK`, `ASKED` or `LACKS`.
+        why: What to check.
+        first: Its values in the first records, as read.
+        summary: All its values in a few words, such as "yes 99, no 97".
+        middle: Where the middle two thirds of a number's values begin, their median, and where they end.
+        units: The units that its numbers can have, first the one in which they are read unless its owner names one.
+    """
+
+    column: Column
+    header: str = ""
+    dates: tuple[str, ...] = ()
+    state: str = FITS
+    why: str = ""
+    first: Sequence[str] = ()
+    summary: str = ""
+    middle: tuple[float, float, float] | None = None
+    units: Sequence[str] = ()
+
+    @property
+    def name(self) -> str:
+        """The column's name in the schema."""
+        return self.column.name
+
+    @property
+    def accepted(self) -> str:
+        """The values that the column accepts, in words."""
+        return accepted(self.column)
+
+    @property
+    def icon(self) -> str:
+        """The kind of column as people see it: yes-no, category, number, time or group."""
+        return "time" if is_time(self.column) else self.column.kind
+
+
+@dataclass(frozen=True)
+class Look:
+    """A table in the terms of a schema.
+
+    Attributes:
+        lines: One for each column of the schema.
+        headers: The table's own columns.
+        dates: Those that may hold dates.
+        needs: What keeps the table from being used.
+        replies: What its owner has said about it, in sentences, by the value of the field `undo` that withdraws each.
+        notes: What its owner should know.
+        records: How many it has.
+        complete: How many lack no value that is needed.
+        reading: How it was read, with all that was guessed or remembered.
+    """
+
+    lines: Sequence[Line] = ()
+    headers: Sequence[str] = ()
+    dates: Sequence[str] = ()
+    needs: Sequence[Need] = ()
+    replies: Mapping[str, str] = field(default_factory=dict)
+    notes: Sequence[str] = ()
+    records: int = 0
+    complete: int = 0
+    reading: ReadingOptions = field(default_factory=ReadingOptions)
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether the table can take part as it is."""
+        return bool(self.lines) and not self.needs
+
+    @property
+    def unused(self) -> list[str]:
+        """The headers of the columns that are not read."""
+        used = {header for line in self.lines for header in (line.header, *line.dates)}
+        return [header for header in self.headers if header not in used]
+
+    def source(self, line: Line) -> str:
+        """Return where the table has a column, as the value of one of `sources`; empty if that is open."""
+        dates = as_value(*line.dates) if line.dates else ""
+        return line.header or dates or ABSENT * (line.name in self.reading.absent)
+
+    def sources(self, line: Line) -> list[Option]:
+        """Return where the table could have a column: under a header, between two dates, or nowhere."""
+        dates = [*dict.fromkeys((*line.dates, *self.dates))] if is_time(line.column) else []
+        pairs: list[tuple[str, ...]] = [(since, until) for since in dates for until in dates if since != until]
+        pairs += [line.dates] * (len(line.dates) == 1)  # the schema fixes the other date
+        return [
+            *(Option(header, header) for header in self.headers),
+            *(Option(as_value(*pair), f"from {' to '.join(pair)}") for pair in pairs),
+            Option(ABSENT, "not in this table"),
+        ]
+
+
+def as_value(*texts: str) -> str:
+    """Return several texts as the value of one form field."""
+    return json.dumps(texts, ensure_ascii=False)
+
+
+def is_time(column: Column) -> bool:
+    """Return whether a column can be counted between two dates."""
+    return isinstance(column, Number) and column.unit in SPANS
+
+
+def accepted(column: Column) -> str:
+    """Return in words which values a column accepts."""
+    if isinstance(column, Number):
+        return f"{column.low} to {column.high}{f' {column.unit}' if column.unit else ''}"
+    if isinstance(column, Category):
+        return f"{', '.join(column.answers[:-1])} or {column.answers[-1]}"
+    return "yes or no" if isinstance(column, YesNo) else "a name or number that identifies people; it is never sent"

@@ -1,0 +1,1 @@
+"""Parse headers and cells into numbers, dates, units and categories."""

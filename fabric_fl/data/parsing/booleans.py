@@ -1,0 +1,125 @@
+"""What the words of a column of yes and no mean in one file, where neither the schema nor common use tells it.
+
+Many registries write 1 for alive and 2 for dead. Nobody guesses: the file's owner is asked, and answers with `--yes`.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Self
+
+import numpy as np
+
+from fabric_fl.data.errors import MEANING, Problem
+from fabric_fl.data.parsing.categories import OTHER, is_code
+from fabric_fl.data.parsing.chunk import Integers, missing_in
+
+_SHORT = re.compile(r"-?[0-9]{1,2}")
+"""Such a code tells nothing of anybody, and may stand in a log."""
+_MOST = 6  # words that are asked about together; more of them are mistakes
+
+
+@dataclass(frozen=True)
+class Meanings:
+    """What each word means that a column has in one file.
+
+    Attributes:
+        name: The column's.
+        known: Words that mean yes, 1, or no, 0.
+        unknown: Words that mean neither.
+        left_out: Words that the file's owner has called no value.
+        said: What the file's owner has said that words mean.
+    """
+
+    name: str
+    known: Mapping[str, int]
+    unknown: Sequence[str]
+    left_out: Sequence[str]
+    said: Mapping[str, int]
+
+    @classmethod
+    def of(
+        cls, name: str, codes: Mapping[str, int | None], said: Mapping[str, int], called: Collection[str] = ()
+    ) -> Self:
+        """Return the meanings that `WordCells` tells.
+
+        Args:
+            name: The column's.
+            codes: By word.
+            said: What the file's owner has said that words mean.
+            called: Words that the file's owner has called no value.
+        """
+        return cls(
+            name,
+            {word: code for word, code in codes.items() if code in (0, 1)},
+            sorted(word for word, code in codes.items() if code is not None and code not in (0, 1)),
+            sorted(word for word, code in codes.items() if code is None and word in called),
+            said,
+        )
+
+    @property
+    def opposite(self) -> int | None:
+        """Return what the one unknown word means: the opposite of what was said, if no other word does; or None."""
+        if self.known and not self.known.keys() & self.said.keys():  # what was said is of another file, or misspelt
+            return None
+        answers = {*self.known.values(), *self.said.values()}
+        return 1 - answers.pop() if self.said and len(self.unknown) == len(answers) == 1 else None
+
+    def settle(self, values: Integers) -> Integers:
+        """Return the column's values, with a meaning for the word that had none."""
+        if not self.said:
+            return values
+        meaning = missing_in(values) if self.opposite is None else self.opposite
+        return np.where(values == OTHER, meaning, values).astype(values.dtype)
+
+    def note(self) -> str | None:
+        """Return what follows from the owner's words although nobody said it."""
+        if self.opposite is None:
+            return None
+        said, other = ("no", "yes") if self.opposite else ("yes", "no")
+        (word,) = self.unknown
+        left = word if _SHORT.fullmatch(word) else "the one other word"
+        return f"{self.name}: {' and '.join(self.said)} means {said}, and {left} means {other}"
+
+    def question(self) -> Problem | None:
+        """Return what the owner has to say; None where all is known, or where unknown words are single mistakes."""
+        answers = {*self.known.values()}
+        if self.said:
+            return self._ask(self.unknown, "yes or no?") if self.unknown and self.opposite is None else None
+        if self.unknown:
+            words = sorted([*self.known, *self.unknown], key=lambda word: (len(word), word))
+            is_mistake = len(answers) == 2 or not all(map(is_code, self.known)) or len(words) > _MOST
+            if is_mistake or (len(words) == 1 and not is_code(words[0])):
+                return None
+            return self._ask(words, "which is yes?" if len(words) > 1 else "yes or no?")
+        return None
+
+    def is_one_left_out(self) -> Problem | None:
+        """Return a question where `--missing` names a word, and all others mean the same; None elsewhere."""
+        if self.said or self.unknown or not self.left_out or len({*self.known.values()}) != 1:
+            return None
+        words = sorted([*self.known, *self.left_out][-2:])
+        return self._ask(words, "which is yes?", "--missing leaves out one of two answers. ")
+
+    def _ask(self, words: Sequence[str], question: str, before: str = "") -> Problem:
+        are_short = all(map(_SHORT.fullmatch, words))
+        named = " and ".join(filter(None, (", ".join(words[:-1]), words[-1])))
+        if not are_short:
+            named = f"{len(words)} words" if len(words) > 1 else "one word"
+        if len(words) == 2 and not self.said:  # what one of them means tells the other one
+            answers = [self._option("--yes", word) for word in (words if are_short else ["WORD"])]
+        else:
+            answers = [f"{self._option('--yes')}, {self._option('--no')}", "--missing WORD"]
+        return Problem(
+            f"{self.name}: {before}{named}: {question} Say {' or '.join(answers)}",
+            "" if are_short else ", ".join(words),
+            self.name,
+            kind=MEANING,
+            choices=tuple(words),
+        )
+
+    def _option(self, option: str, word: str = "WORD") -> str:
+        return shlex.join((option, f"{self.name}={word}"))

@@ -1,0 +1,245 @@
+"""How one column of the schema is read from a layout, under each reading that is still possible."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.data.clarifications import UNIT, Question
+from fabric_fl.data.errors import Problem
+from fabric_fl.data.formats.column_buffer import Parts, new_parts
+from fabric_fl.data.formats.source import Columns, Row, Stretch, TypedCells
+from fabric_fl.data.options import ReadingOptions
+from fabric_fl.data.parsing.booleans import Meanings
+from fabric_fl.data.parsing.categories import WordCells, missing_words
+from fabric_fl.data.parsing.chunk import Block, Integers
+from fabric_fl.data.parsing.dates import ORDERS, YEAR_FIRST, DateCells
+from fabric_fl.data.parsing.header import SINCE, UNTIL, VALUE, Place
+from fabric_fl.data.parsing.numbers import MARKS, POINT, Glance, NumberCells
+from fabric_fl.data.parsing.units import is_common_unit
+from fabric_fl.data.quality.outliers import atypical, code_questions, unit_question
+from fabric_fl.data.quality.rounding_loss import Rounded
+from fabric_fl.data.schema import Category, Column, Group, Number, YesNo
+from fabric_fl.data.schemafile import units_of
+from fabric_fl.data.subject_ids import ROUNDED, GroupCells
+from fabric_fl.data.words import NOTHING as NO_VALUE
+from fabric_fl.data.words import folded, without_zeros
+
+FOLLOWED = 100_000
+"""Misfits of a column, of which all rows are known."""
+_QUOTED = 20  # cells that do not fit are kept to be shown
+
+DECIMAL, DATES, NOTHING = "decimal", "dates", ""
+READINGS = {DECIMAL: MARKS, DATES: (*ORDERS, YEAR_FIRST), NOTHING: ("",)}
+"""What a file leaves open, and the possible answers."""
+
+
+@dataclass
+class Strand:
+    """A column as it is under one reading."""
+
+    parts: Parts = field(default_factory=Parts)
+    misfits: int = 0
+    outside: int = 0
+    given: int = 0
+    unfit_rows: list[npt.NDArray[np.int64]] = field(default_factory=list)  # of misfits, the first ones
+    quoted: list[tuple[int, str]] = field(default_factory=list)  # row, cell
+    far: list[int] = field(default_factory=list)  # rows with numbers that are not plausible
+    unclear: list[int] = field(default_factory=list)  # rows with numbers that another decimal mark makes others
+    rounded: Rounded = field(default_factory=Rounded)
+    different: set[object] | None = None  # cells of yes and no, each once
+
+    @property
+    def unfit(self) -> int:
+        return self.misfits + self.outside
+
+    def add(self, block: Block, rows: npt.NDArray[np.int64], cells: Sequence[object]) -> None:
+        self.parts.add(block.values)
+        if self.different is not None:
+            self.different.update(cells.words()[0] if isinstance(cells, TypedCells) else cells)
+        self.given += len(block.values) - (0 if block.absent is None else int(np.count_nonzero(block.absent)))
+        if block.misfits is not None:
+            places = np.flatnonzero(block.misfits)
+            if self.misfits < FOLLOWED:
+                self.unfit_rows.append(rows[places])
+            self.misfits += len(places)
+            self.quoted += [
+                (int(rows[index]), str(cells[index])[:80]) for index in places[: _QUOTED - len(self.quoted)]
+            ]
+        if block.outside is not None:
+            places = np.flatnonzero(block.outside)
+            self.outside += len(places)
+            self.far += rows[places[: _QUOTED - len(self.far)]].tolist()
+        if block.rounded is not None:
+            self.rounded.add(block.rounded)
+        if block.unclear is not None:
+            self.unclear += rows[np.flatnonzero(block.unclear)[: _QUOTED - len(self.unclear)]].tolist()
+
+
+class ColumnPlan:
+    """Read one column.
+
+    Args:
+        column: What the schema says of it.
+        place: Where it stands; None where the file does not have it and its values are missing.
+        header: The row with the columns' names.
+        missing: Words for no value.
+        options: What the table's owner has said.
+        folder: Where values are written; None for keeping them in memory.
+    """
+
+    def __init__(
+        self,
+        column: Column,
+        place: Place | None,
+        header: Row,
+        missing: Sequence[str],
+        options: ReadingOptions,
+        folder: Path | None = None,
+    ) -> None:
+        self.column = column
+        self.place = place
+        self.named = None if place is None else place.unit
+        self._unit = self.named or options.units.get(column.name)
+        self._answers = options.answers_about(column.name)
+        self._said = said = options.said(column.name, column.answers)
+        words = missing_words(column, missing)
+        self.numbers: NumberCells | None = None
+        self._seen: list[Glance] = []
+        self._looked_up: list[Integers] = []
+        self._dates: DateCells | None = None
+        self._words: WordCells | GroupCells | None = None
+        self.open = NOTHING
+        if isinstance(column, Number) and (place is None or VALUE in place.positions):
+            self.numbers, self.open = NumberCells(column, words, self._unit, self._answers), DECIMAL
+        elif isinstance(column, Number) and place is not None:
+            ends = (place.positions.get(role) for role in (SINCE, UNTIL))
+            headers = [None if position is None else " ".join(str(header[position]).split()) for position in ends]
+            self._dates, self.open = DateCells(column, words, headers, options), DATES
+        elif isinstance(column, YesNo | Category):
+            self._words = WordCells(column, words, said)
+        elif isinstance(column, Group):
+            self._words = GroupCells(words)
+        else:
+            raise TypeError(f"nothing reads the cells of a column of the kind {column.kind}")
+        self.strands = {reading: Strand(new_parts(folder)) for reading in READINGS[self.open]}
+        if isinstance(column, YesNo):
+            self.strands[NOTHING].different = set()
+
+    def glance(self, columns: Columns) -> None:
+        """Look at a few rows that are to be read with others."""
+        if self.place is None or self.place.unit_position is not None:
+            return
+        if self.numbers is not None:
+            self._seen.append(self.numbers.glance(columns[self.place.positions[VALUE]]))
+        elif self._words is not None:
+            self._looked_up.append(self._words.glance(columns[self.place.positions[VALUE]]))
+
+    def meanings(self, missing: Sequence[str]) -> Meanings | None:
+        """Return what the words of a column of yes and no mean, after all rows were read; None of another column.
+
+        Args:
+            missing: Words that the file's owner has called no value.
+        """
+        different = self.strands[NOTHING].different if NOTHING in self.strands else None
+        if different is None or not isinstance(self._words, WordCells):
+            return None
+        codes = self._words.meanings(different)
+        called = {without_zeros(folded(word)) for word in missing} - NO_VALUE
+        return Meanings.of(self.column.name, codes, self._said, called)
+
+    def cells(self, rows: Stretch, number: int) -> Sequence[object]:
+        """Return the column's cells; of two dates the later one's, or the only one's."""
+        if self.place is None:
+            return [""] * number
+        position = next(self.place.positions[role] for role in (VALUE, UNTIL, SINCE) if role in self.place.positions)
+        return rows.column(position)
+
+    def read(self, rows: Stretch, cells: Sequence[object], readings: Sequence[str]) -> dict[str, Block]:
+        """Read a stretch of rows under these readings."""
+        if self.numbers is not None:
+            if self.place is not None and self.place.unit_position is not None:
+                cells = self.numbers.with_units(cells, rows.column(self.place.unit_position))
+            seen = Glance.of(self._seen or [self.numbers.glance(cells)])
+            self._seen.clear()
+            first = self.numbers.read(cells, readings[0], seen)
+            if len(readings) == 1 or not seen.marked:
+                return dict.fromkeys(readings, first)
+            return {readings[0]: first} | {mark: self.numbers.read(cells, mark, seen) for mark in readings[1:]}
+        if self._dates is not None and self.place is not None:
+            ends = {role: rows.column(position) for role, position in self.place.positions.items()}
+            return self._dates.read(ends.get(SINCE), ends.get(UNTIL), readings)
+        assert self._words is not None
+        block = self._words.read(self._looked_up or [self._words.glance(cells)])
+        self._looked_up.clear()
+        return {readings[0]: block}
+
+    def at_fault(self, rows: Stretch, cells: Sequence[object], reading: str, block: Block) -> Sequence[object]:
+        """Return the cells that a message quotes: of two dates, the one that does not fit."""
+        if self._dates is None or self.place is None or block.misfits is None or SINCE not in self.place.positions:
+            return cells
+        pairs = zip(rows.column(self.place.positions[SINCE]), cells, strict=True)
+        return [since if self._dates.is_misfit(since, reading) else cell for since, cell in pairs]
+
+    def misfit(self, row: int, cell: str, reading: str) -> Problem:
+        """Return what is wrong with a cell, and the question whose answer would make it fit."""
+        name, reader = self.column.name, self._dates or self.numbers
+        if reader is None:
+            faults = {YesNo.kind: "is neither yes nor no", Group.kind: ROUNDED}
+            return Problem.in_cell(row, name, cell, faults.get(self.column.kind, "is not one of the levels"))
+        if (question := reader.question(cell)) is not None:
+            return Problem(f"row {row}, {name}: {question.sentence}", cell, name, row, question)
+        return Problem.in_cell(row, name, cell, reader.fault(cell, reading))
+
+    def questions(self, values: Integers | None) -> Iterator[Question | None]:
+        """Yield what the column leaves open although its cells fit.
+
+        Args:
+            values: All its values; None if they say nothing about each other, as in records that are predicted.
+        """
+        if self._dates is not None:
+            yield from self._dates.order_questions()
+        if self.numbers is None or self.place is None or not isinstance(self.column, Number):
+            return
+        numbers, is_confirmed = self.numbers, UNIT in self._answers
+        yield numbers.percent_question()
+        unknown = None if is_confirmed else self._unknown_unit(self.column, numbers, self.place)
+        yield unknown
+        if values is None:
+            return
+        yield from code_questions(self.column, values, lambda code: numbers.exact(code, POINT), self._answers)
+        if not (is_confirmed or unknown or self._unit or numbers.has_units):
+            yield unit_question(self.column, values)
+
+    def doubt(self, values: Integers) -> str | None:
+        """Return a warning if the values are atypical although their unit is stated: it may be an earlier table's."""
+        sentence = atypical(self.column, values) if self._unit and isinstance(self.column, Number) else None
+        return sentence and f"{sentence}. Check that they are really in {self._unit}"
+
+    def _unknown_unit(self, column: Number, numbers: NumberCells, place: Place) -> Question | None:
+        """Return a question if the file names a unit from which the column cannot be converted.
+
+        The table is rejected if it is certain that two different units are meant.
+        """
+        units = numbers.units - ({""} if self._unit or not numbers.is_converted else set())
+        unknown = sorted(unit for unit in units if not numbers.can_convert(unit))
+        common = [unit for unit in unknown if is_common_unit(unit)]
+        if place.other_unit is not None:
+            cause, is_certain = f"the header names the unit {place.other_unit}", column.unit is not None
+        elif unknown == [""]:
+            cause, is_certain = "some values have no unit, while others are converted", False
+        elif unknown and (column.unit is not None or len(units) > 1):
+            cause = f"values have the unit {common[0]}" if common else "values have an unknown unit"
+            is_certain = bool(common) and len(units) > 1
+        else:
+            return None
+        known = f"the schema's units of {column.name} are: {', '.join(units_of(column)) or 'none'}"
+        text = (
+            f"{column.name}: {cause}, and {known}. If that is another unit, convert the values in your file, or ask "
+            "the task's creator to add the unit. Can the numbers be used as they are?"
+        )
+        return Question.of(f"{column.name}:{UNIT}", text, assumed="" if is_certain else "same")

@@ -1,0 +1,315 @@
+"""The time between two dates, as people write dates."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import date, datetime, timedelta
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.data.clarifications import DAY_NUMBERS, ORDER, PARTIAL_DATES, Question
+from fabric_fl.data.options import ReadingOptions
+from fabric_fl.data.parsing.chunk import Block, smallest_type
+from fabric_fl.data.schema import Number
+from fabric_fl.data.words import folded, with_ascii_digits, without_zeros, word_of
+
+DAY_FIRST, MONTH_FIRST = "day-first", "month-first"
+ORDERS = (DAY_FIRST, MONTH_FIRST)
+"""How 03/04/2020 is read; a file has one of them. With points the day is always first."""
+YEAR_FIRST = "year-first"
+"""How 24-01-30 is read if neither of the other orders fits as well."""
+
+_MEMORY = 200_000  # cells whose reading is remembered
+_MISSING, _MISFIT = 0, -1
+_MONTHS = {
+    name: number
+    for names in (
+        "jan feb mar apr may jun jul aug sep oct nov dec",
+        "january february march april may june july august september october november december",
+        "jan feb mär apr mai jun jul aug sep okt nov dez",
+        "januar februar märz april mai juni juli august september oktober november dezember",
+        "janv févr mars avr mai juin juil août sept oct nov déc",
+        "janvier février mars avril mai juin juillet août septembre octobre novembre décembre",
+        "ene feb mar abr may jun jul ago sep oct nov dic",
+        "enero febrero marzo abril mayo junio julio agosto septiembre octubre noviembre diciembre",
+        "gen feb mar apr mag giu lug ago set ott nov dic",
+        "gennaio febbraio marzo aprile maggio giugno luglio agosto settembre ottobre novembre dicembre",
+        "jan fev mar abr mai jun jul ago set out nov dez",
+        "janeiro fevereiro março abril maio junho julho agosto setembro outubro novembro dezembro",
+        "jan feb mrt apr mei jun jul aug sep okt nov dec",
+        "januari februari maart april mei juni juli augustus september oktober november december",
+    )
+    for number, name in enumerate(names.split(), 1)
+} | {"mrz": 3, "jän": 1, "jänner": 1, "feber": 2, "sept": 9}
+_ZONE = r"(?:z| ?utc| ?[+-][0-9]{2}(?::?[0-9]{2})?)?"
+_TIME = r"(?:(?:[t:]|,? )[0-9]{1,2}:[0-9]{2}(?::[0-9]{2}(?:[.,][0-9]+)?)? ?(?:[ap]m)?" + _ZONE + ")?"
+_YEAR_FIRST = re.compile(r"([0-9]{4})([-/.])([0-9]{1,2})\2([0-9]{1,2})" + _TIME)
+_YEAR_LAST = re.compile(r"([0-9]{1,2})([-/.])([0-9]{1,2})\2([0-9]{4}|[0-9]{2})" + _TIME)
+_COMPACT = re.compile(
+    r"((?:19|20)[0-9]{2})([0-9]{2})([0-9]{2})(?:t?(?:[0-9]{2}){1,3}(?:\.[0-9]{1,6})?)?(?:z|[+-][0-9]{4})?"
+)
+"""As HL7 has them: 20240130, perhaps with a time and a zone."""
+_EAST_ASIAN = re.compile(r"([0-9]{4}) ?[年년] ?([0-9]{1,2}) ?[月월] ?([0-9]{1,2}) ?(?:[日号일].{0,20})?")
+_DAY_NAMED = re.compile(
+    r"([0-9]{1,2})(?:st|nd|rd|th|er|º|o|\.)??[ /-]?(?:de )?([^\W\d_]{3,10})\.?[ ,/-]{0,2}(?:de )?([0-9]{4}|[0-9]{2})"
+    + _TIME
+)
+"""30JAN2024, as SAS writes it, among others."""
+_MONTH_NAMED = re.compile(r"([^\W\d_]{3,10})\.? ([0-9]{1,2})(?:st|nd|rd|th)?,? ([0-9]{4})" + _TIME)
+_YEAR_NAMED = re.compile(r"([0-9]{4})[ /-]([^\W\d_]{3,10})[ /-]([0-9]{1,2})" + _TIME)
+_WEEKDAY = re.compile(r"[^\W\d_]{2,12}(?:-feira)?\.?(?:, | (?=[0-9]{1,2}(?:er|\.)? [^\W\d_]{3}))")
+_UNKNOWN = r"(?:00|99|unk?|uk|xx|\?\?|--)"
+_PARTIAL = (
+    re.compile(rf"(?P<year>(?:18|19|20)[0-9]{{2}})(?:年|(?:[-/.]{_UNKNOWN}){{1,2}})?"),
+    re.compile(
+        rf"(?P<year>(?:18|19|20)[0-9]{{2}})[-/.年]?(?P<month>0[1-9]|1[0-2]|(?<![0-9])[1-9])(?:月|[-/.]{_UNKNOWN})?"
+    ),
+    re.compile(
+        rf"(?:{_UNKNOWN}[-/. ]?)?(?P<month>[0-9]{{1,2}}[-/.]|[^\W\d_]{{3,10}}[-/. ]?)(?P<year>(?:18|19|20)[0-9]{{2}})"
+    ),
+)
+"""Dates without a day: 1950, 1950-05, 05/1950, May 1950, UN-UNK-1950."""
+_DAY_NUMBER = re.compile(r"(-?[0-9]{1,5})(?:[.,][0-9]+)?")
+_EPOCHS = {"excel": date(1899, 12, 30), "sas": date(1960, 1, 1), "r": date(1970, 1, 1)}
+_OTHER_CALENDARS = range(1300, 1500)  # years of the Persian and Islamic calendars, whose months have other lengths
+_CERTAIN = 5  # so many dates have no day above 12 by chance in fewer than 1 of 100 columns
+
+Codes = npt.NDArray[np.int64]
+
+
+class DateCells:
+    """Read a column that is the time between two dates.
+
+    A date is held as the number yyyymmdd, one with a year of two digits as yymmdd: which century is meant shows only
+    beside the other date.
+
+    Args:
+        column: What the schema says of it.
+        missing: Folded words for no value.
+        headers: Of the dates since and until; None for a date that the schema gives.
+        options: What the table's owner has answered.
+    """
+
+    def __init__(
+        self, column: Number, missing: frozenset[str], headers: Sequence[str | None], options: ReadingOptions
+    ) -> None:
+        self._column = column
+        self._low, self._high = column.bounds
+        self._step = 10**column.decimals
+        self._type = smallest_type(self._low, self._high)
+        self._headers, self._answers = headers, options.answers
+        swapped = [options.answers.get(f"{header}:{ORDER}") == "swapped" for header in headers]
+        self._known = {
+            order: [_Known(order, missing, options.answers, is_swapped=each) for each in swapped]
+            for order in (*ORDERS, YEAR_FIRST)
+        }
+
+    def read(
+        self, since: Sequence[object] | None, until: Sequence[object] | None, orders: Sequence[str]
+    ) -> dict[str, Block]:
+        """Read the cells of both dates in these orders. One of the dates may be the schema's own."""
+        first = self._read(since, until, orders[0])
+        if not any(known.has_order for known in self._known[orders[0]]):
+            return dict.fromkeys(orders, first)
+        return {orders[0]: first} | {order: self._read(since, until, order) for order in orders[1:]}
+
+    def is_misfit(self, since: object, order: str) -> bool:
+        """Return whether a cell of the earlier date is not a date."""
+        return self._known[order][0][since] == _MISFIT
+
+    def fault(self, cell: str, order: str) -> str:
+        """Return why a cell is not a date in this order."""
+        word = with_ascii_digits(folded(cell))
+        if (match := _YEAR_FIRST.fullmatch(word)) and int(match[1]) in _OTHER_CALENDARS:
+            return "is a date of the Persian or Islamic calendar: convert the column to the Gregorian calendar"
+        if order in ORDERS and _parse(word, order) == _MISFIT and is_date(word):
+            own, other = ("month", "day") if order == DAY_FIRST else ("day", "month")
+            return f"has the {own} first, and the other dates are read with the {other} first: write all in one order"
+        return "is not a date, or its century is unclear"
+
+    def question(self, cell: str) -> Question | None:
+        """Return the question whose answer makes a date of a cell that does not fit; None if there is none."""
+        word, name = without_zeros(with_ascii_digits(folded(cell))), self._column.name
+        if _middle(word) != _MISFIT:
+            text = f"Some dates for {name} have only a year, or a year and a month. How should they count?"
+            return Question.of(PARTIAL_DATES, text)
+        if _DAY_NUMBER.fullmatch(word) and len(word) > 3 and DAY_NUMBERS not in self._answers:
+            text = f"Some dates for {name} are numbers of days, such as 20089. Which program wrote them?"
+            return Question.of(DAY_NUMBERS, text)
+        return None
+
+    def order_questions(self) -> Iterator[Question]:
+        """Yield a question for each column in which a spreadsheet seems to have swapped day and month.
+
+        An American Excel makes 4 March of 03/04, and leaves 25/04 as text. Then each text has a day above 12, and no
+        stored date has one.
+        """
+        for end, header in enumerate(self._headers):
+            cells = {cell for known in self._known.values() for cell in known[end]}
+            stored = [cell for cell in cells if isinstance(cell, date)]
+            texts = [match for cell in cells if stored and (match := _YEAR_LAST.fullmatch(word_of(cell)))]
+            is_split = all(max(int(text[1]), int(text[3])) > 12 for text in texts) and all(
+                day.day <= 12 for day in stored
+            )
+            if texts and is_split and f"{header}:{ORDER}" not in self._answers:
+                text = (
+                    f"In {header}, the dates with a day above 12 are text, and all others are stored as dates. This "
+                    "happens when a spreadsheet swaps day and month. Were they swapped?"
+                )
+                yield Question.of(f"{header}:{ORDER}", text, assumed="" if len(stored) >= _CERTAIN else "correct")
+
+    def _read(self, since: Sequence[object] | None, until: Sequence[object] | None, order: str) -> Block:
+        length = len(since if since is not None else until or ())
+        first = self._codes(since, self._column.since, self._known[order][0], length)
+        last = self._codes(until, self._column.until, self._known[order][1], length)
+        misfits = (first == _MISFIT) | (last == _MISFIT)
+        given = (first > 0) & (last > 0)
+        value, plausible, unclear = self._between(first, last)
+        misfits |= given & unclear
+        outside = given & ~plausible & ~misfits
+        kept = given & plausible & ~misfits
+        values = np.where(kept, value, np.iinfo(self._type).min).astype(self._type)
+        return Block(values, misfits if misfits.any() else None, outside if outside.any() else None)
+
+    def _codes(self, cells: Sequence[object] | None, fixed: object, known: _Known, length: int) -> Codes:
+        if cells is None:
+            return np.full(length, _code(date.fromisoformat(str(fixed))))
+        return np.fromiter(map(known.__getitem__, cells), np.int64, length)
+
+    def _between(self, first: Codes, last: Codes) -> tuple[Codes, npt.NDArray[np.bool_], npt.NDArray[np.bool_]]:
+        """Return the time, whether it is plausible, and whether two centuries are."""
+        elapsed = np.zeros(len(first), np.int64)
+        plausible, unclear = np.zeros(len(first), np.bool_), np.zeros(len(first), np.bool_)
+        short = bool(((first < 1_000_000) | (last < 1_000_000)).any())
+        centuries = (19_000_000, 20_000_000) if short else (0,)
+        for earlier in centuries:
+            for later in centuries:
+                value = self._count(_in_century(first, earlier), _in_century(last, later)) * self._step
+                fits = (value >= self._low) & (value <= self._high)
+                unclear |= fits & plausible & (value != elapsed)
+                elapsed = np.where(fits, value, elapsed)
+                plausible |= fits
+        return elapsed, plausible, unclear
+
+    def _count(self, first: Codes, last: Codes) -> Codes:
+        if self._column.unit == "years":
+            return np.asarray((last - first) // 10_000)  # completed ones: the anniversary counts by month and day
+        if self._column.unit == "months":
+            months = (last // 10_000 - first // 10_000) * 12 + last // 100 % 100 - first // 100 % 100
+            return np.asarray(months - (last % 100 < first % 100))
+        days = _days(last) - _days(first)
+        return days // 7 if self._column.unit == "weeks" else days
+
+
+class _Known(dict[object, int]):
+    """The codes of cells, each found once.
+
+    Attributes:
+        has_order: Whether another order would read one of the cells differently.
+    """
+
+    def __init__(self, order: str, missing: frozenset[str], answers: Mapping[str, str], *, is_swapped: bool) -> None:
+        self._order = order
+        self._missing = missing
+        self._epoch = _EPOCHS.get(answers.get(DAY_NUMBERS, ""))
+        self._partial = answers.get(PARTIAL_DATES)
+        self._is_swapped = is_swapped
+        self.has_order = False
+
+    def __missing__(self, cell: object) -> int:
+        code = self._find(cell)
+        if len(self) < _MEMORY:
+            self[cell] = code
+        return code
+
+    def _find(self, cell: object) -> int:
+        if isinstance(cell, date):  # a datetime is one
+            return _code(date(cell.year, cell.day, cell.month) if self._is_swapped and cell.day <= 12 else cell)
+        word = word_of(cell)
+        if not word or word in self._missing:
+            return _MISSING
+        if len(word) > 60:
+            return _MISFIT
+        word = without_zeros(with_ascii_digits(word))
+        if self._epoch is not None and (number := _DAY_NUMBER.fullmatch(word)):
+            return _code(self._epoch + timedelta(int(number[1])))
+        self.has_order = self.has_order or _YEAR_LAST.fullmatch(_without_weekday(word)) is not None
+        code = _parse(word, self._order)
+        if code == _MISFIT and self._partial is not None and (middle := _middle(word)) != _MISFIT:
+            return middle if self._partial == "middle" else _MISSING
+        return code
+
+
+def _without_weekday(word: str) -> str:
+    return word[match.end() :] if (match := _WEEKDAY.match(word)) else word
+
+
+def _middle(word: str) -> int:
+    """Return the code of the middle of the month or year that a date without a day names."""
+    match = next(filter(None, (form.fullmatch(word) for form in _PARTIAL)), None)
+    if match is None:
+        return _MISFIT
+    month = (match.groupdict().get("month") or "").rstrip("-/. ")
+    if not month or re.fullmatch(_UNKNOWN, month):
+        return _checked(match["year"], "7", "1")
+    return _checked(match["year"], month if month.isdigit() else str(_MONTHS.get(month, 0)), "15")
+
+
+def _parse(word: str, order: str) -> int:
+    word = _without_weekday(word)
+    if match := _YEAR_FIRST.fullmatch(word):
+        return _MISFIT if int(match[1]) in _OTHER_CALENDARS else _checked(match[1], match[3], match[4])
+    if match := _YEAR_LAST.fullmatch(word):
+        if order == YEAR_FIRST:
+            return _checked(match[1], match[3], match[4]) if len(match[1]) == len(match[4]) else _MISFIT
+        first, second = (match[3], match[1]) if order == DAY_FIRST or match[2] == "." else (match[1], match[3])
+        return _checked(match[4], first, second)
+    if match := _COMPACT.fullmatch(word) or _EAST_ASIAN.fullmatch(word):
+        return _checked(*match.groups())
+    if match := _YEAR_NAMED.fullmatch(word):
+        return _checked(match[1], str(_MONTHS.get(match[2], 0)), match[3])
+    if match := _DAY_NAMED.fullmatch(word):
+        return _checked(match[3], str(_MONTHS.get(match[2], 0)), match[1])
+    if match := _MONTH_NAMED.fullmatch(word):
+        return _checked(match[3], str(_MONTHS.get(match[1], 0)), match[2])
+    return _MISFIT
+
+
+def is_date(word: str) -> bool:
+    """Return whether a folded word is a date, whatever comes first in it; a number of eight digits may be another."""
+    return any(_parse(with_ascii_digits(word), order) != _MISFIT for order in (*ORDERS, YEAR_FIRST))
+
+
+def _checked(year: str, month: str, day: str) -> int:
+    """Return the code of a date that exists, in one of the centuries at least."""
+    years = [int(year)] if len(year) == 4 else [1900 + int(year), 2000 + int(year)]
+    for full in years:
+        try:
+            date(full, int(month), int(day))
+        except ValueError:
+            continue
+        return int(year) * 10_000 + int(month) * 100 + int(day)
+    return _MISFIT
+
+
+def _code(day: date) -> int:
+    plain = day.date() if isinstance(day, datetime) else day
+    return plain.year * 10_000 + plain.month * 100 + plain.day
+
+
+def _in_century(codes: Codes, century: int) -> Codes:
+    return np.where(codes < 1_000_000, codes + century, codes) if century else codes
+
+
+def _days(codes: Codes) -> Codes:
+    months = (codes // 10_000 - 1970) * 12 + codes // 100 % 100 - 1
+    return months.astype("datetime64[M]").astype("datetime64[D]").astype(np.int64) + codes % 100
+
+
+def days_of(cells: Sequence[object], order: str, answers: Mapping[str, str], *, is_swapped: bool) -> list[str]:
+    """Return dates as 1980-12-31; "" where there is none, and where two digits of a year leave the century open."""
+    known = _Known(order, frozenset(), answers, is_swapped=is_swapped)
+    codes = (known[cell] for cell in cells)
+    return [f"{code // 10_000}-{code // 100 % 100:02d}-{code % 100:02d}" if code >= 1_000_000 else "" for code in codes]

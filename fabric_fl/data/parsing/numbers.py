@@ -1,0 +1,510 @@
+"""Numbers as people write them, with a decimal point or comma, in groups of digits, with a unit.
+
+Most cells are plain numbers, which numpy reads a block at a time. What it cannot read, and what lies so close to the
+middle between two values that floating point could round it wrongly, is read cell by cell, exactly.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from datetime import time, timedelta
+from decimal import Decimal
+from fractions import Fraction
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.data.clarifications import CLOCK, FLAGS, PERCENT, Question
+from fabric_fl.data.formats.source import TypedCells
+from fabric_fl.data.parsing.chunk import Block, Integers, Mask, smallest_type
+from fabric_fl.data.parsing.units import SECONDS, Conversion, Quantity, conversions, find_unit, unit_key
+from fabric_fl.data.schema import Number
+from fabric_fl.data.words import folded, minus_first, with_ascii_digits, word_of
+
+POINT, COMMA = ".", ","
+MARKS = (POINT, COMMA)
+MARK_NAMES = {POINT: "point", COMMA: "comma"}
+"""What may stand before the decimals; a file has one of them."""
+
+_MEMORY = 20_000  # cells whose reading is remembered
+_LONGEST = 100  # characters of a number
+_NOISE = 1e-6  # steps by which floating point may move a value
+_NOTHING = -(1 << 99)  # what a cell without a value is read as; no number is that low
+_HUGE = Fraction(1 << 98)  # stands for any larger number, such as 1e400, which floating point cannot hold
+
+
+def _form(mark: str, other: str) -> re.Pattern[str]:
+    """Return how a number is written with this decimal mark, in folded text; the other mark may group its digits."""
+    return re.compile(
+        r"(?P<before>[^0-9.,+-]*?)\s*(?P<sign>[+-]?)\s*"
+        rf"(?:(?P<grouped>[1-9][0-9]{{0,2}}(?P<by>[ '’{re.escape(other)}])[0-9]{{3}}(?:(?P=by)[0-9]{{3}})*"  # noqa: RUF001
+        + (r"|[1-9][0-9]?(?:,[0-9]{2})+,[0-9]{3})" if mark == POINT else ")")  # 12,34,567 as in India
+        + r"|(?P<whole>[0-9]*))"
+        rf"(?:{re.escape(mark)}(?P<decimals>[0-9]*))?(?P<power>e[+-]?[0-9]{{1,3}})?\s*(?P<after>[^0-9].*)?"
+    )
+
+
+_PLAIN = re.compile(r"-?[0-9]{1,30}(\.(?:[0-9]{1,2}|[0-9]{4,30}))?")
+_GROUPED = {
+    mark: re.compile(rf"[+-]?[1-9][0-9]{{0,2}}{re.escape(mark)}[0-9]{{3}}") for mark in MARKS
+}  # a thousand or more, or three decimals
+_SCIENTIFIC = re.compile(r"(?<![0-9.,])([0-9])[.,]([0-9]+e[+-]?[0-9]{1,3})(?![0-9])")
+"""As programs write large and small numbers: also where the file has commas, 1.38E+02 is 138."""
+_UNIT = re.compile(r"[^\W\d_][^ ]*|[%‰°€$£][^ ]*")  # as far as one can see it
+_CLOCK = re.compile(r"([0-9]{1,6}):([0-5][0-9])(?::([0-5][0-9](?:[.,][0-9]{1,9})?))?")
+_ISO_DURATION = re.compile(r"pt([0-9]+)h([0-9]+)m([0-9.]+)s")  # as .ods files hold a day or more
+_FLAGGED = re.compile(r"(.*[0-9]) ?(?:[(\[]?(?:hh?|ll?)[)\]]?|[↑↓]{1,2})")
+"""Laboratories mark a value that is too high or too low."""
+_FLAG_LIKE = frozenset(("l", "dl", "ml", "μl", *SECONDS))  # in columns with these units, H and L may be units
+_ARABIC_MARK, _ARABIC_GROUPS = "\u066b", "\u066c"
+_FORMS = {POINT: _form(POINT, COMMA), COMMA: _form(COMMA, POINT)}
+
+Floats = npt.NDArray[np.float64]
+
+
+@dataclass(frozen=True)
+class Glance:
+    """What is seen of some cells at first.
+
+    Attributes:
+        numbers: Their values; None where some are not plain numbers with a decimal point.
+        marked: Whether another decimal mark could give other values.
+    """
+
+    numbers: Floats | None
+    marked: bool
+
+    @classmethod
+    def of(cls, parts: Sequence[Glance]) -> Glance:
+        """Join what was seen of some cells and of the next ones."""
+        numbers = [part.numbers for part in parts if part.numbers is not None]
+        whole = np.concatenate(numbers) if len(numbers) == len(parts) else None
+        return cls(whole, any(part.marked for part in parts))
+
+
+class NumberCells:
+    """Read the cells of one column of numbers.
+
+    Args:
+        column: What the schema says of it.
+        missing: Folded words for no value.
+        unit: The unit of cells that name none.
+        answers: What the table's owner has answered about this column.
+
+    Attributes:
+        units: The units that cells have beside their text, in a number format or in the next column.
+        has_flags: Whether a laboratory's flag was ignored.
+    """
+
+    def __init__(
+        self, column: Number, missing: frozenset[str], unit: str | None = None, answers: Mapping[str, str] | None = None
+    ) -> None:
+        self._column, self._answers = column, answers or {}
+        self._units = conversions(column)
+        self._zero, self._factor = self._units[unit] if unit else (Fraction(0), Fraction(1))
+        self._conversions: dict[str, Conversion | None] = {}
+        self.units: set[str] = set()
+        self.has_flags = self._has_percent = False
+        self._step = 10**column.decimals
+        self._multiplier = float(self._factor * self._step)
+        self._offset = float(self._zero * self._factor * self._step)
+        self._low, self._high = column.bounds
+        self._type = smallest_type(self._low, self._high)
+        self._none = int(np.iinfo(self._type).min)
+        self._known: dict[str, dict[object, int | None]] = {mark: {} for mark in MARKS}
+        self._finer: dict[str, dict[object, float]] = {mark: {} for mark in MARKS}  # what rounding changes, as it was
+        # a word for no value that is a plausible number stays a number
+        answered = {code for code, answer in self._answers.items() if answer == "missing"}
+        codes = {word: self.exact(word, POINT) for word in missing | answered}
+        self._missing = answered | {word for word, value in codes.items() if value is None or self._is_outside(value)}
+        self._codes = np.array([float(word) for word in self._missing if codes[word] is not None and _is_plain(word)])
+        self._empty = {"": "nan"}
+        self.proven: set[str] = set()  # marks that stand before decimals in this column for sure
+        self.seen: list[float] = []  # some numbers as they stand there, to find the unit in which they are plausible
+
+    def glance(self, cells: Sequence[object]) -> Glance:
+        """Read plain numbers with a decimal point: quickly, while the cells are in the processor's cache."""
+        if isinstance(cells, TypedCells):
+            return Glance(self._plain_of_typed(cells, POINT), cells.has_mark())
+        try:
+            text = "".join(cells)  # type: ignore[arg-type]
+        except TypeError:  # a workbook's
+            numbers = _typed_numbers(cells)
+            numbers = self._quantities(cells) if numbers is None else numbers
+            return Glance(numbers, numbers is None)
+        numbers = None if "_" in text else self._plain(cells, POINT)  # type: ignore[arg-type]  # Python reads 4_8
+        return Glance(numbers, POINT in text or COMMA in text)
+
+    def _quantities(self, cells: Sequence[object]) -> Floats | None:
+        """Return the numbers of a workbook's cells that share a number format with a unit, in the column's unit."""
+        given = [cell for cell in cells if isinstance(cell, Quantity)]
+        units = {cell.unit for cell in given}
+        if len(units) != 1 or len(given) + cells.count("") < len(cells) or self._answers:
+            return None
+        numbers = _typed_numbers([cell.number if isinstance(cell, Quantity) else "" for cell in cells])
+        zero, factor = self._conversion_beside(units.pop())
+        if numbers is None or zero != self._zero or (factor != self._factor and (zero or len(self._codes))):
+            return None
+        return numbers * float(factor / self._factor)
+
+    def with_units(self, cells: Sequence[object], units: Sequence[object]) -> list[object]:
+        """Return cells together with the units that another column gives them."""
+        words = {unit: word_of(unit) for unit in set(units)}
+        own = {unit for unit, word in words.items() if self._conversion(word) == (self._zero, self._factor)}
+        self.units.update(words[unit] for unit in own)
+        pairs = zip(cells, units, strict=True)
+        return [cell if unit in own or cell == "" else Quantity(cell, words[unit]) for cell, unit in pairs]
+
+    @property
+    def has_units(self) -> bool:
+        """Whether cells name a unit that the schema knows, in their text or beside it."""
+        return any(self._conversions.values())
+
+    @property
+    def is_converted(self) -> bool:
+        """Whether cells name a known unit other than that of cells without one."""
+        return any(each not in (None, (self._zero, self._factor)) for each in self._conversions.values())
+
+    def can_convert(self, unit: str) -> bool:
+        """Return whether numbers with this unit can be converted to the column's unit."""
+        return unit == "%" or find_unit(unit, self._units) is not None
+
+    def _conversion(self, unit: str) -> Conversion | None:
+        """Return how numbers with this unit in their cell are converted; None if the schema does not say."""
+        if unit not in self._conversions:
+            name = find_unit(unit, self._units)
+            is_percent = unit == "%" and (self._column.unit is None or PERCENT in self._answers)
+            self._conversions[unit] = self._percent() if is_percent else None if name is None else self._units[name]
+        return self._conversions[unit]
+
+    def _conversion_beside(self, unit: str) -> Conversion:
+        """Return how numbers with this unit beside them are converted. The reader asks about unknown units."""
+        self.units.add(unit)
+        return self._conversion(unit) or (self._percent() if unit == "%" else (self._zero, self._factor))
+
+    def _percent(self) -> Conversion:
+        """Return how 46% is read in a column that is not in per cent: as 46 if its decimals cannot hold 0.46."""
+        self._has_percent = True
+        is_shown = self._answers[PERCENT] == "shown" if PERCENT in self._answers else self._is_coarse()
+        return Fraction(0), Fraction(1, 1 if is_shown else 100)
+
+    def _is_coarse(self) -> bool:
+        return self._column.unit is None and self._column.decimals < 2 and self._high > self._step
+
+    def percent_question(self) -> Question | None:
+        """Return the question whether 46% means 46 or 0.46, if cells have per cent and the schema allows both."""
+        if not self._has_percent or PERCENT in self._answers or self._is_coarse() or self._high <= self._step:
+            return None
+        text = f"{self._column.name} has cells in per cent, and the schema does not name that unit. What does 46% mean?"
+        return Question.of(f"{self._column.name}:{PERCENT}", text, assumed="fraction")
+
+    def read(self, cells: Sequence[object], mark: str, seen: Glance) -> Block:
+        """Read them, with this decimal mark."""
+        numbers = seen.numbers
+        if seen.marked and mark == COMMA and isinstance(cells, TypedCells):
+            numbers = self._plain_of_typed(cells, mark)
+        elif seen.marked and mark == COMMA:
+            numbers = self._plain(cells, mark) if set(map(type, cells)) == {str} else None  # type: ignore[arg-type]
+        block = self._each(cells, mark) if numbers is None else self._scaled(numbers, cells, mark)
+        unclear = self._unclear(cells, mark) if seen.marked and mark not in self.proven else None
+        return block if unclear is None else replace(block, unclear=unclear)
+
+    def _unclear(self, cells: Sequence[object], mark: str) -> Mask | None:
+        """Return the cells in which the mark could also group digits, unless another cell proves what it is."""
+        marked = [index for index, cell in enumerate(cells) if isinstance(cell, str) and mark in cell]
+        doubtful = np.zeros(len(cells), np.bool_)
+        for index in marked:
+            word = folded(str(cells[index]))
+            if _GROUPED[mark].fullmatch(word) is None:
+                if self.exact(word, mark) is not None:
+                    self.proven.add(mark)
+                    return None
+                continue
+            other = self._known_value(cells[index], COMMA if mark == POINT else POINT)
+            doubtful[index] = other is not None and not self._is_outside(other)
+        return doubtful if doubtful.any() else None
+
+    def exact(self, word: str, mark: str) -> int | None:
+        """Return the value of a folded word in steps of the last decimal; None where it is not a number."""
+        value = self._unrounded(word, mark)
+        return None if value is None else round(value)  # half to even
+
+    def _unrounded(self, word: str, mark: str, conversion: Conversion | None = None) -> Fraction | None:
+        if ":" in word or word.startswith("pt"):
+            seconds, conversion = self._seconds(word), self._conversion("seconds")
+            return None if seconds is None or conversion is None else seconds * conversion[1] * self._step
+        parts = _parts_of(minus_first(word) if self._low < 0 else word, mark)  # elsewhere it may mean something else
+        if parts is None:
+            return None
+        named = f"{parts['before']}{parts['after'] or ''}".strip()
+        applied = self._conversion(named) if named else conversion or (self._zero, self._factor)
+        if applied is None:
+            return self._without_flag(word, mark, conversion)
+        value: Fraction = (Fraction(_value_of(parts)) - applied[0]) * applied[1] * self._step
+        return value
+
+    def _seconds(self, word: str) -> Fraction | None:
+        """Return the length of a time such as 36:15:00; None if it is none, or if 36:15 can mean two things."""
+        match = _clock(word)
+        if match is None or (match[3] is None and CLOCK not in self._answers):
+            return None
+        first_two = Fraction(int(match[1]) * 60 + int(match[2]))
+        if match[3] is None and self._answers[CLOCK] == "minutes":
+            return first_two
+        return first_two * 60 + Fraction((match[3] or "0").replace(COMMA, POINT))
+
+    def _without_flag(self, word: str, mark: str, conversion: Conversion | None) -> Fraction | None:
+        """Return the value of "5.6 H", unless H and L may be the hours and litres of this column."""
+        number, unit = without_flag(word), self._column.unit
+        is_flag = FLAGS in self._answers or word[-1] in "↑↓" or (unit and unit_key(unit) not in _FLAG_LIKE)
+        value = self._unrounded(number, mark, conversion) if is_flag and number != word else None
+        self.has_flags |= value is not None
+        return value
+
+    def question(self, cell: str) -> Question | None:
+        """Return the question whose answer makes a number of a cell that does not fit; None if there is none."""
+        word, name = folded(cell), self._column.name
+        if _clock(word) and self.can_convert("seconds"):
+            return Question.of(f"{name}:{CLOCK}", f"{name} has times such as 36:15. What are the two parts?")
+        if without_flag(word) != word and is_number(without_flag(word)) and FLAGS not in self._answers:
+            text = f"{name} has numbers with H or L after them. Are these a laboratory's flags for high and low?"
+            return Question.of(f"{name}:{FLAGS}", text)
+        return None
+
+    def fault(self, cell: str, mark: str) -> str:
+        """Return why a cell is not a number with this decimal mark."""
+        word = folded(cell)
+        other = COMMA if mark == POINT else POINT
+        if self.exact(word, mark) is None and self.exact(word, other) is not None:
+            written, wanted = MARK_NAMES[other], MARK_NAMES[mark]
+            return f"has a {written} before its decimals, and other numbers of the file have a {wanted}"
+        if word[:1] in ("<", ">", "≤", "≥"):
+            return "is a limit, not a number: replace it with a number, or pass it to --missing"
+        if _clock(word):
+            return "is a time, and the schema gives this column no unit of time, such as hours"
+        parts = _parts_of(word, mark)
+        if parts and parts["after"] and not parts["before"] and _UNIT.fullmatch(parts["after"]):
+            return "has a unit that the schema does not name"
+        return "is not a number"
+
+    def fits(self, unit: str) -> bool:
+        """Return whether nearly all numbers seen would be plausible in this unit."""
+        zero, factor = self._units[unit]
+        values = np.rint((np.array(self.seen) - float(zero)) * float(factor * self._step))
+        return bool(len(values)) and bool(np.mean((values >= self._low) & (values <= self._high)) >= 0.95)
+
+    def _is_outside(self, value: int) -> bool:
+        return not self._low <= value <= self._high
+
+    def _plain(self, texts: Sequence[str], mark: str) -> Floats | None:
+        """Return the numbers of texts that are nothing but plain numbers or empty; None where others are among them."""
+        length = len(texts)
+        if mark == COMMA:
+            joined = "\n".join(texts)
+            if POINT in joined or "_" in joined:
+                return None
+            texts = joined.replace(COMMA, POINT).split("\n")
+            if len(texts) != length:
+                return None
+        for numbers in (texts, map(self._empty.get, texts, texts)):  # most columns have no gaps
+            try:
+                return np.fromiter(map(float, numbers), np.float64, length)
+            except ValueError:
+                continue
+        return None
+
+    def _plain_of_typed(self, cells: TypedCells, mark: str) -> Floats | None:
+        """Return what `_plain` does, which then only reads the different cells that are not converted yet."""
+        numbers = cells.numbers(mark)
+        others = ~np.isfinite(numbers)
+        words, places = cells.words(others)
+        if not words:
+            return numbers
+        values = None if "_" in "".join(words) else self._plain(words, mark)
+        if values is None:
+            return None
+        numbers = numbers.copy()
+        numbers[others] = values[places]
+        return numbers
+
+    def _scaled(self, numbers: Floats, cells: Sequence[object], mark: str) -> Block:
+        if len(self._codes):
+            numbers = np.where(np.isin(numbers, self._codes), np.nan, numbers)
+        with np.errstate(over="ignore", invalid="ignore"):
+            scaled = numbers * self._multiplier - self._offset if self._offset else numbers * self._multiplier
+            rounded = np.rint(scaled)
+            error = np.abs(scaled - rounded)
+            if error.max() <= _NOISE and rounded.min() >= self._low and rounded.max() <= self._high:
+                return Block(rounded.astype(self._type))
+            given = ~np.isnan(numbers)
+            # where floating point may have moved a value across the middle between two steps
+            unsure = np.abs(error - 0.5) <= (np.abs(scaled) + abs(self._offset)) * 2.0**-49
+            outside: Mask = given & ~((rounded >= self._low) & (rounded <= self._high))
+        misfits: Mask | None = None
+        if unsure.any() or np.isinf(numbers).any():
+            for index in np.flatnonzero((unsure & given) | np.isinf(numbers)).tolist():
+                value = self._known_value(cells[index], mark)
+                if value is None:
+                    misfits = np.zeros(len(cells), np.bool_) if misfits is None else misfits
+                    misfits[index], given[index], outside[index] = True, False, False
+                elif value == _NOTHING:
+                    given[index], outside[index] = False, False
+                else:
+                    rounded[index], outside[index] = value, self._is_outside(value)
+        with np.errstate(invalid="ignore"):
+            changed = scaled[given & ~outside & (np.abs(scaled - rounded) > _NOISE)]
+        block = self._block(np.where(given, rounded, 0.0), given, misfits, outside, numbers)
+        return replace(block, rounded=changed) if len(changed) else block
+
+    def _each(self, cells: Sequence[object], mark: str) -> Block:
+        values, given = np.zeros(len(cells), np.float64), np.zeros(len(cells), np.bool_)
+        misfits, outside = given.copy(), given.copy()
+        numbers = np.full(len(cells), np.nan)
+        finer, changed, zero = self._finer[mark], [], float(self._zero)
+        for index, cell in enumerate(cells):
+            value = self._known_value(cell, mark)
+            if value is None:
+                misfits[index] = True
+            elif value != _NOTHING:
+                values[index], given[index], outside[index] = value, True, self._is_outside(value)
+                numbers[index] = value / self._multiplier + zero
+                if cell in finer:
+                    changed.append(finer[cell])
+        block = self._block(values, given, misfits if misfits.any() else None, outside, numbers)
+        return replace(block, rounded=np.array(changed)) if changed else block
+
+    def _block(self, values: Floats, given: Mask, misfits: Mask | None, outside: Mask, numbers: Floats) -> Block:
+        if not outside.any():
+            return Block(self._typed(values, given), misfits)
+        if len(self.seen) < _MEMORY:
+            self.seen += numbers[given][:_MEMORY].tolist()
+        return Block(self._typed(values, given & ~outside), misfits, outside)
+
+    def _typed(self, values: Floats, given: Mask) -> Integers:
+        if given.all():
+            return values.astype(self._type)
+        return np.where(given, values, float(self._none)).astype(self._type)
+
+    def _known_value(self, cell: object, mark: str) -> int | None:
+        """Return a cell's value, _NOTHING where it is missing, None where it is not a number."""
+        known = self._known[mark]
+        if cell in known and not isinstance(cell, bool):
+            return known[cell]
+        value = self._value(cell, mark)
+        if len(known) < _MEMORY and not isinstance(cell, bool):
+            known[cell] = value
+        return value
+
+    def _value(self, cell: object, mark: str) -> int | None:
+        plain = cell.number if isinstance(cell, Quantity) else cell
+        if isinstance(plain, time | timedelta):
+            length = _as_timedelta(plain).total_seconds()
+            return self._rounded(cell, f"{length:f} seconds", POINT)
+        if isinstance(plain, bool) or not isinstance(plain, str | int | float | Decimal | None):
+            return None
+        word = word_of(plain)
+        if not word or word in self._missing or word == "nan":
+            if isinstance(cell, str) and len(self._empty) < _MEMORY and not _is_plain(word):
+                self._empty[cell] = "nan"
+            return _NOTHING
+        mark_of_cell = mark if isinstance(plain, str) else POINT
+        value = self._rounded(cell, word, mark_of_cell)
+        return _NOTHING if value is not None and self._is_code(word, mark_of_cell) else value
+
+    def _rounded(self, cell: object, word: str, mark: str) -> int | None:
+        """Return the value of a cell in steps of the last decimal, and remember what rounding changes."""
+        value = self._unrounded(word, mark, self._conversion_beside(cell.unit) if isinstance(cell, Quantity) else None)
+        if value is None:
+            return None
+        value = max(-_HUGE, min(value, _HUGE))
+        if value.denominator != 1 and len(self._finer[mark]) < _MEMORY:
+            self._finer[mark][cell] = float(value)
+        return round(value)  # half to even
+
+    def _is_code(self, word: str, mark: str) -> bool:
+        """Return whether it is a number that stands for no value, spelled in another way."""
+        plain = word.replace(mark, POINT)
+        return _is_plain(plain) and float(plain) in self._codes
+
+
+def _parts_of(word: str, mark: str) -> re.Match[str] | None:
+    """Return the parts of a folded word that has a number in it, perhaps with something before or after."""
+    if len(word) > _LONGEST:
+        return None
+    if not word.isascii():
+        word = with_ascii_digits(word).replace("\u2212", "-").replace(_ARABIC_MARK, mark).replace(_ARABIC_GROUPS, "'")
+        word = word.replace("\u066a", "%")
+    match = _FORMS[mark].fullmatch(_SCIENTIFIC.sub(rf"\1{mark}\2", word))
+    return match if match and (match["grouped"] or match["whole"] or match["decimals"]) else None
+
+
+def _value_of(parts: re.Match[str]) -> Decimal:
+    digits = re.sub(r"[^0-9]", "", parts["grouped"] or parts["whole"] or "0")
+    return Decimal(f"{parts['sign']}{digits}.{parts['decimals'] or '0'}{parts['power'] or ''}")
+
+
+def number_in(word: str, mark: str) -> Decimal | None:
+    """Return the number that a folded word is with this decimal mark; None where it is none or has a unit."""
+    if plain := _PLAIN.fullmatch(word):  # as most are; three digits behind the mark may be a group
+        return Decimal(word) if mark == POINT or plain[1] is None else None
+    parts = _parts_of(minus_first(word), mark)
+    return None if parts is None or parts["before"] or parts["after"] else _value_of(parts)
+
+
+def unit_behind(word: str) -> str:
+    """Return what stands behind the number in a folded word, such as kg; "" where nothing does."""
+    if word[-1:].isdigit():
+        return ""
+    parts = _parts_of(word, POINT) or _parts_of(word, COMMA)
+    return "" if parts is None or parts["before"] else parts["after"] or ""
+
+
+def without_flag(word: str) -> str:
+    """Return "5.6" for "5.6 h", as a laboratory marks a high value; any other folded word as it is."""
+    match = _FLAGGED.fullmatch(word)
+    return match[1] if match else word
+
+
+def hours_in(cell: object) -> float | None:
+    """Return the hours of a duration in a workbook, or of a text such as 36:15:00; None for any other cell."""
+    if isinstance(cell, timedelta):
+        return cell.total_seconds() / 3600
+    match = _clock(folded(cell)) if isinstance(cell, str) and (":" in cell or cell.startswith("PT")) else None
+    if match is None or match[3] is None:
+        return None
+    return int(match[1]) + int(match[2]) / 60 + float(match[3].replace(COMMA, POINT)) / 3600
+
+
+def _clock(word: str) -> re.Match[str] | None:
+    """Return the two or three parts of a folded word such as 36:15:00."""
+    return _CLOCK.fullmatch(with_ascii_digits(word)) or _ISO_DURATION.fullmatch(word)
+
+
+def _as_timedelta(length: time | timedelta) -> timedelta:
+    if isinstance(length, timedelta):
+        return length
+    return timedelta(hours=length.hour, minutes=length.minute, seconds=length.second, microseconds=length.microsecond)
+
+
+def is_number(word: str) -> bool:
+    """Return whether a folded word is a number with one of the decimal marks."""
+    return any(number_in(word, mark) is not None for mark in MARKS)
+
+
+def _typed_numbers(cells: Sequence[object]) -> Floats | None:
+    """Return the numbers of a workbook's cells that are numbers or empty; None where others are among them."""
+    kinds = set(map(type, cells))
+    if kinds <= {int, float}:
+        return np.array(cells, np.float64)
+    if not kinds <= {int, float, str, type(None)} or any(cell for cell in cells if isinstance(cell, str)):
+        return None
+    return np.array([np.nan if cell == "" or cell is None else cell for cell in cells], np.float64)
+
+
+def _is_plain(word: str) -> bool:
+    try:
+        return "_" not in word and bool(np.isfinite(float(word)))
+    except ValueError:
+        return False

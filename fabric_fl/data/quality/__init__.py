@@ -1,0 +1,1 @@
+"""Checks for tables that can be parsed but are probably wrong."""

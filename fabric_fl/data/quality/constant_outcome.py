@@ -1,0 +1,28 @@
+"""A table in which all records have the same answer: often somebody has exported the cases only."""
+
+from __future__ import annotations
+
+import numpy as np
+
+from fabric_fl.data.parsing.chunk import missing_in
+from fabric_fl.data.schema import YesNo
+from fabric_fl.data.table import Table
+
+
+def one_answer(table: Table) -> str | None:
+    """Return a question to the table's owner where all records say the same of the target; None elsewhere."""
+    schema = table.schema
+    if schema.is_unanswered:
+        return None
+    target, values = schema.column(schema.target), np.asarray(table.values[schema.target])
+    given = values[values != missing_in(values)]
+    if len(given) < schema.least or (given != given[0]).any():
+        return None
+    all_records = f"{target.name}: all {len(given):,} records"
+    if isinstance(target, YesNo) and given[0]:
+        return f"{all_records} say yes. Were only the cases exported?"
+    if isinstance(target, YesNo):
+        return f"{all_records} say no. Were the cases left out?"
+    if target.answers:
+        return f"{all_records} say {target.answers[given[0]]}. Were only these exported?"
+    return f"{all_records} have the same value. Were only these exported?"

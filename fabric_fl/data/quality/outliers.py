@@ -1,0 +1,109 @@
+"""Numbers that are plausible, and still look wrong: a code for a missing value, or a whole column in another unit."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Collection, Iterator
+from fractions import Fraction
+
+import numpy as np
+
+from fabric_fl.data.clarifications import UNIT, Question
+from fabric_fl.data.parsing.chunk import Integers, missing_in
+from fabric_fl.data.parsing.units import conversions, offered_units
+from fabric_fl.data.schema import LEAST, Number
+
+_CODES = (
+    "9 77 88 98 99 99.9 777 888 997 998 999 999.9 7777 8888 9998 9999 99999 999999 9999999 "
+    "-1 -7 -8 -9 -77 -88 -99 -999 -9999"
+)
+"""What SPSS users and surveys write for a missing value."""
+_SAMPLE = 100_000  # values that are looked at
+_NEIGHBOURS, _PEAK = 5, 5  # a code is so many times as frequent as each of so many values on either side
+
+
+def code_questions(
+    column: Number, values: Integers, steps_of: Callable[[str], int | None], answered: Collection[str]
+) -> Iterator[Question]:
+    """Yield a question for each number such as 999 that lies far from all other values, or is far more frequent.
+
+    Args:
+        column: What the schema says of it.
+        values: Its values, in steps of the last decimal.
+        steps_of: Returns the value that a number in the file gives.
+        answered: The codes about which the table's owner has answered.
+    """
+    sample = _sample(values)
+    if len(sample) < LEAST:
+        return
+    numbers, counts = np.unique(sample, return_counts=True)
+    codes = {
+        steps: code
+        for code in reversed(_CODES.split())
+        if ("." not in code or column.decimals) and (steps := steps_of(code)) is not None and steps in numbers
+    }
+    for steps, code in sorted(codes.items()):
+        # other codes are no evidence of where the values lie, unless they are among them
+        is_other = ~np.isin(numbers, [each for each in codes if len(codes[each]) >= len(code) or each == steps])
+        count = int(counts[numbers == steps][0])
+        if code not in answered and _stands_out(code, steps, count, numbers[is_other], counts[is_other]):
+            share = f"{np.count_nonzero(values == steps):,} of {np.count_nonzero(values != missing_in(values)):,}"
+            text = f"{column.name}: {share} values are exactly {code}. Does {code} mean that the value is missing?"
+            yield Question.of(f"{column.name}:{code}", text, assumed="value")
+
+
+def _stands_out(code: str, steps: int, count: int, others: Integers, counts: Integers) -> bool:
+    if len(others) < 2:
+        return False
+    if code.startswith("-") and others[0] >= 0 > steps:
+        return count > 1 or len(code) > 2
+    gap = max(steps - others[-1], others[0] - steps if steps < 0 else 0)
+    if gap > max(others[-1] - others[0], 2 * np.diff(others).min()) * 0.75 and (count > 2 or len(code) > 2):
+        return True
+    place = int(np.searchsorted(others, steps))
+    near = counts[max(0, place - _NEIGHBOURS) : place + _NEIGHBOURS]
+    return len(code) > 1 and bool(count >= max(_PEAK * near.max(), counts.sum() / 200))
+
+
+def typical_range(column: Number, values: Integers) -> tuple[float, float] | None:
+    """Return the range of the middle two thirds of the values, to two digits; None if there are too few."""
+    sample = _sample(values)
+    if len(sample) < LEAST:
+        return None
+    low, high = (float(f"{end:.2g}") for end in np.quantile(sample, (1 / 6, 5 / 6)) / 10**column.decimals)
+    return low, high
+
+
+def atypical(column: Number, values: Integers) -> str | None:
+    """Return a sentence if a column's typical values lie wholly outside the schema's `usual`; None otherwise."""
+    own = typical_range(column, values)
+    if column.usual is None or own is None or (own[0] <= float(column.usual[1]) and own[1] >= float(column.usual[0])):
+        return None
+    side, unit = "above" if own[0] > float(column.usual[1]) else "below", f" {column.unit}" if column.unit else ""
+    return f"{column.name}: your typical values are far {side} the usual {' to '.join(column.usual)}{unit}"
+
+
+def unit_question(column: Number, values: Integers) -> Question | None:
+    """Return the question in which unit a column is, if its values are atypical. The likeliest unit comes first."""
+    if (compared := atypical(column, values)) is None:
+        return None
+    own, usual = (sum(map(float, ends or ())) / 2 for ends in (typical_range(column, values), column.usual))
+    known = conversions(column)
+    if len(known) < 2:
+        text = f"{compared}. If they are in another unit, convert them in your file. Are they in the same unit?"
+        return Question.of(f"{column.name}:{UNIT}", text, assumed="same")
+
+    def distance(unit: str) -> float:
+        zero, factor = known[unit]
+        return abs(math.log(max(float((Fraction(own) - zero) * factor), 1e-9) / max(usual, 1e-9)))
+
+    units = sorted(offered_units(column), key=distance)
+    likely = "" if units[0] == column.unit else f" They would be closest in {units[0]}."
+    choices = {unit: f"{column.name} is read in {unit}" for unit in units}
+    return Question(f"{compared}.{likely} Which unit are they in?", column.name, choices, "unit", str(column.unit))
+
+
+def _sample(values: Integers) -> Integers:
+    """Return the values that are given, of evenly spread records."""
+    some = np.asarray(values[:: len(values) // _SAMPLE + 1])
+    return np.asarray(some[some != missing_in(values)], np.int64)

@@ -1,0 +1,288 @@
+"""What one row of a table is: a record, the copy of another row, a count of records, a visit, or a period of time."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+from itertools import compress, islice
+from typing import TypeVar
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.data.clarifications import REPEATED_ROWS, ROWS, Question
+from fabric_fl.data.errors import Problem, TableError
+from fabric_fl.data.formats.source import Row, Stretch
+from fabric_fl.data.options import ReadingOptions
+from fabric_fl.data.parsing.chunk import Mask, missing_in
+from fabric_fl.data.parsing.header import Header
+from fabric_fl.data.parsing.numbers import COMMA, POINT, number_in
+from fabric_fl.data.read_report import Findings
+from fabric_fl.data.schema import Schema
+from fabric_fl.data.subject_ids import Unnamed, are_repeated
+from fabric_fl.data.table import Table
+from fabric_fl.data.words import heading, word_of
+
+MOST_COUNTED = 10_000_000
+"""The number of records that a table of counts may stand for."""
+_COUNTS = re.compile(
+    "n|freq|frequency|counts?|anzahl|häufigkeit|effectif|fréquence|frecuencia|"
+    "number of (patients|people)|人数|例数|频数"
+)
+_STARTS = re.compile(r"(t|time|interval|period)? ?(start|begin|beginn|from|von)( time| day)?|t0|time ?1")
+_STOPS = re.compile(r"(t|time|interval|period)? ?(stop|end|ende|to|bis)( time| day)?|t|time ?2")
+_FIRST = 400  # rows that show whether a table has counts or periods
+_SPARSE = 50  # a table of counts has at least one in so many of all possible combinations
+_COMPARED = 4_000_000  # rows among which copies are looked for
+_RUN, _DIFFERENT = 10, 20  # so many different rows are not repeated by chance: in their order, or all equally often
+
+T = TypeVar("T")
+Indices = npt.NDArray[np.int64]
+Hasher = Callable[[Stretch], Indices]
+
+
+def count_column(header: Row, records: Sequence[Row], answer: str | None) -> int | None:
+    """Return the position of the column that says for how many records each row stands; None if there is none.
+
+    Without an answer, this is a column such as `n` or `Freq` in a table that has each combination of values once.
+
+    Args:
+        header: The row with the columns' names.
+        records: The first rows below it, each as wide as the header.
+        answer: What the table's owner has said that a row is.
+
+    Raises:
+        TableError: The owner has said that rows are counts, and no column has them.
+    """
+    named = [position for position, cell in enumerate(header) if _COUNTS.fullmatch(heading(str(cell)))]
+    if answer == "counts" and not named:
+        raise TableError(
+            "no column says for how many records each row stands",
+            code="FL-DATA-OPTION",
+            remedy="Call that column n, Freq or count.",
+        )
+    if not named or answer is not None:
+        return named[-1] if answer == "counts" else None
+    position, records = named[-1], records[:_FIRST]
+    counts = [count_in(row[position]) for row in records]
+    if len(records) < 4 or None in counts or sum(filter(None, counts)) < 2 * len(records):
+        return None
+    columns = [
+        cells
+        for place, cells in enumerate(zip(*records, strict=True))
+        if place != position and heading(str(header[place])) not in ("", "rownames")
+    ]
+    sizes = [len(set(cells)) for cells in columns]
+    has_few_values = max(sizes, default=0) * 2 <= len(records) and math.prod(sizes) <= _SPARSE * len(records)
+    return position if has_few_values and len(set(zip(*columns, strict=True))) == len(records) else None
+
+
+def count_in(cell: object) -> int | None:
+    """Return the count in a cell; None if it is not a whole number from 0."""
+    word = word_of(cell)
+    return int(word) if word.isdecimal() and len(word) < 12 else None
+
+
+def counts_question(header: str) -> Question:
+    """Return the question whether a column with this header counts records."""
+    text = f"The table has each combination of values once, and a column {header}. Does {header} count the records?"
+    return Question.of(ROWS, text, "counts", "records", assumed="records")
+
+
+class RowMeaning:
+    """Watch the rows of a table as they are read, and then make one record of each thing that is analysed.
+
+    Args:
+        row: The row with the columns' names.
+        header: Which columns of the schema it names.
+        schema: In whose terms.
+        options: What the table's owner has answered.
+    """
+
+    def __init__(self, row: Row, header: Header, schema: Schema, options: ReadingOptions) -> None:
+        self._row, self._schema, self._answers = row, schema, options.answers
+        self._read = {at: name for name, place in header.places.items() for at in place.positions.values()}
+        self._unnamed = None if schema.group is not None else Unnamed.among(row, header.unused)
+        group = [at for at, name in self._read.items() if schema.group is not None and name == schema.group.name]
+        self._person = self._unnamed.position if self._unnamed is not None else next(iter(group), None)
+        self._hashes: list[Indices] = []
+        self._seen = 0
+        self._count: int | None = None
+        self._counts: list[int | None] = []
+        self._periods: tuple[int, int] | None = None
+        self._backwards: list[int] = []
+
+    def add(self, rows: Stretch, is_record: Mask, numbers: Indices, hashes: Hasher | None = None) -> None:
+        """Look at the next rows. `numbers` are those of the rows that are records; `hashes` replaces Python's."""
+
+        def records(cells: Iterable[T]) -> Iterable[T]:
+            return cells if len(numbers) == len(is_record) else compress(cells, is_record)
+
+        if not self._seen:
+            self._begin([*islice(records(rows.rows()), _FIRST)])
+        if self._seen < _COMPARED or self._answers.get(REPEATED_ROWS) == "exclude":
+            self._hashes.append((hashes(rows) if hashes else _hashes(rows, len(is_record)))[is_record])
+        self._seen += len(numbers)
+        if self._unnamed is not None:
+            self._unnamed.add(records(rows.column(self._unnamed.position)))
+        if self._count is not None:
+            self._counts += map(count_in, records(rows.column(self._count)))
+        if self._periods is not None and self._periods[1] in self._read:
+            starts, stops = (records(rows.column(position)) for position in self._periods)
+            self._backwards += compress(numbers.tolist(), map(_is_backwards, starts, stops))
+
+    def _begin(self, records: Sequence[Row]) -> None:
+        self._count = count_column(self._row, records, self._answers.get(ROWS))
+        if ROWS not in self._answers and self._count is not None and self._read.get(self._count) == self._schema.target:
+            self._count = None  # the counts are what is analysed
+        names = [heading(str(cell)) for cell in self._row]
+        start, stop = (
+            next((at for at, name in enumerate(names) if end.fullmatch(name)), None) for end in (_STARTS, _STOPS)
+        )
+        if start is not None and stop is not None and self._person is not None:
+            ends = {(row[self._person], row[stop]) for row in records if row[start] != row[stop]}
+            if sum((row[self._person], row[start]) in ends for row in records) > 1:
+                self._periods = start, stop
+
+    def settle(self, table: Table, findings: Findings) -> Table:
+        """Return the table with one record for each thing that is analysed, and add what its owner should know."""
+        if self._count is not None:
+            return self._counted(table, findings)
+        people, table = self._people(table), self._without_copies(table, findings)
+        if self._answers.get(ROWS) == "visits":
+            return _combined(table, findings)
+        if people < len(table):
+            if self._unnamed is not None and (doubt := self._unnamed.doubt()):
+                findings.doubts.append(doubt)
+            self._several_rows(table, people, findings)
+        return replace(table, has_periods=self._periods is not None)
+
+    def _people(self, table: Table) -> int:
+        """Return how many patients or machines the records are of."""
+        if self._unnamed is not None:
+            counts = self._unnamed.counts
+            return len(table) - counts.total() + len(counts) if are_repeated(counts) else len(table)
+        return len(table) if table.groups is None else int(table.by_group().max(initial=-1)) + 1
+
+    def _several_rows(self, table: Table, people: int, findings: Findings) -> None:
+        whose = f"{len(table):,} rows belong to {people:,} patients or machines"
+        if self._periods is not None:
+            start, stop = (self._row[position] for position in self._periods)
+            findings.doubts.append(
+                f"{whose}, and each row is a period from {start} to {stop}. An analysis of the time until an event "
+                "needs one row per patient"
+            )
+            if self._backwards:
+                rows = ", ".join(map(str, self._backwards[:5]))
+                findings.problems.append(
+                    Problem(f"{stop} is before {start} in {len(self._backwards)} rows, such as {rows}")
+                )
+        elif table.groups is not None:
+            findings.notes.append(f"{whose}: each row is one record, and a patient can have several")
+        has_target, least = table.given(self._schema.target), self._schema.least
+        for column in self._schema.features if ROWS not in self._answers and has_target.sum() >= least else ():
+            given = table.given(column.name)
+            if given.sum() >= least and not (given & has_target).any():
+                text = f"{column.name} and {self._schema.target} are never in the same row, as in an export by visit. "
+                if table.groups is None:
+                    findings.ask(
+                        Question.of(
+                            ROWS, f"{text}Use a table with one row per patient, or confirm this one.", "records"
+                        )
+                    )
+                else:
+                    findings.ask(
+                        Question.of(ROWS, f"{text}Should each patient's rows be combined?", "visits", "records")
+                    )
+                return
+
+    def _counted(self, table: Table, findings: Findings) -> Table:
+        """Return each row of a table of counts as often as its count says, if its owner has confirmed that."""
+        header = str(self._row[self._count or 0])
+        if ROWS not in self._answers:
+            findings.ask(counts_question(header))
+            return table
+        counts = [count for count in self._counts if count is not None]
+        if len(counts) < len(table):
+            findings.problems.append(Problem(f"row {table.rows[self._counts.index(None)]}, {header}: is not a count"))
+        elif sum(counts) > MOST_COUNTED:
+            findings.problems.append(
+                Problem(f"{header} adds up to more than {MOST_COUNTED:,} records, which is the limit")
+            )
+        else:
+            findings.notes.append(f"{len(table):,} rows stand for {sum(counts):,} records, as {header} counts them")
+            return table.take(np.repeat(np.arange(len(table)), counts))
+        return table
+
+    def _without_copies(self, table: Table, findings: Findings) -> Table:
+        answer = self._answers.get(REPEATED_ROWS)
+        hashes = np.concatenate(self._hashes or [np.zeros(0, np.int64)])
+        if answer == "include" or np.diff(np.sort(hashes)).all():
+            return table
+        for values in table.values.values():  # Python gives -1 and -2 the same hash
+            hashes = hashes * 1_000_003 + values[: len(hashes)]
+        _, firsts, kinds, sizes = np.unique(hashes, return_index=True, return_inverse=True, return_counts=True)
+        times = int(np.gcd.reduce(sizes))
+        order = np.argsort(kinds, kind="stable")
+        rank = np.empty(len(kinds), np.int64)  # how many equal rows come before each row
+        rank[order] = np.arange(len(kinds)) - np.repeat(np.cumsum(sizes) - sizes, sizes)
+        # if the whole table is there twice, records that are equal by chance stay
+        is_copy = rank >= (sizes[kinds] // times if times > 1 else 1)
+        copies = int(is_copy.sum())
+        if answer == "exclude" and copies:
+            findings.notes.append(f"{copies:,} rows are copies of earlier rows, and are excluded")
+            return table.take(~is_copy)
+        is_whole = times > 1 and len(sizes) >= _DIFFERENT
+        is_named = self._person is not None and self._different_people(table) >= len(sizes) >= _RUN
+        if copies and (is_whole or is_named or _has_run(firsts[kinds], rank > 0)):
+            text = (
+                f"{copies:,} of {len(table):,} rows are the same as an earlier row in every column, the first in row "
+                f"{table.rows[is_copy.argmax()]}. Were they exported twice?"
+            )
+            findings.ask(Question.of(REPEATED_ROWS, text, assumed="include"))
+        return table
+
+    def _different_people(self, table: Table) -> int:
+        return len(self._unnamed.counts) if self._unnamed is not None else self._people(table)
+
+
+def _hashes(rows: Stretch, count: int) -> Indices:
+    try:
+        return np.fromiter(map(hash, rows.rows()), np.int64, count)
+    except TypeError:  # a DataFrame may hold lists
+        return np.fromiter(map(hash, map(repr, rows.rows())), np.int64, count)
+
+
+def _has_run(firsts: Indices, is_repeated: Mask) -> bool:
+    """Return whether some rows in succession repeat as many earlier rows in their order."""
+    follows = np.r_[False, is_repeated[1:] & (np.diff(firsts) == 1), False]
+    edges = np.flatnonzero(np.diff(follows))
+    return bool((edges[1::2] - edges[::2]).max(initial=0) >= _RUN)
+
+
+def _is_backwards(start: object, stop: object) -> bool:
+    first, last = (number_in(word_of(cell).replace(COMMA, POINT), POINT) for cell in (start, stop))
+    return first is not None and last is not None and last < first
+
+
+def _combined(table: Table, findings: Findings) -> Table:
+    """Return one record for each patient, with the one value that the patient's rows have in each column."""
+    if table.groups is None:
+        findings.problems.append(Problem("rows cannot be combined, because the schema names no group"))
+        return table
+    people = table.by_group()
+    firsts = np.unique(people, return_index=True)[1]
+    order, values = np.argsort(firsts), {}
+    for name, column in table.values.items():
+        given = table.given(name)
+        combined = np.full(len(firsts), missing_in(column), column.dtype)
+        combined[people[given]] = column[given]
+        if (differs := given & (combined[people] != column)).any():
+            text = f"{name}: {len(np.unique(people[differs])):,} patients have different values in their rows"
+            remedy = "Keep only the visits that you want to analyse"
+            findings.problems.append(Problem(f"{text}, the first in row {table.rows[differs.argmax()]}. {remedy}"))
+        values[name] = combined[order]
+    findings.notes.append(f"{len(table):,} rows are combined into {len(firsts):,} records, one for each patient")
+    return replace(table, values=values, rows=table.rows[firsts[order]], groups=table.groups[firsts[order]])

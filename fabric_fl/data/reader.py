@@ -1,0 +1,805 @@
+"""Reading a person's table in the terms of a schema.
+
+Nothing is guessed from the data: of all ways to read a file, the one is taken under which most cells are what the
+schema says. Where two ways are equally good and give different values, the reader asks.
+"""
+
+from __future__ import annotations
+
+import shlex
+import stat
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from importlib.util import find_spec
+from itertools import chain, compress, islice, tee
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.data.clarifications import ALL_SHEETS, HIDDEN_ROWS, Question, meanings_of
+from fabric_fl.data.errors import MORE_CELLS, RANGE, OpenQuestionError, Problem, TableError
+from fabric_fl.data.formats.column_buffer import new_parts
+from fabric_fl.data.formats.delimited import text_layouts
+from fabric_fl.data.formats.packed import is_folder, open_table
+from fabric_fl.data.formats.sheets import hidden_rows_question, joined_sheets, sheet_question
+from fabric_fl.data.formats.sniff import refuse_other_kinds
+from fabric_fl.data.formats.source import (
+    HEAD,
+    ROWS_OF_PART,
+    Columns,
+    Layout,
+    Row,
+    Skipped,
+    Stretch,
+    TypedCells,
+    columns_of,
+    frame_layout,
+)
+from fabric_fl.data.formats.workbook import is_workbook, sheet_layouts
+from fabric_fl.data.options import ReadingOptions, meanings
+from fabric_fl.data.parsing.booleans import Meanings
+from fabric_fl.data.parsing.categories import OTHER, words_of
+from fabric_fl.data.parsing.chunk import Block, Integers, Mask, missing_in
+from fabric_fl.data.parsing.column_parser import DATES, DECIMAL, FOLLOWED, NOTHING, READINGS, ColumnPlan, Strand
+from fabric_fl.data.parsing.dates import ORDERS, YEAR_FIRST
+from fabric_fl.data.parsing.header import (
+    Header,
+    HeaderFinder,
+    distinct_names,
+    units_row,
+    with_two_header_rows,
+    with_units,
+)
+from fabric_fl.data.parsing.units import conversions, offered_units
+from fabric_fl.data.quality.constant_outcome import one_answer
+from fabric_fl.data.quality.row_grain import RowMeaning
+from fabric_fl.data.quality.total_rows import Totals
+from fabric_fl.data.read_report import Findings
+from fabric_fl.data.schema import Category, Number, Schema, YesNo
+from fabric_fl.data.schemafile import units_of
+from fabric_fl.data.table import Table
+from fabric_fl.data.words import folded, heading, word_of
+from fl_device.rows import SINGULAR, kind_of
+from hlf.osutil import portability
+
+if TYPE_CHECKING:
+    from fabric_fl.data.formats.polars_reader import TypedReader
+
+_FIRST_BLOCK, _BLOCK = 2, 10  # parts at a time
+_LARGE_BLOCK = 200_000  # Cells at a time in a large text file: each block has a cost, whatever its size.
+_TYPED_BYTES = 4 << 20  # A smaller file is read before polars would be loaded.
+_TYPED_MEMORY = 2 << 30  # With less, polars is not used: it would end the process when memory runs out.
+_LEAD = 100  # a reading with so many more misfits than another one is given up
+_OUTSIDE = 0.05  # of a column's numbers may be implausible, and count as missing
+_LISTED = 20
+_MERGED = "rows that only continue merged cells"
+_ONE = SINGULAR | {"hidden rows": "hidden row", _MERGED: "row that only continues merged cells"}
+_ANSWERS = {
+    DECIMAL: {",": "a comma, as in 1,5", ".": "a point, as in 1.5"},
+    DATES: {"day-first": "the day: 03/04 is in April", "month-first": "the month: 03/04 is in March"},
+}
+_ANY_SHARE = 2  # where half of a row does not fit, it may not be a record
+
+Numbers = npt.NDArray[np.int64]
+
+
+@dataclass(frozen=True)
+class Examination:
+    """What was found in a file.
+
+    Attributes:
+        table: What could be read; None where the columns were not found.
+        problems: What keeps it from being used.
+        notes: What the owner should know, whether it was read or not.
+        unfit: Numbers of rows with a cell that does not fit, where these do not keep the others from being used.
+        questions: What the owner should answer before the table is used. A program that cannot ask reads it anyway.
+    """
+
+    table: Table | None
+    problems: tuple[Problem, ...]
+    notes: tuple[str, ...] = ()
+    unfit: tuple[int, ...] = ()
+    questions: tuple[Question, ...] = ()
+
+
+def read_table(data: Any, schema: Schema, options: ReadingOptions | None = None, folder: Path | None = None) -> Table:
+    """Read a file, a packed folder, a DataFrame, or a database cursor after its query.
+
+    Args:
+        data: The table.
+        schema: In whose terms.
+        options: What the table leaves open.
+        folder: Where the table's values are written, so that it may have any size; None for reading into memory.
+
+    Raises:
+        TableError: It does not fit the schema. The message says where, and quotes no value.
+    """
+    return _table_of(examine(data, schema, options, folder))
+
+
+def read_new_records(data: Any, schema: Schema, options: ReadingOptions | None = None) -> tuple[Table, Mask]:
+    """Read records that are to be predicted, each by itself: one that does not fit says nothing against the others.
+
+    Returns:
+        The table, and which of its records have a cell that does not fit. The table's doubts name these cells.
+
+    Raises:
+        TableError: A column is missing, or more than half of its cells do not fit.
+    """
+    examined = examine(data, schema, options, each_by_itself=True)
+    table = _table_of(examined)
+    return table, np.isin(table.rows, examined.unfit)
+
+
+def _table_of(examined: Examination) -> Table:
+    if examined.table is None or examined.problems:
+        more = f"; and {len(examined.problems) - 3} more" if len(examined.problems) > 3 else ""
+        raise TableError("; ".join(problem.text for problem in examined.problems[:3]) + more)
+    return examined.table
+
+
+def examine(
+    data: Any,
+    schema: Schema,
+    options: ReadingOptions | None = None,
+    folder: Path | None = None,
+    *,
+    each_by_itself: bool = False,
+) -> Examination:
+    """Read as `read_table` does, and tell all that does not fit.
+
+    Args:
+        data: The table.
+        schema: In whose terms.
+        options: What the table leaves open.
+        folder: Where the table's values are written, so that it may have any size; None for reading into memory.
+        each_by_itself: Whether a record that does not fit says nothing against the others, as where they are predicted.
+
+    Raises:
+        TableError: It is not a table, too large, or leaves open how it is to be read.
+    """
+    chosen = options or ReadingOptions()
+    _check_options(schema, chosen)
+    if is_folder(data):
+        return Examination(open_table(Path(data), schema), ())
+    finder = HeaderFinder(schema, chosen)
+    layouts = layouts_of(data, chosen, schema, any_size=folder is not None)
+    layout, number, header, sheets = _best(layouts, finder, len(schema.of_files))
+    missing = [
+        column.name
+        for column in schema.of_files
+        if column.name not in header.places
+        and column.name not in chosen.absent
+        and not (column is schema.group and schema.is_unanswered)
+    ]
+    problems = [
+        *(_missing_column(name, layout.head[number], header) for name in missing),
+        *(Problem(said_twice(name, options)) for name, options in header.twice.items()),
+    ]
+    if problems:
+        return Examination(None, tuple(problems), layout.notes)
+    reading = _Reading(schema, chosen, layout, number, header, folder, each_by_itself=each_by_itself)
+    return reading.run(sheet_question(sheets, layout.sheet) if len(sheets) > 1 else None)
+
+
+def said_twice(name: str, options: Sequence[str]) -> str:
+    """Return what the owner of a file is told that has a column twice."""
+    ways = " or ".join(shlex.join(("--column", option)) for option in options)
+    return f"{len(options)} headers stand for {name}; name the right one: {ways}"
+
+
+def reading_as_usual(
+    data: Any, schema: Schema, reading: ReadingOptions | None, usual: ReadingOptions | None
+) -> ReadingOptions:
+    """Return how to read a table whose owner has told before how others are read.
+
+    Args:
+        data: The table.
+        schema: In whose terms.
+        reading: What is said of this one; it goes first.
+        usual: What was said of others. It holds for headers that this table has, too.
+
+    Raises:
+        TableError: It is not a table, or too large.
+    """
+    chosen = reading or ReadingOptions()
+    if usual is None:
+        return chosen
+    headers = {
+        heading(name)
+        for layout in layouts_of(data, chosen, schema)
+        for row in layout.head
+        for name in (*distinct_names(row), *row)
+        if isinstance(name, str)
+    }
+    known = {column.name for column in schema.columns}
+    columns = {
+        header: column
+        for header, column in usual.columns.items()
+        if heading(header) in headers
+        and all(each.removesuffix(".since").removesuffix(".until") in known for each in meanings(column))
+    }
+    return replace(
+        chosen,
+        columns=columns | dict(chosen.columns),
+        units={column: unit for column, unit in usual.units.items() if column in known} | dict(chosen.units),
+        absent=(*chosen.absent, *(column for column in usual.absent if column in known)),
+        missing=(*chosen.missing, *usual.missing),
+        levels={column: words for column, words in usual.levels.items() if column in known} | dict(chosen.levels),
+        yes={column: words for column, words in usual.yes.items() if column in known} | dict(chosen.yes),
+        no={column: words for column, words in usual.no.items() if column in known} | dict(chosen.no),
+        answers=usual.answers_about_cells | dict(chosen.answers),
+    )
+
+
+def unread_headers(data: Any, schema: Schema, options: ReadingOptions | None = None) -> list[str]:
+    """Return what stands above the columns of a table that the schema does not name.
+
+    Raises:
+        TableError: As `examine`.
+    """
+    if is_folder(data):
+        return []
+    chosen = options or ReadingOptions()
+    layout, number, header, _ = _best(
+        layouts_of(data, chosen, schema), HeaderFinder(schema, chosen), len(schema.of_files)
+    )
+    return [" ".join(str(layout.head[number][position]).split()) for position in header.unused]
+
+
+def numbered_rows(
+    data: Any, schema: Schema, options: ReadingOptions | None = None
+) -> tuple[Layout, Row, Iterator[tuple[int, Row]]]:
+    """Return how a table is laid out, its header as it stands there, and the rows below it with their numbers.
+
+    Raises:
+        TableError: As `examine`.
+    """
+    chosen = options or ReadingOptions()
+    layout, number, *_ = _best(layouts_of(data, chosen, schema), HeaderFinder(schema, chosen), len(schema.of_files))
+    width = len(layout.head[number])
+    rows = enumerate(islice(layout.rows(), number + 1, None), layout.first + number + 1)
+    return layout, layout.head[number], ((place, [*row[:width], *[""] * (width - len(row))]) for place, row in rows)
+
+
+def layouts_of(
+    data: Any, options: ReadingOptions, schema: Schema | None = None, *, any_size: bool = False
+) -> list[Layout]:
+    """Return the ways in which a file, a DataFrame or a cursor can be seen as a table.
+
+    Args:
+        data: The table.
+        options: What it leaves open.
+        schema: Whose words may tell in which encoding a file is.
+        any_size: Whether a text may be larger than what is read into memory.
+
+    Raises:
+        TableError: It is not a table.
+    """
+    if not isinstance(data, str | Path):
+        layout = data if isinstance(data, Layout) else frame_layout(data)
+        if layout is None:
+            raise TableError(f"a {type(data).__name__} is not a table", remedy="Give a file, a DataFrame or a cursor.")
+        return [layout]
+    path = Path(data)
+    try:
+        if not stat.S_ISREG(path.stat().st_mode):
+            raise TableError(f"{path} is not a file", code="FL-DATA-FILE", remedy="Name a file.")
+        refuse_other_kinds(path)
+        with path.open("rb") as file:
+            start = file.read(8)
+    except OSError as error:
+        raise TableError(
+            f"{path} cannot be read: {error.strerror}", code="FL-DATA-FILE", remedy="Name a file."
+        ) from None
+    if is_workbook(start):
+        layouts = sheet_layouts(path, options.sheet, skips_hidden=options.answers.get(HIDDEN_ROWS) == "exclude")
+    else:
+        layouts = text_layouts(
+            path, options.encoding, "" if schema is None else str(schema.to_json()), any_size=any_size
+        )
+    layouts = [each for layout in layouts for each in (with_two_header_rows(layout), layout) if each is not None]
+    if is_workbook(start) and (options.sheet == ALL_SHEETS or "/" in (options.sheet or "")):
+        return [joined_sheets(layouts, is_chosen=options.sheet != ALL_SHEETS)]
+    return layouts
+
+
+def _check_options(schema: Schema, options: ReadingOptions) -> None:
+    columns = {column.name: column for column in schema.of_files}
+    for name in (*options.units, *options.absent, *options.yes, *options.no, *options.levels):
+        if name not in columns and not schema.leaves_out(name):
+            raise _option(f"the schema has no column {name!r}", f"Name one of {', '.join(columns)}.")
+    for name in (*options.yes, *options.no):
+        column = columns.get(name)
+        if column is not None and not isinstance(column, YesNo):
+            others = ", ".join(other.name for other in columns.values() if isinstance(other, YesNo))
+            raise _option(
+                f"{name} is not a yes-no column", f"Name one of {others}." if others else "The schema has none."
+            )
+        if common := {*options.words(options.yes, name)} & {*options.words(options.no, name)}:
+            raise _option(f"{name}: {common.pop()} cannot mean yes and no", "Leave one of them out.")
+    for name, meant in options.levels.items():
+        column = columns.get(name)
+        levels = column.answers if isinstance(column, Category) else ()
+        if column is not None and (unknown := [level for level in meant.values() if level not in levels]):
+            remedy = f"Name one of {', '.join(levels)}." if levels else "Only categories have levels."
+            raise _option(f"{name} has no level {unknown[0]!r}", remedy)
+    for name, unit in options.units.items():
+        if name not in columns:
+            continue
+        of_unit = columns[name]
+        known = [*conversions(of_unit)] if isinstance(of_unit, Number) else []
+        if unit not in known:
+            raise _option(
+                f"{name} has no unit {unit!r}", f"Name one of {', '.join(known) or 'its units: it has none'}."
+            )
+    for answer, readings in ((options.decimal, READINGS[DECIMAL]), (options.dates, READINGS[DATES])):
+        if answer is not None and answer not in readings:
+            raise _option(f"{answer!r} is not one of the answers", f"Choose {' or '.join(readings)}.")
+    for key, answer in options.answers.items():
+        if not (answers := meanings_of(key)):
+            raise _option(f"no question is called {key!r}", "Copy the option that is printed with the question.")
+        if answer not in answers:
+            raise _option(f"{answer!r} is not an answer to {key}", f"Choose {' or '.join(answers)}.")
+
+
+def _option(message: str, remedy: str) -> TableError:
+    return TableError(message, code="FL-DATA-OPTION", remedy=remedy)
+
+
+def _best(layouts: Sequence[Layout], finder: HeaderFinder, wanted: int) -> tuple[Layout, int, Header, list[str]]:
+    """Return the layout and the row in which most columns are named, and all sheets that name as many."""
+    candidates = []
+    for layout in layouts:
+        head = layout.head[:1] if layout.explicit else layout.head
+        headers = [(number, finder.read(row)) for number, row in enumerate(head)]
+        if headers:
+            number, header = max(headers, key=lambda pair: len(pair[1].places))
+            candidates.append((layout, number, header))
+    most = max((len(header.places) for _, _, header in candidates), default=0)
+    best = [candidate for candidate in candidates if len(candidate[2].places) == most]
+    # blanks separate columns only where nothing else does
+    best = [candidate for candidate in best if not candidate[0].exact] or best
+    if not most:
+        raise TableError(
+            f"none of the first {HEAD} rows names a column of the schema"
+            + "".join(f"; {note}" for layout in layouts[:1] for note in layout.notes),
+            code="FL-DATA-HEADER",
+            remedy="Keep the row with the columns' names; --column HEADER=COLUMN says what a name stands for.",
+        )
+    sheets = list(dict.fromkeys(layout.sheet for layout, _, _ in best if layout.sheet))
+    if len(sheets) > 1 and most == wanted:
+        raise OpenQuestionError(f"{len(sheets)} sheets have these columns", sheet_question(sheets))
+    return *max(best, key=lambda candidate: len(candidate[0].head[candidate[1]])), sheets
+
+
+def _missing_column(name: str, row: Row, header: Header) -> Problem:
+    unused = ", ".join(str(row[position]) for position in header.unused[:_LISTED])
+    return Problem(f"no column for {name}", f"unused headers: {unused}" if unused else "")
+
+
+class _Reading:
+    """Read the rows below a header, a block at a time."""
+
+    def __init__(
+        self,
+        schema: Schema,
+        options: ReadingOptions,
+        layout: Layout,
+        number: int,
+        header: Header,
+        folder: Path | None,
+        *,
+        each_by_itself: bool,
+    ) -> None:
+        self._schema = schema
+        self._each_by_itself = each_by_itself
+        self._unfit = set[int]()
+        self._header_row = layout.head[number]
+        self._rows = layout.rows()
+        self._next = layout.first + number + 1
+        for _ in range(number + 1):
+            next(self._rows)
+        self._above = [_headings(self._header_row)]
+        units = None
+        if number + 1 < len(layout.head) and (units := units_row(layout.head[number + 1], header, schema)):
+            self._above.append(_headings(next(self._rows)))
+            self._next += 1
+        first = list(islice(self._rows, HEAD))
+        self._rows = chain(first, self._rows)
+        header = with_units(header, [self._header_row, *first], schema, units or {})
+        self._width = len(self._header_row)
+        self._layout = layout
+        self._typed = _typed_reader(layout, self._width)
+        self._uneven = 0
+        missing = (*schema.missing, *options.missing)
+        self._plans = [
+            ColumnPlan(column, header.places.get(column.name), self._header_row, missing, options, folder)
+            for column in schema.of_files
+        ]
+        self._positions = {position for place in header.places.values() for position in place.positions.values()}
+        self._continued = _continued(layout, self._positions)
+        self._options = options
+        levels = (words_of(column) for column in schema.columns if isinstance(column, Category))
+        self._totals = Totals([row for row in first if len(row) == self._width], {*map(heading, chain(*levels))})
+        self._meaning = None if schema.is_unanswered else RowMeaning(self._header_row, header, schema, options)
+        self._decimal = options.decimal
+        self._possible = dict(READINGS)
+        for answer, question in ((options.decimal, DECIMAL), (options.dates, DATES)):
+            if answer is not None:
+                self._possible[question] = (answer,)
+        self._numbers = new_parts(folder)
+        self._passed: Counter[str] = Counter()
+        self._findings = Findings(doubts=list(layout.notes if _takes_any_word(schema) else ()))
+        self._wide = 0
+
+    def run(self, about_sheets: Question | None) -> Examination:
+        for numbers, rows in self._blocks():
+            self._take(numbers, rows)
+            self._settle(_LEAD)
+        self._settle(1)
+        self._settle_year_first()
+        self._ask()
+        findings, places = self._findings, self._numbers.whole().astype(np.int64, copy=False)
+        findings.ask(about_sheets)
+        self._judge_rows(places)
+        values = {plan.column.name: self._values(plan) for plan in self._plans}
+        groups = None if self._schema.group is None else values.pop(self._schema.group.name)
+        if not len(places):
+            findings.problems.append(Problem("there are no records below the header"))
+        table = Table(self._schema, values, places, groups=groups)
+        if self._meaning is not None and not findings.problems:
+            table = self._meaning.settle(table, findings)
+        if not findings.problems and (asked := one_answer(table)):
+            findings.doubts.append(asked)
+        notes = tuple(dict.fromkeys((*self._layout.notes, *findings.notes, *findings.doubts)))
+        questions, asked_about = tuple(findings.questions), [question.sentence for question in findings.questions]
+        table = replace(
+            table, notes=(*notes, *asked_about), doubts=(*findings.doubts, *asked_about), questions=questions
+        )
+        return Examination(table, tuple(findings.problems), notes, tuple(sorted(self._unfit)), questions)
+
+    def _judge_rows(self, places: Numbers) -> None:
+        """Say which rows are no records, and what a spreadsheet hides or merges."""
+        findings, layout = self._findings, self._layout
+        findings.notes += [
+            f"{count} {what if count > 1 else _ONE[what]} passed over"
+            for what, count in sorted(self._passed.items())
+            if what
+        ]
+        if self._wide and self._each_by_itself:
+            findings.notes.append(f"row {self._wide} has another number of cells than the header")
+        elif self._wide:
+            text = f"row {self._wide} has more cells than the header: is a comma within a number taken for a separator?"
+            findings.problems.append(Problem(text))
+        if self._uneven:
+            text = (
+                f"row {self._uneven} has more or fewer cells than the header, and its cells are separated only by "
+                "spaces"
+            )
+            findings.problems.append(Problem(f"{text}: save the table as CSV"))
+        hidden = int(np.isin(layout.hidden_rows, places).sum()) if layout.hidden_rows else 0
+        if hidden and HIDDEN_ROWS not in self._options.answers:
+            findings.ask(hidden_rows_question(hidden, len(places)))
+        for position in sorted(self._positions):
+            if position in layout.hidden_columns:
+                findings.doubts.append(f"the column {self._header_row[position]} is hidden in the sheet, and is read")
+            if layout.merged.get(position):
+                findings.notes.append(
+                    f"{self._header_row[position]}: the value of a merged cell counts for each of its rows"
+                )
+
+    def _values(self, plan: ColumnPlan) -> Integers:
+        """Return the values of a column under the reading that is left, and say what is wrong with them."""
+        reading, findings = self._possible[plan.open][0], self._findings
+        values, is_asked = plan.strands[reading].parts.whole(), False
+        if (meanings := plan.meanings(self._options.missing)) is not None:
+            is_asked = self._ask_meaning(plan, meanings, values)
+            values = meanings.settle(values)
+            findings.notes += filter(None, [meanings.note()])
+        problems = len(findings.problems)
+        if not is_asked:  # otherwise instead of a line for each cell
+            self._judge(plan, reading)
+        is_whole = len(findings.problems) == problems and not self._each_by_itself and not self._schema.is_unanswered
+        for question in plan.questions(values if is_whole else None):
+            findings.ask(question, plan.column.name)
+        findings.doubts += filter(None, [plan.doubt(values) if is_whole else None])
+        self._require_calculated(plan, values)
+        return values
+
+    def _blocks(self) -> Iterator[tuple[Numbers, Stretch]]:
+        yield from islice(self._blocks_of_rows(_FIRST_BLOCK), 1)
+        size = max(_BLOCK, _LARGE_BLOCK // (self._width * ROWS_OF_PART)) if _is_large(self._layout) else _BLOCK
+        if self._typed is not None:
+            for rows in self._typed.blocks(self._next - self._layout.first, size * ROWS_OF_PART):
+                columns = [rows.column(position) for position in range(self._width)]
+                for plan in self._plans:
+                    plan.glance(columns)
+                self._next += len(columns[0])
+                self._rows = self._typed.rest()
+                yield np.arange(self._next - len(columns[0]), self._next), rows
+            self._rows = self._typed.rest()
+        yield from self._blocks_of_rows(size)
+
+    def _blocks_of_rows(self, size: int) -> Iterator[tuple[Numbers, Stretch]]:
+        while parts := list(islice(self._parts(), size)):
+            yield np.concatenate([numbers for numbers, _ in parts]), Stretch([columns for _, columns in parts])
+
+    def _parts(self) -> Iterator[tuple[Numbers, Columns]]:
+        """Yield the rows' numbers and columns, a few rows at a time."""
+        while rows := list(islice(self._rows, ROWS_OF_PART)):
+            numbers = np.arange(self._next, self._next + len(rows))
+            self._next += len(rows)
+            if self._continued:
+                rows = [
+                    Skipped(_MERGED) if at in self._continued else row for at, row in zip(numbers, rows, strict=True)
+                ]
+            if set(map(len, rows)) != {self._width}:
+                numbers, rows = self._even(numbers, rows)
+            if rows:
+                columns = columns_of(rows)
+                for plan in self._plans:
+                    plan.glance(columns)
+                yield numbers, columns
+
+    def _even(self, numbers: Numbers, rows: list[Row]) -> tuple[Numbers, list[Row]]:
+        """Make every row as long as the header: programs leave out empty cells at the end, or add some."""
+        kept: list[tuple[int, Row]] = []
+        for number, row in zip(numbers.tolist(), rows, strict=True):
+            if not row:
+                self._passed[row.kind if isinstance(row, Skipped) else "empty rows"] += 1
+                continue
+            is_uneven = self._layout.exact and len(row) != self._width
+            is_wide = len(row) > self._width and any(map(word_of, row[self._width :]))
+            if (is_uneven or is_wide) and self._each_by_itself:
+                self._unfit.add(number)
+                self._wide = self._wide or number
+            elif is_uneven:
+                self._uneven = self._uneven or number
+                continue
+            elif is_wide:
+                self._wide = self._wide or number
+                continue
+            kept.append((number, [*row[: self._width], *[""] * (self._width - len(row))]))
+        return np.array([number for number, _ in kept], np.int64), [row for _, row in kept]
+
+    def _take(self, numbers: Numbers, rows: Stretch) -> None:
+        taken: list[tuple[ColumnPlan, Sequence[object], dict[str, Block]]] = []
+        odd = np.zeros(len(numbers), np.int64)  # cells of each row that are empty or do not fit, under any reading
+        for plan in self._plans:
+            cells = plan.cells(rows, len(numbers))
+            blocks = plan.read(rows, cells, self._possible[plan.open])
+            taken.append((plan, cells, blocks))
+            absent = [block.absent for block in blocks.values() if block.absent is not None]
+            if len(absent) == len(blocks) and plan.column is not self._schema.group:
+                odd += np.logical_and.reduce(absent)
+        half = odd * _ANY_SHARE >= len(self._schema.columns)
+        suspects = np.flatnonzero(half | self._repeats_name(taken)).tolist()
+        passed = [index for index in suspects if self._is_no_record(rows.row(index))]
+        totals = self._totals.among(rows, len(numbers), self._later) - {*passed}
+        self._passed += Counter({"rows of totals": len(totals)})
+        passed = sorted({*passed, *totals})
+        is_record = np.ones(len(numbers), np.bool_)
+        is_record[passed] = False
+        numbers = numbers[is_record]
+        self._numbers.add(numbers)
+        if self._meaning is not None:
+            self._meaning.add(rows, is_record, numbers, None if self._typed is None else self._typed.hashes)
+        for plan, cells, blocks in taken:
+            for reading, block in blocks.items():
+                quoted = plan.at_fault(rows, cells, reading, block)
+                kept = list(compress(quoted, is_record)) if passed else quoted
+                plan.strands[reading].add(block.without(passed) if passed else block, numbers, kept)
+
+    def _later(self) -> Iterator[Row]:
+        """Return the rows after the latest block, without using them up."""
+        self._rows, later = tee(self._rows)
+        return later
+
+    def _repeats_name(self, taken: Sequence[tuple[ColumnPlan, Sequence[object], dict[str, Block]]]) -> Mask:
+        """Return where a column's name stands in it again: that may be a word of a level that takes any."""
+        plan, cells, _ = next((each for each in taken if each[0].place is not None), taken[0])
+        names = [self._header_row[position] for position in plan.place.positions.values()] if plan.place else []
+        if isinstance(cells, TypedCells):
+            return cells.are_in(names)
+        return np.fromiter((cell in names for cell in cells), np.bool_, len(cells))
+
+    def _is_no_record(self, row: Row) -> bool:
+        """Return whether a row of which half is empty or does not fit is one of totals, a note or nothing."""
+        what = kind_of(_headings(row), self._above)
+        if what:
+            self._passed[what] += 1
+        return what is not None
+
+    def _settle(self, lead: int) -> None:
+        """Give up readings under which so many more cells do not fit than under the best one."""
+        for question, answers in self._possible.items():
+            if len(answers) == 1:
+                continue
+            plans = [plan for plan in self._plans if plan.open == question]
+            misfits = {answer: sum(plan.strands[answer].unfit for plan in plans) for answer in answers}
+            least = min(misfits.values())
+            self._possible[question] = tuple(answer for answer in answers if misfits[answer] < least + lead)
+            for plan in plans:
+                for given_up in plan.strands.keys() - set(self._possible[question]):
+                    del plan.strands[given_up]
+
+    def _settle_year_first(self) -> None:
+        """Read 24-01-30 with the year first only if no other order fits as well. If one does, say so."""
+        first, *others = self._possible[DATES]
+        if YEAR_FIRST not in others:
+            return
+        self._possible[DATES] = (first, *others[:-1])
+        for plan in (plan for plan in self._plans if plan.open == DATES):
+            if not _are_equal(plan.strands[first], plan.strands.pop(YEAR_FIRST)):
+                text = (
+                    f"{plan.column.name}: the years have two digits, and could also come first. How is 24-01-30 meant?"
+                )
+                choices = {first: "the year is last", YEAR_FIRST: "the year is first"}
+                self._findings.ask(Question(text, "", choices, DATES, first))
+
+    def _ask(self) -> None:
+        """Refuse a file that can be read in two ways, with different values."""
+        for question, answers in self._possible.items():
+            plans = [plan for plan in self._plans if plan.open == question]
+            for plan in plans:
+                if len(answers) == 1:
+                    strand = plan.strands[answers[0]]
+                    if strand.unclear and self._is_open(plan, answers[0]):
+                        raise _ambiguous(plan.column.name, question, strand.unclear[0])
+                    continue
+                one, other = (plan.strands[answer] for answer in answers)
+                if _are_equal(one, other):
+                    continue
+                if all(
+                    sum(each.strands[answer].misfits for each in self._plans if answer in each.strands)
+                    for answer in answers
+                ):
+                    continue  # told as what does not fit
+                raise _ambiguous(plan.column.name, question)
+
+    def _ask_meaning(self, plan: ColumnPlan, meanings: Meanings, values: Integers) -> bool:
+        """Ask what words of yes and no mean where nobody knows; return whether that was asked."""
+        if left_out := meanings.is_one_left_out():
+            if plan.column.name == self._schema.target:
+                self._findings.problems.append(left_out)
+            else:
+                self._findings.doubts.append(left_out.text)
+        question = meanings.question()
+        others = np.flatnonzero(values == OTHER)
+        if question is None or (self._each_by_itself and plan.strands[NOTHING].misfits == 1):
+            return False  # known, or a typo
+        if self._each_by_itself and len(others) == 1:
+            row = int(self._numbers.whole()[others[0]])
+            self._unfit.add(row)
+            self._findings.doubts.append(f"row {row}, {question.text}")
+        else:
+            self._findings.problems.append(question)
+        return True
+
+    def _is_open(self, plan: ColumnPlan, mark: str) -> bool:
+        """Return whether neither the owner nor another cell of the column says what its decimal mark is."""
+        return self._decimal is None and plan.numbers is not None and mark not in plan.numbers.proven
+
+    def _require_calculated(self, plan: ColumnPlan, values: Integers) -> None:
+        """Name a column whose formulas have no results: a program wrote them, and no spreadsheet has calculated yet."""
+        positions = set(plan.place.positions.values()) if plan.place is not None else set()
+        if positions & self._layout.uncalculated and ((values == missing_in(values)) | (values == 0)).any():
+            text = f"{plan.column.name}: has formulas that have not been calculated yet"
+            self._findings.problems.append(Problem(f"{text}; open the file in a spreadsheet and save it"))
+
+    def _without_effect(self, plan: ColumnPlan, column: Number, strand: Strand) -> Iterator[str]:
+        """Yield what the owner has said of a column that does not hold."""
+        unit = self._options.units.get(column.name)
+        if plan.named is not None and unit not in (None, plan.named):
+            option = f"--unit {column.name}={unit}"
+            yield f"{column.name}: the file says that these are {plan.named}; {option} has no effect"
+        low, high = column.bounds
+        for word in self._options.missing:
+            code = plan.numbers.exact(folded(word), ".") if plan.numbers is not None else None
+            if code is not None and low <= code <= high and any((part == code).any() for part in strand.parts):
+                option = shlex.join(("--answer", f"{column.name}:{word}=missing"))
+                yield f"{column.name}: {word} is plausible, and stays a value; to count it as missing, use {option}"
+
+    def _judge(self, plan: ColumnPlan, reading: str) -> None:
+        column, strand, doubts = plan.column, plan.strands[reading], self._findings.doubts
+        misfits, more = list[Problem](), strand.misfits
+        for problem in (plan.misfit(row, cell, reading) for row, cell in strand.quoted):
+            if problem.question is None or all(problem.question != other.question for other in misfits):
+                misfits.append(problem)
+                more -= 1
+        if more:
+            misfits.append(Problem(f"{column.name}: {more} more such cells", column=column.name, kind=MORE_CELLS))
+        if self._each_by_itself and strand.misfits <= min(strand.given + strand.outside, FOLLOWED):
+            self._unfit.update(number for rows in strand.unfit_rows for number in rows.tolist())
+            doubts += [problem.text for problem in misfits]
+        else:
+            self._findings.problems += misfits
+        if plan.place is not None and not strand.given and not strand.misfits and not strand.outside and strand.parts:
+            doubts.append(f"{column.name}: no record has a value")
+        if isinstance(column, Category) and plan.place is not None and column.name != self._schema.target:
+            lacking = len(strand.parts) - strand.given - strand.misfits
+            if lacking and strand.given:
+                self._findings.notes.append(
+                    f"{column.name}: {lacking} records without a value stay, with none of its levels"
+                )
+        if not isinstance(column, Number):
+            return
+        if plan.numbers is not None and plan.numbers.has_flags:
+            self._findings.notes.append(
+                f"{column.name}: the flags for high and low values, such as H and L, are ignored"
+            )
+        if loss := strand.rounded.loss(column, strand.parts):
+            doubts.append(loss)
+        doubts += self._without_effect(plan, column, strand)
+        if not strand.outside:
+            return
+        count = strand.outside + strand.given
+        within = f"not within {column.low} to {column.high}{f' {column.unit}' if column.unit else ''}"
+        where = ", ".join(map(str, strand.far)) + (", …" if strand.outside > len(strand.far) else "")
+        fitting = [unit for unit in offered_units(column) if plan.numbers is not None and plan.numbers.fits(unit)]
+        is_clear = (
+            {*fitting}.isdisjoint(units_of(column)) or plan.named is not None or column.name in self._options.units
+        )
+        if strand.outside <= count * _OUTSIDE or (self._each_by_itself and is_clear and strand.outside <= strand.given):
+            doubts.append(
+                f"{column.name}: {strand.outside} of {count} values are {within} and count as missing (rows {where})"
+            )
+            return
+        remedy = "correct the unit in the file" if plan.named else f"--unit {column.name}={' or '.join(fitting[:1])}"
+        hint = f"; as {' or '.join(fitting)} they would be: {remedy}" if fitting else ""
+        which = f" (rows {where})" if strand.given else ""
+        fault = f"{strand.outside} of {count} values are {within}{which}"
+        units = () if plan.named else tuple(fitting)
+        self._findings.problems.append(
+            Problem(f"{column.name}: {fault}{hint}", column=column.name, kind=RANGE, fault=fault, choices=units)
+        )
+
+
+def _is_large(layout: Layout) -> bool:
+    return layout.text is not None and layout.text.size >= _TYPED_BYTES
+
+
+def _typed_reader(layout: Layout, width: int) -> TypedReader | None:
+    """Return the faster reader for a large text file; None if polars is not installed, or would not help."""
+    if layout.text is None or not _is_large(layout) or width < 2:
+        return None
+    if find_spec("polars") is None or portability.memory() < _TYPED_MEMORY:
+        return None
+    from fabric_fl.data.formats.polars_reader import TypedReader
+
+    return TypedReader(layout.text, width)
+
+
+def _headings(row: Row) -> list[str]:
+    return [heading(word_of(cell)) for cell in row]
+
+
+def _takes_any_word(schema: Schema) -> bool:
+    """Return whether a word that is read wrongly would count as another level, and not be refused."""
+    return any(isinstance(column, Category) and "*" in words_of(column) for column in schema.columns)
+
+
+def _ambiguous(column: str, question: str, row: int = 0) -> TableError:
+    where = f"row {row}, {column}" if row else column
+    open_, answers = {
+        DECIMAL: ("is the decimal mark a point or a comma?", "point or comma"),
+        DATES: ("is the day or the month first?", " or ".join(ORDERS)),
+    }[question]
+    remedy = f"Say which: --{question} {answers}."
+    asked = Question(f"{where}: {open_}", "", _ANSWERS[question], question)
+    return OpenQuestionError(f"{where}: {open_} Both are plausible", asked, remedy, column)
+
+
+def _are_equal(one: Strand, other: Strand) -> bool:
+    return all(a is b or np.array_equal(a, b) for a, b in zip(one.parts, other.parts, strict=True))
+
+
+def _continued(layout: Layout, positions: set[int]) -> set[int]:
+    """Return the numbers of the rows in which every cell that is read continues a merged cell: they add no record."""
+    if not all(layout.merged.get(position) for position in positions):
+        return set()
+    return set.intersection(*({*chain(*layout.merged[position])} for position in positions))

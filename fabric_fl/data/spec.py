@@ -1,0 +1,217 @@
+"""What a task says of everybody's data: the schema, and constants by which numbers are scaled."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, replace
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.data.analysis_plan import Plan, plan_of
+from fabric_fl.data.counts import Counts, constants, width
+from fabric_fl.data.errors import SchemaError, TableError
+from fabric_fl.data.formats.source import Layout
+from fabric_fl.data.linked_schema import Crossing, CrossingFileError, crossing_of
+from fabric_fl.data.options import ReadingOptions
+from fabric_fl.data.parsing.header import HeaderFinder
+from fabric_fl.data.policy import Policy, policy_of
+from fabric_fl.data.population import Population
+from fabric_fl.data.reader import read_table
+from fabric_fl.data.schema import Number, Schema, canonical
+from fabric_fl.data.schemafile import schema_of
+from fabric_fl.data.table import Table
+from fabric_fl.data.words import heading
+from hlf.osutil.strictyaml import load, loads
+from hlf.osutil.textfile import read_text
+
+Array = npt.NDArray[np.float32]
+
+
+@dataclass(frozen=True)
+class Terms:
+    """The schema on which the participants of a task agreed, and what they counted together.
+
+    Attributes:
+        counts: Totals of all organisations, by column; None where nobody has counted.
+        counted: The task in which they counted.
+        policy: The rule that is learnt from logs, whose columns are its actions; None where tables are learnt from.
+        crossing: Whose each column is; None where everybody has all of them.
+        plan: What the participants were asked; None where nobody wrote it down.
+    """
+
+    schema: Schema
+    counts: Counts | None = None
+    counted: str | None = None
+    policy: Policy | None = None
+    crossing: Crossing | None = None
+    plan: Plan | None = None
+
+    def to_text(self) -> str:
+        """Return the canonical JSON text that a task's record holds."""
+        fields = self.schema.to_json() if self.crossing is None else self.crossing.to_json(self.schema)
+        if self.policy is not None:
+            fields["policy"] = self.policy.to_json()
+        if self.plan is not None:
+            fields["plan"] = self.plan.to_json()
+        if self.counts is not None:
+            fields["counts"] = {name: list(counts) for name, counts in self.counts.items()}
+            fields["scaling"] = {name: list(pair) for name, pair in self.scaling.items()}
+            fields["counted"] = self.counted
+        return canonical(fields)
+
+    @classmethod
+    def from_text(cls, text: str) -> Terms:
+        """Read what a task's record holds.
+
+        Raises:
+            SchemaError: It is of another form, or its constants do not follow from its counts.
+        """
+        try:
+            fields = json.loads(text)
+            counts, scaling, counted, rule, asked = (
+                fields.pop(name, None) for name in ("counts", "scaling", "counted", "policy", "plan")
+            )
+        except (ValueError, AttributeError, RecursionError) as error:
+            raise SchemaError("the task's data is not a JSON object") from error
+        plan = None if asked is None else plan_of(loads(canonical(asked), "the task's plan", SchemaError))
+        if "parts" in fields:
+            joint, crossing = crossing_of(loads(canonical(fields), "the task's data", CrossingFileError))
+            return cls(joint, crossing=crossing, plan=plan)
+        schema = schema_of(loads(canonical(fields), "the task's data", SchemaError))
+        policy = None if rule is None else policy_of(loads(canonical(rule), "the task's policy", SchemaError))
+        if policy is not None and policy.schema != schema:
+            raise SchemaError("the task's columns are not the actions of its policy")
+        if counts is None and scaling is None and counted is None:
+            return cls(schema, policy=policy, plan=plan)
+        if not isinstance(counted, str | None):
+            raise SchemaError("the task's data does not name the task of its initial counts")
+        terms = cls(schema, _counts(schema, counts), counted, policy, plan=plan)
+        if scaling != {name: list(pair) for name, pair in terms.scaling.items()}:
+            raise SchemaError(
+                "the task's scaling does not follow from its counts",
+                code="FL-DATA-CONSTANTS",
+                remedy="Do not take part. Ask the creator to create the task again from the initial counts.",
+            )
+        return terms
+
+    @cached_property
+    def scaling(self) -> dict[str, tuple[str, str]]:
+        """Center and scale of each number, as decimal text."""
+        return {
+            column.name: constants(column, self.counts) for column in self.schema.columns if isinstance(column, Number)
+        }
+
+    @property
+    def population(self) -> Population | None:
+        """The patients that the plan names; None if there is no plan, or it names none."""
+        return None if self.plan is None else self.plan.population
+
+    @property
+    def uncounted(self) -> Terms:
+        """The terms of the task in which data is counted: the columns, and the plan to which people agree there."""
+        return Terms(self.schema, policy=None if self.policy is None else Policy(self.policy.actions), plan=self.plan)
+
+    def inputs(self, table: Table) -> Array:
+        """Return the model's input for complete records, float32 `[n, schema.width]`."""
+        parts = [
+            part
+            for column in self.schema.features
+            for part in column.inputs(table.values[column.name], self.scaling.get(column.name))
+        ]
+        return np.stack(parts, axis=1).astype(np.float32) if parts else np.zeros((len(table), 0), np.float32)
+
+    def labels(self, table: Table) -> npt.NDArray[Any]:
+        """Return what is to be predicted: 0 or 1, a level's index, or a scaled number `[n]`."""
+        column = self.schema.column(self.schema.target)
+        values = table.values[column.name]
+        return values.astype(np.int64) if column.answers else column.numbers(values, self.scaling[column.name])
+
+    @property
+    def unanswered(self) -> Schema:
+        """The schema of new records, whose target nobody knows yet."""
+        return replace(self.schema, columns=self.schema.features)
+
+    @property
+    def needed(self) -> tuple[str, ...]:
+        """Columns without whose values a network says nothing of a record."""
+        return tuple(column.name for column in self.schema.features if column.needs_value)
+
+    def table_of(
+        self,
+        record: Mapping[str, object],
+        needed: Collection[str] | None = None,
+        reading: ReadingOptions | None = None,
+    ) -> Table:
+        """Return one record, written as in anybody's file, as a table without its target.
+
+        Args:
+            record: Its values by column.
+            needed: Columns that must have a value; all that the model reads, unless it is told of missing ones.
+            reading: Of the organisation's own file: what it says of a header holds where the record has this header.
+
+        Raises:
+            TableError: It lacks a column, has one too many, or a value that does not fit.
+        """
+        names = list(record)
+        row = [record[name] for name in names]
+        options = _of_headers(reading or ReadingOptions(), names)
+        unknown = HeaderFinder(self.schema, options).read(names).unused
+        if unknown:
+            raise TableError(
+                f"the schema has no column {', '.join(repr(names[index]) for index in unknown)}",
+                remedy=f"It has {', '.join(column.name for column in self.schema.features)}.",
+            )
+        layout = Layout("a record", [names], lambda: iter([names, row]), first=0, explicit=True)
+        needed = self.needed if needed is None else needed
+        absent = tuple(column.name for column in self.schema.of_files if column.name not in needed)
+        table = read_table(layout, self.schema, replace(options, absent=absent))
+        lacking = [name for name in needed if not table.given(name).all()]
+        if lacking:
+            raise TableError(f"the record has no value for {', '.join(lacking)}", remedy="Give one that is plausible.")
+        return table
+
+
+def _of_headers(reading: ReadingOptions, names: Collection[str]) -> ReadingOptions:
+    """Return what a file's reader knows of these headers alone."""
+    known = set(map(heading, names))
+    columns = {header: column for header, column in reading.columns.items() if heading(header) in known}
+    units = {column: unit for column, unit in reading.units.items() if column in columns.values()}
+    return ReadingOptions(
+        columns,
+        units,
+        missing=reading.missing,
+        yes=reading.yes,
+        no=reading.no,
+        levels=reading.levels,
+        answers=reading.answers_about_cells,
+    )
+
+
+def read_terms(path: Path) -> Terms:
+    """Read a file with a schema, or with the terms of a task as its record holds them.
+
+    Raises:
+        SchemaError: It names file, line and field.
+    """
+    root = load(path, SchemaError)
+    text = read_text(path)
+    written = text.startswith("{") and any(f'"{name}":' in text for name in ("counted", "policy", "plan"))
+    return Terms.from_text(text) if written else Terms(schema_of(root))
+
+
+def _counts(schema: Schema, counts: Any) -> Counts:
+    names = [column.name for column in schema.columns]
+    if not isinstance(counts, dict) or sorted(counts) != sorted(names):
+        raise SchemaError("the task's counts do not match its columns")
+    for column in schema.columns:
+        numbers = counts[column.name]
+        if not isinstance(numbers, list) or len(numbers) != width(column):
+            raise SchemaError(f"the task's counts of {column.name} have the wrong form")
+        if not all(type(number) is int and 0 <= number < 1 << 53 for number in numbers):
+            raise SchemaError(f"the task's counts of {column.name} are not counts")
+    return {name: tuple(counts[name]) for name in names}

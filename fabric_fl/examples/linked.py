@@ -1,0 +1,171 @@
+"""Public loans cut by columns: three organisations with tables of the same people, and the joined analysis."""
+
+from __future__ import annotations
+
+import csv
+import warnings
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.examples.datasets import ExamplesMissingError, table
+from fabric_fl.examples.pooled import Pooled
+
+TASK = "cross"
+QUESTION = "Who does not repay a loan? A bank knows the loans, a pension office the work, a telecom operator the homes."
+CREDIT = "modeldata's credit_data, 4,454 consumer loans"
+NOTE = (
+    "The data come from one bank. Here its columns are divided among three organisations, each of which lacks some "
+    "people."
+)
+ALONE = "University"
+"""Who brings no columns, and computes along."""
+
+_LACKING = 0.05  # of the people are in a table of their own with this chance alone missing
+_SEED = 1
+
+
+@dataclass(frozen=True)
+class Holder:
+    """An organisation that brings columns.
+
+    Attributes:
+        file: Its table's name.
+        columns: The table's headers by those of the data.
+        number: How it writes insurance numbers.
+        part: What it sends to the sponsor, without its name and number of records.
+    """
+
+    file: str
+    columns: Mapping[str, str]
+    number: str
+    part: str
+
+
+HOLDERS = {
+    "Bank": Holder(
+        "loans.csv",
+        {"Status": "default", "Records": "trouble before", "Amount": "amount"},
+        "{:07d}",
+        """\
+people: {insured: insurance number}
+columns:
+- {name: default, kind: yes-no, means_yes: [bad], means_no: [good]}
+- {name: trouble before, kind: yes-no}
+- {name: amount, kind: number, unit: EUR, low: 0, high: 10000, cuts: [700, 1000, 1300]}
+target: default
+""",
+    ),
+    "Pension office": Holder(
+        "work.csv",
+        {"Seniority": "years in the job", "Job": "job"},
+        "{}",
+        """\
+people: {insured: insurance number}
+columns:
+- {name: years in the job, kind: number, low: 0, high: 70, cuts: [2, 5, 12]}
+- {name: job, kind: category, levels: [fixed, freelance, {name: other, aliases: ["*"]}]}
+""",
+    ),
+    "Telecom": Holder(
+        "homes.csv",
+        {"Home": "home", "Age": "age"},
+        "{:,}",
+        """\
+people: {insured: insurance number}
+columns:
+- {name: home, kind: category, levels: [owner, rent, {name: other, aliases: ["*"]}]}
+- {name: age, kind: number, unit: years, low: 0, high: 120, cuts: [28, 36, 45]}
+""",
+    ),
+}
+_TASK_FILE = """\
+id: {task}
+trainers: [{names}]
+data: [{parts}]
+link:
+  words: {{insured: number}}
+  by: [[insured]]
+model: {{kind: logistic}}
+"""
+
+
+def write_files(home: Path) -> tuple[dict[str, Path | None], Path]:
+    """Write each organisation's table and part, and the task file.
+
+    Returns:
+        The tables by organisation, None for who has none; and the task file.
+
+    Raises:
+        ExamplesMissingError: The data is not installed.
+    """
+    frame = table("modeldata", "credit_data")
+    people = _people(len(frame))
+    tables: dict[str, Path | None] = {}
+    for name, holder in HOLDERS.items():
+        rows = frame.to_dict("records")
+        tables[name] = home / holder.file
+        with (home / holder.file).open("w", newline="", encoding="utf-8") as file:
+            writer = csv.writer(file)
+            writer.writerow(["insurance number", *holder.columns.values()])
+            for place in people[name]:
+                row = [rows[place][column] for column in holder.columns]
+                writer.writerow([holder.number.format(place + 1), *("" if cell != cell else cell for cell in row)])  # noqa: PLR0124 - not a number
+        part = f"from: {name}\nrecords: {len(frame)}\n{holder.part}"
+        (home / _part(holder)).write_text(part, encoding="utf-8")
+    parts = ", ".join(map(_part, HOLDERS.values()))
+    names = ", ".join([*HOLDERS, ALONE])
+    (home / "task.yaml").write_text(_TASK_FILE.format(task=TASK, names=names, parts=parts), encoding="utf-8")
+    return {**tables, ALONE: None}, home / "task.yaml"
+
+
+def _part(holder: Holder) -> str:
+    return f"{Path(holder.file).stem}.part.yaml"
+
+
+def _people(count: int) -> dict[str, Sequence[int]]:
+    """Return whom each table has, in an order of its own."""
+    generator = np.random.default_rng(_SEED)
+    known = {}
+    for name in HOLDERS:
+        order = generator.permutation(count)
+        known[name] = order[generator.random(count) >= _LACKING].tolist()
+    return known
+
+
+def joined_odds() -> tuple[int, list[Pooled]]:
+    """Return how many people are in all tables with all values, and the coefficients of the joined table.
+
+    They are in the order in which the task has its columns.
+
+    Raises:
+        ExamplesMissingError: The data or statsmodels is not installed.
+    """
+    frame = table("modeldata", "credit_data")
+    common = sorted(set.intersection(*(set(people) for people in _people(len(frame)).values())))
+    frame = frame.iloc[common]
+    frame = frame[frame["Home"].notna() & frame["Job"].notna()]
+    columns: list[Any] = [np.ones(len(frame)), frame["Records"] == "yes"]
+    columns += _levels(frame["Amount"], (700, 1000, 1300))
+    columns += _levels(frame["Seniority"], (2, 5, 12))
+    columns += [frame["Job"] == "freelance", ~frame["Job"].isin(["fixed", "freelance"])]
+    columns += [frame["Home"] == "rent", ~frame["Home"].isin(["owner", "rent"])]
+    columns += _levels(frame["Age"], (28, 36, 45))
+    values = np.stack([np.asarray(column, np.float64) for column in columns], axis=1)
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")  # it calls what numpy 1.25 discourages
+        try:
+            from statsmodels.discrete.discrete_model import Logit
+        except ImportError as error:
+            raise ExamplesMissingError("the joined analysis needs statsmodels") from error
+        fitted = Logit(np.asarray(frame["Status"] == "bad", np.float64), values).fit(disp=0, tol=1e-14)
+    pairs = zip(fitted.params, fitted.bse, strict=True)
+    return len(frame), [Pooled(float(value), float(error)) for value, error in pairs]
+
+
+def _levels(numbers: Any, cuts: tuple[int, ...]) -> list[Any]:
+    ends = (*cuts[1:], np.inf)
+    return [(numbers >= low) & (numbers < high) for low, high in zip(cuts, ends, strict=True)]

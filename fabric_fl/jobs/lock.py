@@ -1,0 +1,150 @@
+"""An organisation's one running job for a task.
+
+Two jobs with one private folder would take each other's steps, and sooner or later both would end with a refusal that
+says nothing of the other. So a job locks the task's folder as long as it runs; the system frees it however it ends.
+"""
+
+from __future__ import annotations
+
+import datetime
+import json
+import logging
+import os
+import socket
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import IO
+
+from fabric_fl.errors import FabricFLError
+from fabric_fl.jobs.exit_status import last_word
+from fabric_fl.jobs.journal import make_folder, writing
+from hlf.osutil import portability
+from hlf.osutil.atomic_write import PRIVATE, write_whole
+
+logger = logging.getLogger(__name__)
+
+_LOCK, _RECORD = "job.lock", "job.json"
+_ENDING_S = 2.0
+"""How long a job may take to end after its successor has begun, as when a service is restarted."""
+_LOOK_S = 0.2
+
+_mine = threading.local()
+
+
+class JobRunningError(FabricFLError):
+    """Another process takes part in the task from the same private folder."""
+
+    code = "FL-JOB-RUNNING"
+    remedy = (
+        "Leave that job running, or stop it before you start another. With --wait, the new job waits for it to end."
+    )
+
+
+@dataclass(frozen=True)
+class Job:
+    """Who takes part in a task.
+
+    Attributes:
+        process: Its number on that machine.
+        machine: The name of the machine, or of the container.
+        since: When it began, in UTC.
+    """
+
+    process: int
+    machine: str
+    since: str
+
+    def __str__(self) -> str:
+        where = "" if self.machine == socket.gethostname() else f" on {self.machine}"
+        return f"process {self.process}{where}, since {self.since} UTC"
+
+
+@contextmanager
+def only_job(private: Path, task: str, waits: Callable[[str], None] | None = None) -> Iterator[None]:
+    """Keep every other process from taking part in the task from this private folder, until the block ends.
+
+    A thread that has the task already goes on. How the block ends is recorded: see `lastword.said`.
+
+    Args:
+        private: The organisation's private folder.
+        task: The task's id.
+        waits: Is told of another job once, whose end is then waited for. Without it, another job is an error.
+
+    Raises:
+        JobRunningError: Another process takes part.
+        JournalError: The folder cannot be made.
+    """
+    folder = private / task
+    held: set[Path] = vars(_mine).setdefault("folders", set())
+    if folder in held:
+        yield
+        return
+    make_folder(folder)
+    with writing(folder / _LOCK):
+        lock = (folder / _LOCK).open("w")
+    with lock:
+        _take(lock, folder, task, waits)
+        now = datetime.datetime.now(datetime.UTC)
+        job = Job(os.getpid(), socket.gethostname(), f"{now:%Y-%m-%d %H:%M}")
+        with writing(folder / _RECORD):
+            write_whole(folder / _RECORD, json.dumps(asdict(job)), mode=PRIVATE)
+        held.add(folder)
+        try:
+            with last_word(private, task):
+                yield
+        finally:
+            held.remove(folder)
+
+
+def running_job(private: Path, task: str) -> Job | None:
+    """Return who takes part in the task from this private folder; None where nobody does."""
+    return _read(private / task) if runs(private, task) else None
+
+
+def runs(private: Path, task: str) -> bool | None:
+    """Return whether a job takes part in the task from this private folder; None where that cannot be seen.
+
+    It cannot if no job ever took part from here, as on another machine than that of the training.
+    """
+    try:
+        file = (private / task / _LOCK).open("r+")
+    except OSError:
+        return None
+    with file:
+        try:
+            portability.lock(file, wait=False)
+        except OSError:
+            return True
+    return False
+
+
+def _take(file: IO[str], folder: Path, task: str, waits: Callable[[str], None] | None) -> None:
+    deadline = time.monotonic() + _ENDING_S
+    while True:
+        try:
+            portability.lock(file, wait=False)
+        except (BlockingIOError, PermissionError):
+            if time.monotonic() < deadline:
+                time.sleep(_LOOK_S)
+                continue
+        except OSError as error:  # a file system without locks: as before there were any
+            logger.warning("cannot prevent a second job for %s from starting here: %s", task, error.strerror)
+            return
+        else:
+            return
+        other = f"another job takes part in {task} for this organisation: {_read(folder)}"
+        if waits is None:
+            raise JobRunningError(other)
+        waits(other)
+        portability.lock(file, wait=True)
+        return
+
+
+def _read(folder: Path) -> Job:
+    with suppress(OSError, ValueError, TypeError):
+        return Job(**json.loads((folder / _RECORD).read_text(encoding="utf-8")))
+    return Job(0, "an unknown machine", "an unknown time")

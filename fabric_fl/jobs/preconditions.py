@@ -1,0 +1,100 @@
+"""What must hold before an organisation takes part in a task, so that nothing fails after the others have worked."""
+
+from __future__ import annotations
+
+import logging
+
+from fabric_fl._command_text import command_line
+from fabric_fl.analyses.jobs.plan_check import require_plan
+from fabric_fl.data import Terms
+from fabric_fl.errors import FabricFLError
+from fabric_fl.jobs.context import Participation
+from fabric_fl.jobs.organisation import Member
+from fabric_fl.learning.registry import kind_of
+from fabric_fl.ledger import LedgerRefused
+from fabric_fl.tabular.counts_check import require_counted
+from fabric_fl.tasks.taskgroup import BENEFIT, COUNTS, has_rounded_counts, name_of
+from fl_chaincode.records import WITHDRAWN, Task
+
+logger = logging.getLogger(__name__)
+
+
+class NotNamedError(FabricFLError):
+    """A task that this organisation has no part in."""
+
+    code = "FL-TASK-NOT-NAMED"
+    remedy = "Ask the task's creator, or only fetch its models: `fabric-fl models fetch TASK --out FILE`."
+
+
+def require_ready(member: Member, part: Participation, *, without_noise: bool) -> None:
+    """Raise an error that says why the organisation cannot, or must not, take part in a task."""
+    _require_part(member, part.task)
+    if not without_noise:
+        _require_noise(member, part.task)
+    if part.spending is not None:
+        part.spending.recall()
+    if member.msp_id in part.task.trainers:
+        require_plan(member.ledger, part.task)
+        require_counted(member.ledger, part.task)
+        _require_fitting(member, part.task)
+
+
+def _require_part(member: Member, task: Task) -> None:
+    """Refuse an organisation that has no part in the task: it would wait in vain until the task has ended."""
+    if member.ledger.participant(member.msp_id).status == WITHDRAWN:
+        raise LedgerRefused("FL-PARTICIPANT-INACTIVE", f"{member.msp_id} has withdrawn")
+    if member.masked_only and member.msp_id in task.trainers and task.masking is None:
+        raise FabricFLError(
+            f"{member.msp_id} takes part in masked tasks only, and in {task.id} {', '.join(task.validators)} would "
+            "read each of its updates",
+            code="FL-TASK-UNMASKED",
+            remedy="Ask the creator for a masked task (`masking: {groups: 1}`). To take part in plain ones too, "
+            "start without `--masked-only`, and remove `masked_only` from participant.json.",
+        )
+    if member.msp_id in task.trainers and task.purpose is not None:
+        _warn_undeclared(member, task.purpose)
+    if member.msp_id in (*task.trainers, *task.validators):
+        return
+    electorate = member.ledger.electorate(task.id)
+    elected = {*electorate.validators, *(validator for vote in electorate.votes for validator in vote.validators)}
+    if member.msp_id not in elected:
+        raise NotNamedError(f"the task {task.id} names {member.msp_id} neither as trainer nor as validator")
+
+
+def _require_noise(member: Member, task: Task) -> None:
+    """Refuse training that no budget bounds to an organisation that has privacy budgets."""
+    if member.msp_id not in task.trainers or task.model.kind == COUNTS:
+        return
+    budgets = [budget.purpose for budget in member.ledger.budgets(member.msp_id)]
+    if budgets and (task.privacy is None or task.purpose not in budgets):
+        raise FabricFLError(
+            f"{member.msp_id} has privacy budgets for {', '.join(budgets)}, and {task.id} trains without noise",
+            code="FL-PRIVACY-NOISE",
+            remedy="Ask the creator for `privacy` in the task's file. `--without-noise` trains anyway, and no "
+            "privacy budget covers what that reveals.",
+        )
+
+
+def _require_fitting(member: Member, task: Task) -> None:
+    """Refuse a table that does not fit at once, and not when this organisation's turn comes."""
+    table = member.table
+    if table is None or task.data is None or task.crossing is not None or task.model.kind == BENEFIT:
+        return  # the sums that say what models are worth were written down before: no table is read
+    if not member.ledger.status(task.id).finished:
+        if kind_of(task.model.kind).answers:  # it needs the values of its own columns alone
+            table.require_readable(task.data)
+        else:
+            table.require_fitting(task.data)
+        if kind_of(task.model.kind).results or has_rounded_counts(task.id):  # a study, or the counts before one
+            told = table.rules.require_least(Terms.from_text(task.data).schema, name_of(task))
+            if told:
+                member.on_wait(told)
+
+
+def _warn_undeclared(member: Member, purpose: str) -> None:
+    declared = [
+        declaration for declaration in member.ledger.declarations(member.msp_id) if declaration.purpose == purpose
+    ]
+    if not declared or declared[-1].revoked:
+        declare = command_line("participant", "declare", purpose, "--data", "FILE")
+        logger.warning("%s has no valid declaration for %s and is not selected: `%s`", member.msp_id, purpose, declare)

@@ -1,0 +1,110 @@
+"""Wait while the ledger or a blob store is unavailable, so that an outage of an hour costs a job only that hour."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable
+from typing import TypeVar
+
+from fabric_fl.blobs import BlobStoreError, BlobUnavailableError, StoreWaitError
+from fabric_fl.jobs.context import Patience
+from fabric_fl.ledger import FLLedger
+from hlf.gateway.errors import CommitError, GatewayError
+from hlf.gateway.retry import is_doubtful, is_outage
+
+_Result = TypeVar("_Result")
+_LOOK_S = 1.0
+_LONGEST_S = 86_400.0
+"""How long to wait for a store that does not answer, or for a peer whose error is not known to be temporary."""
+
+
+class Outage:
+    """Wait for stores, for a limited time.
+
+    Args:
+        patience_s: For how long a blob may be missing while every store answers.
+        tell: Is given a sentence whenever the reason changes.
+    """
+
+    def __init__(self, patience_s: float, tell: Callable[[str], None]) -> None:
+        self._missing = Patience(patience_s)
+        self._away = Patience(max(patience_s, _LONGEST_S))
+        self._tell = tell
+        self._told = ""
+
+    def bear(self, error: BlobStoreError) -> None:
+        """Wait once more, or raise the error again when it has lasted too long."""
+        answers = isinstance(error, BlobUnavailableError) and not error.away
+        if (self._missing if answers else self._away).over():
+            raise error
+        if error.message != self._told:
+            self._told = error.message
+            self._tell(f"waits for a blob store: {error.message}. {error.remedy}")
+
+    def outlast(self, call: Callable[[], _Result], stop: threading.Event | None) -> _Result:
+        """Return what a call returns once the stores are there; an error is raised when the job is to stop."""
+        while True:
+            try:
+                return call()
+            except (BlobUnavailableError, StoreWaitError) as error:
+                if stop is not None and stop.is_set():
+                    raise
+                self.bear(error)
+            time.sleep(_LOOK_S)
+
+    def end(self) -> None:
+        """Forget it: what was asked for was done."""
+        self._missing.forget()
+        self._away.forget()
+        self._told = ""
+
+
+class LedgerOutage:
+    """Wait for the ledger, and report once that it is unavailable and once that it is back.
+
+    A transaction may have been committed although its call failed. So use this only for work that reads the ledger
+    again before it writes, as every step of a job does.
+
+    Args:
+        ledger: The contract. If it has never answered, the settings may be wrong, and nothing is waited for.
+        tell: Receives each sentence.
+    """
+
+    def __init__(self, ledger: FLLedger, tell: Callable[[str], None]) -> None:
+        self._ledger = ledger
+        self._tell = tell
+        self._unexplained = Patience(_LONGEST_S)
+        self._is_waiting = False
+
+    def bear(self, error: GatewayError) -> None:
+        """Return if waiting can help; otherwise raise the error."""
+        # Every repetition after a CommitError would add another invalid transaction to the ledger.
+        is_unexplained = is_doubtful(error) and not isinstance(error, CommitError)
+        can_end = is_outage(error) or (is_unexplained and not self._unexplained.over())
+        if not (can_end and self._ledger.has_answered):
+            raise error
+        if not self._is_waiting:
+            self._is_waiting = True
+            self._tell(f"waits for the ledger, and continues automatically: {error.message}")
+
+    def outlast(self, call: Callable[[], _Result], stop: threading.Event | None = None) -> _Result:
+        """Return the result of a call, which is repeated until the ledger is back or `stop` is set."""
+        while True:
+            try:
+                result = call()
+            except GatewayError as error:
+                if stop is not None and stop.is_set():
+                    raise
+                self.bear(error)
+            else:
+                self.end()
+                return result
+            time.sleep(_LOOK_S)
+
+    def end(self) -> None:
+        """Note that a step has succeeded."""
+        self._unexplained.forget()
+        if self._is_waiting:
+            self._is_waiting = False
+            self._tell("the ledger is available again")

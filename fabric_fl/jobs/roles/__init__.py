@@ -1,0 +1,1 @@
+"""An organisation's roles in a round: trainer, validator, scorer, publisher and settler."""

@@ -1,0 +1,73 @@
+"""Models that are much worse than what they were made from: a validator of a task with `worst` does not attest them.
+
+It votes to run the round again. After three such rounds in a row it asks for the task's end: another run would hardly
+be better, and what was committed before stays the newest model.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+
+from fabric_fl.aggregation import BlobFile, read_model
+from fabric_fl.jobs.context import Participation
+from fabric_fl.learning import DataError
+from fabric_fl.learning.trainer_checks import measured
+from fabric_fl.ledger import LedgerRefused
+from fl_chaincode.records import Round
+
+logger = logging.getLogger(__name__)
+
+_PATIENCE = 3
+
+
+class Divergence:
+    """Compare each round's model with its base on this organisation's holdout.
+
+    Args:
+        participation: The organisation's means.
+    """
+
+    def __init__(self, participation: Participation) -> None:
+        self._part = participation
+        self._losses: dict[str, float] = {}  # of the present round's two models, by digest
+        self._judged: dict[int, bool] = {}
+
+    def found(self, round_: Round, base: BlobFile, model: BlobFile) -> bool:
+        """Return whether the model's loss is more than the task's `worst` times the base's."""
+        worst = self._part.task.worst
+        if worst is None:
+            return False
+        if round_.number not in self._judged:
+            try:
+                before, after = self._loss(base), self._loss(model)
+            except DataError as error:
+                if error.code != "FL-DATA-HOLDOUT":  # who has none judges no model
+                    raise
+                return False
+            self._losses = {base.digest: before, model.digest: after}
+            self._judged = {
+                number: judged for number, judged in self._judged.items() if number > round_.number - _PATIENCE
+            }
+            self._judged[round_.number] = after > worst * before
+            if self._judged[round_.number]:
+                text = "%s does not attest round %d: its loss is %.6g, that of the model before %.6g"
+                logger.warning(text, self._part.msp_id, round_.number, after, before)
+                self._ask_for_the_end(round_.number)
+        return self._judged[round_.number]
+
+    def _loss(self, file: BlobFile) -> float:
+        if file.digest in self._losses:
+            return self._losses[file.digest]
+        part = self._part
+        model = read_model(file.path, file.digest, file.size, file.verified)
+        loss = measured(part.trainer, part.training, model)["loss"]
+        return math.inf if math.isnan(loss) else loss
+
+    def _ask_for_the_end(self, number: int) -> None:
+        if not all(self._judged.get(earlier) for earlier in range(number - _PATIENCE + 1, number + 1)):
+            return
+        try:
+            self._part.ledger.cancel_task(self._part.task.id)
+        except LedgerRefused as refusal:  # such as a sponsor whose certificate is not a coordinator's
+            logger.warning("%s cannot ask for the end of %s: %s", self._part.msp_id, self._part.task.id, refusal)

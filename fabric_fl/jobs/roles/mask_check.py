@@ -1,0 +1,129 @@
+"""A rehearsal of masking: members mask zeros, the sum must be zero, and where it is not, it turns out who is wrong."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+
+import numpy as np
+
+from fabric_fl.aggregation import MaskingError
+from fabric_fl.aggregation.masking.keys import REHEARSAL
+from fabric_fl.aggregation.masking.keystream import pair_mask
+from fabric_fl.jobs.journal import Journal, MaskingEntry
+from fabric_fl.ledger import FLLedger
+from fl_chaincode.records import Masking, Rehearsal
+from fl_chaincode.training.mask_check import ELEMENTS
+
+Parts = Mapping[str, Rehearsal]
+
+
+@dataclass(frozen=True)
+class Rehearsed:
+    """What came of a rehearsal.
+
+    Attributes:
+        group: Who has masked together.
+        wrong: Who has masked wrongly, each with the reason; empty where the sum is zero.
+    """
+
+    number: int
+    group: tuple[str, ...]
+    wrong: Mapping[str, str]
+
+
+def rehearse(ledger: FLLedger, journal: Journal, task_id: str, me: str, wait: Callable[[str], bool]) -> Rehearsed:
+    """Take part in the newest rehearsal of a task that lacks this organisation, or in a new one.
+
+    Args:
+        ledger: In the name of the organisation.
+        journal: Its journal of the task, where the key is.
+        task_id: The task.
+        me: The organisation.
+        wait: Called with whom the rehearsal waits for, again and again; returns whether to look once more.
+
+    Raises:
+        MaskingError: The key is not in this folder, or somebody did not come (FL-MASK-AWAITED).
+        LedgerRefused: The task is not masked, or this organisation has not joined it.
+    """
+    task = ledger.task(task_id)
+    group = next((group for group in task.groups if me in group), ())
+    entry = journal.masking()
+    if entry is None or not group:
+        raise MaskingError(
+            f"{me} has no masking key for {task_id} in this private folder",
+            code="FL-MASK-FOLDER",
+            remedy="Rehearse a running masked task on the machine that trains: the key is in its private folder.",
+        )
+    records = {record.participant: record for record in ledger.records(Masking, {"task": task_id})}
+    number = _number(ledger, task_id, group, me)
+    secrets = _secrets(entry, records, task_id, number, me, group)
+    masked = _masked(me, secrets)
+    ledger.rehearse(task_id, number, masked)
+    parts = _parts(ledger, task_id, number, group, lambda _: True, wait)
+    total = sum(np.frombuffer(bytes.fromhex(part.masked), "<u4").astype(np.uint64) for part in parts.values())
+    if not np.any(total % 2**32):
+        return Rehearsed(number, group, {})
+    told = {other: secret.hex() for other, secret in secrets.items()}
+    ledger.rehearse(task_id, number, masked, told)
+    parts = _parts(ledger, task_id, number, group, lambda part: part.secrets is not None, wait)
+    return Rehearsed(number, group, dict(culprits(parts)))
+
+
+def culprits(parts: Parts) -> Iterator[tuple[str, str]]:
+    """Yield who has masked otherwise than its secrets say, and pairs that do not share one secret."""
+    for member, part in parts.items():
+        secrets = {other: bytes.fromhex(secret) for other, secret in (part.secrets or {}).items()}
+        if part.masked != _masked(member, secrets):
+            yield member, "its masks do not follow from its secrets: its program masks incorrectly"
+    for member, part in parts.items():
+        apart = [
+            other
+            for other, answer in parts.items()
+            if other != member and (part.secrets or {}).get(other) != (answer.secrets or {}).get(member)
+        ]
+        if len(apart) > (len(parts) - 1) / 2 or (apart and len(parts) == 2):
+            yield member, f"shares no secret with {', '.join(apart)}: it masks with another key than it has joined with"
+
+
+def _number(ledger: FLLedger, task: str, group: tuple[str, ...], me: str) -> int:
+    """Return the number of the newest rehearsal, if it waits for this organisation, or of the next one."""
+    told = [
+        (record.number, record.participant)
+        for record in ledger.records(Rehearsal, {"task": task})
+        if record.participant in group
+    ]
+    newest = max((number for number, _ in told), default=0)
+    return newest if newest and (newest, me) not in told else newest + 1
+
+
+def _secrets(
+    entry: MaskingEntry, records: Mapping[str, Masking], task: str, number: int, me: str, group: tuple[str, ...]
+) -> dict[str, bytes]:
+    others = {member: records[member].public for member in group if member != me}
+    return entry.key.secrets(REHEARSAL, task, number, me, others)
+
+
+def _masked(member: str, secrets: dict[str, bytes]) -> str:
+    return pair_mask(member, secrets, ELEMENTS).astype("<u4").tobytes().hex()
+
+
+def _parts(
+    ledger: FLLedger,
+    task: str,
+    number: int,
+    group: tuple[str, ...],
+    complete: Callable[[Rehearsal], bool],
+    wait: Callable[[str], bool],
+) -> dict[str, Rehearsal]:
+    while True:
+        parts = {part.participant: part for part in ledger.records(Rehearsal, {"task": task, "number": number})}
+        missing = [member for member in group if member not in parts or not complete(parts[member])]
+        if not missing:
+            return {member: parts[member] for member in group}
+        if not wait(", ".join(missing)):
+            raise MaskingError(
+                f"rehearsal {number} of {task} waits for {', '.join(missing)}",
+                code="FL-MASK-AWAITED",
+                remedy=f"Each member runs `fabric-fl masks rehearse {task}` at the same time; then run it again.",
+            )

@@ -1,0 +1,380 @@
+"""The trainer's part of a masked task: join with a key, and publish updates that only its group's sum gives away."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from pathlib import Path
+from typing import NamedTuple
+
+from fabric_fl.aggregation import MaskedBlob, MaskingError, UpdateHeader, decode_masked
+from fabric_fl.aggregation.masking.keys import ROUND, MaskingKey
+from fabric_fl.aggregation.masking.keystream import PairMask
+from fabric_fl.aggregation.masking.self_test import require_masks
+from fabric_fl.aggregation.masking.weighting import Weighing, exchange_mask, masked_blob
+from fabric_fl.jobs.context import Participation
+from fabric_fl.jobs.journal import Journal, MaskingEntry, Member, UpdateEntry, tasks_with_keys
+from fabric_fl.jobs.roles.publisher import ModelPublisher
+from fabric_fl.jobs.roles.update_file import hand_over, own_update
+from fabric_fl.learning import TrainResult
+from fabric_fl.learning.disclosure.populations import Patients
+from fabric_fl.learning.errors import DataError
+from fabric_fl.learning.trainer import offered
+from fabric_fl.learning.trainer_checks import whole
+from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.ledger.differencing import Shown, ShownError, answers_for
+from fabric_fl.ledger.masked_weights import MaskedTasks
+from fabric_fl.ledger.populations import population_in
+from fabric_fl.ledger.status import TaskStatus
+from fabric_fl.ledger.weights import outweighed
+from fl_chaincode.canonical import decode
+from fl_chaincode.records import OPEN, RUNNING, Head, Masking, Round, Task
+
+logger = logging.getLogger(__name__)
+
+
+class _Masked(NamedTuple):
+    """An own masked update: of which round, and by which transaction that was opened."""
+
+    number: int
+    opened: str
+    blob: MaskedBlob
+
+
+class MaskedRole:
+    """Do the masking for an organisation that trains in a masked task.
+
+    Args:
+        participation: the organisation's means.
+        publisher: waits, before this organisation publishes more, until all that it has published is on the disk.
+        train: trains from the model before the j-th one; returns the same for the same j.
+    """
+
+    def __init__(
+        self, participation: Participation, publisher: ModelPublisher, train: Callable[[int, int], TrainResult]
+    ) -> None:
+        self._part = participation
+        self._publisher = publisher
+        self._train = train
+        self._trained: dict[int, TrainResult] = {}  # by j: what was trained to learn this organisation's weight
+        self._told = False
+        self._compared: str | None = None  # the newest study when the table was last compared with earlier ones
+        self._masking: MaskingEntry | None = None  # once the keys of the group were checked: they stay
+
+    def join(self, status: TaskStatus) -> None:
+        """Join with a new key; the key is on the disk before the ledger hears of it."""
+        part = self._part
+        require_masks()
+        self._require_accepted()
+        with part.journal.alone():
+            entry = part.journal.masking()
+            if entry is None:
+                key = MaskingKey.generate()
+                entry = MaskingEntry(key.private.hex(), self._weight(status.round))
+                part.journal.record_masking(entry)
+        self._join(entry, self._table())
+        part.done("joined", status.round.number)
+
+    def join_again(self, status: TaskStatus) -> bool:
+        """Join a study that waits for new patients with the number of today's table, if it is another one."""
+        if status.renewal is None or status.renewal.last == self._compared:
+            return False
+        self._compared = status.renewal.last
+        part = self._part
+        entry, joined = part.journal.masking(), self._records().get(part.msp_id)
+        if entry is None or joined is None or joined.public != entry.key.public:
+            return False
+        number = self._table()
+        if number == joined.number:
+            return False
+        self._join(entry, number)
+        part.done("joined", status.round.number)
+        return True
+
+    def _join(self, entry: MaskingEntry, table: int) -> None:
+        ledger, task, approval = self._part.ledger, self._part.task, self._part.approval
+        try:
+            ledger.join_masked(task.id, entry.key.public, entry.num_examples, table, approval)
+        except LedgerRefused as refused:
+            if refused.code != "FL-ARGUMENT-COUNT":
+                raise
+            # a contract of before numbers no tables
+            ledger.join_masked(task.id, entry.key.public, entry.num_examples, approval=approval)
+
+    def _table(self) -> int:
+        """Return the number of this organisation's table: 1 for a trainer that has none."""
+        part = self._part
+        number = offered(part.trainer, "table_number")
+        if number is None:
+            return 1
+        own = part.ledger.records(Masking, {"participant": part.msp_id})
+        return int(number(part.training, {record.task: record.number for record in own}))
+
+    def _require_table(self, joined: Masking) -> None:
+        """Refuse to send sums over a table that has fewer new patients than the one with which the others count."""
+        if joined.number > 1 and self._table() < joined.number:
+            raise DataError(
+                f"your table no longer has the new patients with which you have joined {joined.task}",
+                code="FL-DATA-CHANGED",
+                remedy="Nothing was sent. Use the file with which you joined, or ask the creator to end the analysis: "
+                f"`fabric-fl task cancel {joined.task}`.",
+            )
+
+    def _require_accepted(self) -> None:
+        """Refuse to join where the task would show somebody's update, unless the organisation accepts that."""
+        others = self._masked_tasks()
+        shown = others.shown(self._part.task)
+        self._judge(shown, lambda: others.passing(self._part.task, shown))
+        for case in answers_for(self._part.task, others.nearly(self._part.task), self._part.msp_id):
+            logger.warning("%s: %s", self._part.task.id, case)
+
+    def _require_weights(self) -> None:
+        """Refuse to send anything where the weights and tables with which all have joined would show somebody's update.
+
+        Who takes part was judged before this organisation joined.
+        """
+        task, others = self._part.task, self._masked_tasks()
+        known = {(case.member, case.to) for case in others.shown(task, weighed=False)}
+        shown = tuple(case for case in others.shown(task) if (case.member, case.to) not in known)
+        why = "use the same table as in" if task.max_examples == 1 else "have other weights than in"
+        self._judge(
+            shown,
+            lambda: (
+                f"Nothing was sent. Some organisations {why} {', '.join(shown[0].tasks[1:])}: ask the creator to end "
+                f"this task with `fabric-fl task cancel {task.id}`."
+            ),
+        )
+
+    def _masked_tasks(self) -> MaskedTasks:
+        return MaskedTasks(self._part.ledger, same_populations=self._same_populations())
+
+    def _same_populations(self) -> frozenset[str]:
+        """Return the other populations whose patients are among those of this task, as the data manager has said."""
+        population, private = population_in(self._part.task), self._part.private
+        return frozenset() if private is None else Patients.as_answered(population, private).same_populations
+
+    def _judge(self, shown: tuple[Shown, ...], remedy: Callable[[], str]) -> None:
+        """Refuse what shows somebody for whom this organisation answers; only tell it where that is accepted."""
+        part = self._part
+        concerned = answers_for(part.task, shown, part.msp_id)
+        if shown and self._same_populations():  # The others may not know that two populations are the same people.
+            visible = {case.member for case in MaskedTasks(part.ledger).shown(part.task)}
+            concerned = tuple(case for case in shown if case in concerned or case.member not in visible)
+        if concerned and not part.accept:
+            raise ShownError(
+                "; ".join(map(str, concerned)),
+                remedy=f"{remedy()} To take part anyway, pass `--accept`, or `accept=True`.",
+            )
+        for case in concerned:
+            logger.warning("%s joins %s, although %s", part.msp_id, part.task.id, case)
+
+    def publish(self, round_: Round) -> bool:
+        """Publish this organisation's update for a round: the one that its journal has, if there is one.
+
+        The ledger comes first, which takes one update of each member in a round, and only that one leaves the private
+        folder. So two blobs under the same masks, whose difference would show both updates', are never seen: not even
+        if the folder was restored from a backup that knows nothing of the first, or runs on two machines.
+        """
+        part = self._part
+        masking = self.members()
+        if masking is None:
+            return False
+        with part.journal.alone():  # another process on the same folder finds what this one has masked
+            opened = self.opened(round_.number)
+            entry = part.journal.update(round_.number)
+            if entry is None or entry.opened != opened:  # or of a round that a restored ledger forgot
+                entry = self._mask(round_, masking, opened)
+        self._publisher.sync()
+        if part.spending is not None:
+            part.spending.recall()
+        part.ledger.publish_update(part.task.id, round_.number, digest=entry.digest, size=entry.size)
+        part.done("submitted", round_.number)
+        hand_over(part, round_.number, entry.digest)
+        return True
+
+    def _weight(self, round_: Round) -> int:
+        """Return how much this organisation weighs in all rounds: its examples, within what is allowed.
+
+        It keeps the weight of its first task with the same data: `maskedtasks.py` says why.
+        """
+        part = self._part
+        count = offered(part.trainer, "num_examples")
+        if count is None:
+            self._trained[round_.j] = self._train(round_.j, round_.number)
+            examples = self._trained[round_.j].num_examples
+        else:
+            examples = whole(count(part.training), f"{type(part.trainer).__name__}.num_examples returned")
+        kept = MaskedTasks(part.ledger).kept(part.task, part.msp_id)
+        if kept is not None and kept != examples and part.task.max_examples > 1:
+            text = (
+                "%s counts with %d examples in %s, as in earlier tasks, although it has %d now. Others cannot work out "
+            )
+            text += (
+                "its update from several sums then. Are these other data? Then ask for a task with another `purpose`"
+            )
+            logger.warning(text, part.msp_id, kept, part.task.id, examples)
+        examples = examples if kept is None else kept
+        allowed = [part.task.max_examples]
+        if part.task.purpose is not None:
+            declared = [
+                declaration
+                for declaration in part.ledger.declarations(part.msp_id)
+                if declaration.purpose == part.task.purpose
+            ]
+            allowed += [declaration.num_examples * part.task.training.epochs for declaration in declared[-1:]]
+        return int(min(examples, *allowed))
+
+    def members(self) -> MaskingEntry | None:
+        """Return the key and its group, whose keys are checked before anything is masked with them for the first time.
+
+        None where this organisation has joined from another folder: nobody can mask for it here.
+        """
+        if self._masking is None:
+            self._masking = self._checked_members()
+        return self._masking
+
+    def _checked_members(self) -> MaskingEntry | None:
+        part = self._part
+        entry = part.journal.masking()
+        records = {} if entry is not None and entry.members else self._records()
+        if entry is None or (records and records[part.msp_id].public != entry.key.public):
+            if not self._told:
+                text = "%s has joined %s with a key that is not in this private folder, and cannot mask here"
+                logger.warning(text, part.msp_id, part.task.id)
+                self._told = True
+            return None
+        if entry.members:
+            return entry
+        (group,) = (group for group in part.task.groups if part.msp_id in group)
+        for member in group:
+            if member != part.msp_id:
+                self._require_own(records[member])
+        members = {member: Member(records[member].public, records[member].num_examples) for member in group}
+        warning = outweighed({name: member.num_examples for name, member in members.items()})
+        if warning is not None:
+            logger.warning("%s: %s", part.task.id, warning)
+        self._require_weights()
+        self._require_table(records[part.msp_id])
+        entry = replace(entry, members=members)
+        part.journal.record_masking(entry)
+        return entry
+
+    def _require_own(self, record: Masking) -> None:
+        """Refuse a key that its owner has not signed: endorsers who act together can write any record."""
+        call = self._part.ledger.call_behind(record.key)
+        given: dict[str, object] = {"public": record.public, "num_examples": record.num_examples}
+        given |= {} if record.approval is None else {"approval": record.approval}
+        function, task, *rest = (*call.arguments, "", "")
+        if (call.msp_id, function, task) != (record.participant, "masks:Join", record.task) or decode(rest[0]) != given:
+            raise MaskingError(
+                f"the masking key of {record.participant} on the ledger is not the one that it has signed",
+                code="FL-MASK-SIGNATURE",
+                remedy="Send nothing: the endorsers have recorded a key that its owner did not sign. "
+                "`fabric-fl audit TASK` names them.",
+            )
+
+    def _records(self) -> dict[str, Masking]:
+        records = self._part.ledger.records(Masking, {"task": self._part.task.id})
+        return {record.participant: record for record in records}
+
+    def opened(self, number: int) -> str:
+        """Return the id of the transaction that opened a round; nothing in tasks whose masks do not follow from it."""
+        part = self._part
+        if part.task.masking is None or part.task.masking.v is None:
+            return ""
+        versions = part.ledger.history(Round.key_of(part.task.id, number))
+        return [
+            version.transaction
+            for version in versions
+            if version.record is not None and version.record["status"] == OPEN
+        ][-1]
+
+    def _mask(self, round_: Round, masking: MaskingEntry, opened: str) -> UpdateEntry:
+        """Mask the update for this round: the one that was trained for an earlier run, or a new one."""
+        part, quantisation = self._part, self._part.task.quantisation
+        require_masks()
+        if round_.groups is None or tuple(sorted(masking.members)) not in round_.groups:
+            raise MaskingError(f"round {round_.number} has other groups than the task", code="FL-MASK-MEMBERS")
+        header = UpdateHeader(
+            part.task.id, round_.number, part.msp_id, round_.base, masking.num_examples, quantisation.f
+        )
+        weighing = Weighing(
+            masking.num_examples,
+            sum(member.num_examples for member in masking.members.values()),
+            quantisation.f,
+            quantisation.bound,
+            part.task.aggregation.to_json(),
+        )
+        mask = self._pair_mask(masking, round_.number, opened)
+        earlier = self._earlier(round_)
+        if earlier is not None:
+            masked = exchange_mask(earlier.blob, header, self._pair_mask(masking, earlier.number, earlier.opened), mask)
+        else:
+            trained = self._trained.pop(round_.j, None) or self._train(round_.j, round_.number)
+            masked = masked_blob(header, weighing, trained.delta, mask)
+        entry = part.journal.record_update(round_.number, round_.base, masked, opened)
+        part.journal.forget_masked(round_.base)
+        part.done("journaled", round_.number)
+        return entry
+
+    def _pair_mask(self, masking: MaskingEntry, number: int, opened: str) -> PairMask:
+        me, task = self._part.msp_id, self._part.task.id
+        others = {name: member.public for name, member in masking.members.items() if name != me}
+        return PairMask.of(me, masking.key.secrets(ROUND, task, number, me, others, opened))
+
+    def _earlier(self, round_: Round) -> _Masked | None:
+        """Return the masked update of an earlier run for the same model: nobody trains twice for one.
+
+        The difference of two sums would show what has changed in a member's data. So what the ledger has is taken
+        before what the journal has, which may come from a backup.
+        """
+        part, lost = self._part, False
+        for number in range(round_.number - 1, round_.j - 1, -1):  # none, unless there were rounds without a model
+            if part.ledger.round(part.task.id, number).base != round_.base:
+                break
+            published = {update.participant: reveal for update, reveal in part.ledger.updates(part.task.id, number)}
+            reveal = published.get(part.msp_id)
+            if reveal is not None:
+                blob = self._own(number, reveal.digest, reveal.size, round_.validators)
+                if blob is not None:
+                    return _Masked(number, self.opened(number), blob)
+                lost = True
+            kept = self._kept(number, round_) if reveal is None else None
+            if kept is not None:
+                return kept
+        kept = self._kept(round_.number, round_)
+        if kept is None and lost and part.task.privacy is not None:
+            part.ledger.pay_again(part.task.id, round_.number)  # another noisy update tells more
+        return kept
+
+    def _kept(self, number: int, round_: Round) -> _Masked | None:
+        """Return what the journal has of a round for the same model."""
+        entry = self._part.journal.update(number)
+        if entry is None or entry.base != round_.base:
+            return None
+        blob = self._own(number, entry.digest, entry.size, round_.validators)
+        return None if blob is None else _Masked(number, entry.opened, blob)
+
+    def _own(self, number: int, digest: str, size: int, validators: Iterable[str]) -> MaskedBlob | None:
+        path = own_update(self._part, number, digest, size, validators)
+        return None if path is None else decode_masked(path.read_bytes())
+
+
+def forget_ended_keys(ledger: FLLedger, private: Path) -> None:
+    """Remove the masking keys of tasks that the ledger calls finished or cancelled, and no others.
+
+    Whoever has such a key reads all that this organisation has published in its task.
+    """
+    for task in tasks_with_keys(private):
+        try:
+            head = Head.from_json(ledger.record(Head.key_of(task)))
+        except LedgerRefused:  # a task of another ledger, or one that a restored ledger has forgotten
+            continue
+        if head.status != RUNNING:
+            Journal(private, task).forget_masking()
+
+
+def groups_of(task: Task) -> tuple[tuple[str, ...], ...]:
+    """Return the groups of a masked task, as its own record decides them."""
+    return task.groups

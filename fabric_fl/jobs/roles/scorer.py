@@ -1,0 +1,138 @@
+"""The scorer's part of a validator: what each included update was worth on the private holdout."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Mapping
+from dataclasses import replace
+
+from fabric_fl.aggregation import AggregationResult, AggregationWorker, ModelBlob, RoundInputs, Tensors, UpdateInput
+from fabric_fl.aggregation.inputs import summands
+from fabric_fl.aggregation.millionths import NUM_EXAMPLES
+from fabric_fl.blobs import BlobUnavailableError
+from fabric_fl.jobs.context import Participation
+from fabric_fl.jobs.journal import ScoreEntry, new_nonce
+from fabric_fl.learning import DataError
+from fabric_fl.learning.trainer import offered
+from fabric_fl.learning.trainer_checks import measured, slope
+from fabric_fl.scoring import Scores, score_gains, score_round
+from fabric_fl.scoring.rounding import rounded
+from fabric_fl.scoring.updates import Held, Row
+from fl_chaincode.records import Model, Round
+
+_log = logging.getLogger(__name__)
+
+
+class Scorer:
+    """Score each round once: what was journaled is what will be opened.
+
+    Attributes:
+        is_cumulative: Whether scores add up over the task. Then updates are compared with those of the last committed
+            round, and an organisation that is still scoring when the model is committed is not paid for checking.
+        seconds: How long the last round's scoring took.
+
+    Args:
+        participation: The organisation's means.
+        worker: Makes the models that leave one out.
+    """
+
+    def __init__(self, participation: Participation, worker: AggregationWorker) -> None:
+        self._part = participation
+        self._worker = worker
+        self._scored: dict[int, tuple[Row, ...]] = {}  # the newest round's updates, which the next one is held to
+        self._held = Held()
+        self._examples: int | None = None  # of the holdout, which stays the same
+        self.is_cumulative = participation.task.scoring.is_cumulative
+        self.seconds = 0.0
+
+    def score(self, round_: Round, inputs: RoundInputs, result: AggregationResult) -> ScoreEntry | None:
+        """Score what was summed; None where the task scores nothing, or this organisation has no holdout.
+
+        Raises:
+            LearningError: The holdout does not fit the model.
+        """
+        part = self._part
+        if part.task.scoring.rule == "none":
+            return None
+        entry = part.journal.scores(round_.number, round_.attempt)
+        if entry is not None and entry.result == result.result:
+            return entry
+        began = time.monotonic()
+        try:
+            scored = (
+                self._gains(round_, inputs, result) if self.is_cumulative else self._effects(round_, inputs, result)
+            )
+        except DataError as error:
+            if error.code == "FL-DATA-HOLDOUT":  # an organisation without a holdout validates, and scores nobody
+                return None
+            raise
+        self.seconds = time.monotonic() - began
+        metrics, new = self._opened(round_, scored.metrics), None if scored.new is None else dict(scored.new)
+        entry = ScoreEntry(result.result, new_nonce(), dict(scored.scores), metrics, new)
+        part.journal.record_scores(round_.number, round_.attempt, entry)
+        part.done("scored", round_.number)
+        return entry
+
+    def _effects(self, round_: Round, inputs: RoundInputs, result: AggregationResult) -> Scores:
+        return score_round(inputs, result, self._worker, self._evaluate, self._part.journal.folder(round_.number))
+
+    def _gains(self, round_: Round, inputs: RoundInputs, result: AggregationResult) -> Scores:
+        trainer, task = self._part.trainer, self._part.training
+        method = offered(trainer, "holdout_gradient")
+
+        def gradient(model: ModelBlob) -> Tensors:
+            return slope(trainer, method(task, model), model.tensors)
+
+        earlier = self._earlier(self._part.models.record(round_.j - 1))
+        self._scored = {
+            round_.number: inputs.rows([update for update in inputs.updates if update.participant in result.included])
+        }
+        scored = score_gains(
+            inputs,
+            result,
+            earlier,
+            self._evaluate,
+            method and gradient,
+            self._held,
+            merit=self._part.task.scoring.by_merit,
+        )
+        examples = self._holdout_examples(round_)
+        count = {} if examples is None else {NUM_EXAMPLES: 10**6 * examples}
+        return replace(scored, metrics={**scored.metrics, **count})
+
+    def _opened(self, round_: Round, metrics: Mapping[str, int]) -> dict[str, int]:
+        """Return the metrics as they will be opened: in a masked task they tell little of the people in the holdout."""
+        task = self._part.task
+        if task.masking is None or task.masking.v is None:
+            return dict(metrics)
+        exact = None if task.stop is None else task.stop.metric
+        return rounded(metrics, self._holdout_examples(round_), exact)
+
+    def _holdout_examples(self, round_: Round) -> int | None:
+        """Return how many examples the metrics stand on; None where the trainer does not tell."""
+        count = offered(self._part.trainer, "holdout_examples")
+        if self._examples is None and count is not None:
+            self._examples = count(self._part.training, self._part.models.read(round_.j - 1))
+        return self._examples
+
+    def _evaluate(self, model: ModelBlob) -> dict[str, float]:
+        return measured(self._part.trainer, self._part.training, model)
+
+    def _earlier(self, model: Model) -> tuple[Row, ...]:
+        """Find the updates that went into the model before, where anybody still has them."""
+        known = self._scored.get(model.round, ())
+        if {update.participant for row in known for update in row} == set(model.included):
+            return known
+        part, updates = self._part, []
+        for update, reveal in part.ledger.updates(part.task.id, model.round):
+            if reveal is None or update.participant not in model.included:
+                continue
+            try:
+                sources = part.models.sources([update.participant, *model.attested_by])
+                path = part.reader.fetch(reveal.digest, reveal.size, sources)
+            except BlobUnavailableError as error:
+                _log.warning("%s compares with model %d without an update: %s", part.msp_id, model.j, error)
+                continue
+            updates.append(UpdateInput(update.participant, path, reveal.digest, reveal.size, reveal.num_examples))
+        return summands(updates, part.weights.of(part.ledger.round(part.task.id, model.round)) if updates else ())

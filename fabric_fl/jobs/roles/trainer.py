@@ -1,0 +1,365 @@
+"""The trainer's part of a round: train, journal, commit to the update, and disclose it once the round is sealed."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+
+from fabric_fl.aggregation import ModelBlob, UpdateBlob, decode_update
+from fabric_fl.analyses.jobs.linked_role import CrossingRole
+from fabric_fl.jobs.context import Participation
+from fabric_fl.jobs.journal import UpdateEntry, new_nonce
+from fabric_fl.jobs.roles.masked_trainer import MaskedRole
+from fabric_fl.jobs.roles.publisher import ModelPublisher
+from fabric_fl.jobs.roles.update_file import hand_over, own_update
+from fabric_fl.jobs.scaffold import Scaffold
+from fabric_fl.learning import DataError, ModelError, TrainResult, make_update, training_seed
+from fabric_fl.learning.disclosure.example_filter import Selection
+from fabric_fl.learning.privacy.noise_trial import Worth, rehearse_noise, worth_of
+from fabric_fl.learning.registry import kind_of
+from fabric_fl.learning.trainer import offered
+from fabric_fl.learning.trainer_checks import rehearse, require_change, trained
+from fabric_fl.ledger.status import TaskStatus
+from fl_chaincode.hashes import update_commitment
+from fl_chaincode.records import Round
+from fl_chaincode.specification import SCAFFOLD
+
+logger = logging.getLogger(__name__)
+
+_TRIED = 2
+"""After so many models that are no better than a guess the sponsor of a task with noise is asked."""
+
+
+class TrainerRole:
+    """Act for an organisation that a round selected. Read the ledger, then take the next step, if there is one.
+
+    Args:
+        participation: the organisation's means.
+        publisher: waits, before this organisation submits, until all that it has published is on the disk.
+    """
+
+    def __init__(self, participation: Participation, publisher: ModelPublisher) -> None:
+        self._part = participation
+        self._publisher = publisher
+        self._checked = False
+        self._worths: list[Worth | None] | None = None
+        self._awaited: tuple[int, ModelBlob] | None = None
+        self._masked = MaskedRole(participation, publisher, self._trained)
+        self._selection = _selection(participation)
+        self._scaffold = Scaffold(participation) if participation.training.algorithm == SCAFFOLD else None
+        self._crossing = None if participation.task.crossing is None else CrossingRole(participation, self._masked)
+
+    def act(self, status: TaskStatus) -> bool:
+        """Take the steps that the round waits for from this organisation; return whether there was one."""
+        round_ = status.round
+        if self._crossing is not None:
+            return self._crossing.act(status)
+        if status.due("tasks:Join"):
+            if not self._ready(status.head.j):
+                return False
+            self._join(status)
+            return True
+        if status.due("masks:Join"):
+            if not self._ready(status.head.j):
+                return False
+            self._check_before_joining(status)
+            self._masked.join(status)
+            return True
+        if self._masked.join_again(status):
+            return True
+        sends = status.due("updates:Publish") or status.due("updates:Submit")
+        if sends and (self._awaits_sponsor(status) or not self._trains_at_once(round_)):
+            return False
+        if sends and round_.groups is not None:
+            return self._masked.publish(round_)
+        if sends:
+            self._submit(round_, self._part.journal.update(round_.number) or self._train(round_))
+            return True
+        if round_.groups is not None:  # killed after the ledger had the update, and before the others could read it
+            published = status.reveals.get(self._part.msp_id)
+            return published is not None and hand_over(self._part, round_.number, published.digest)
+        return status.due("updates:Reveal") and self._reveal(round_)
+
+    def unseal(self, status: TaskStatus) -> None:
+        """With `sending: sealed`, hand over the own update once no trainer can send one any more.
+
+        The file stays in the private folder if the round has gone on without it, or its declaration is revoked.
+        """
+        part, round_ = self._part, status.round
+        published = status.reveals.get(part.msp_id)
+        if round_.sending is None or published is None or not status.sealed or round_.final:
+            return
+        if part.msp_id not in (round_.included or round_.set or ()):
+            return
+        if not part.journal.update_path(round_.number).exists() or self._has_revoked(round_):
+            return
+        if hand_over(part, round_.number, published.digest):
+            part.done("revealed", round_.number)
+
+    def _has_revoked(self, round_: Round) -> bool:
+        part, number = self._part, round_.declarations.get(self._part.msp_id)
+        return number is not None and part.ledger.declaration(part.msp_id, part.task.purpose or "", number).revoked
+
+    @property
+    def awaited(self) -> Mapping[str, int]:
+        """Return how many more calls of each function must come before there is something to do; {} if that is open."""
+        missing = 0 if self._crossing is None else self._crossing.awaited
+        return {"exchanges:Post": missing} if missing else {}
+
+    def require_result(self) -> None:
+        """Refuse to go on as if a task had come to a result that it cannot have.
+
+        Raises:
+            FabricFLError: It says why.
+        """
+        if self._crossing is not None and self._crossing.fault is not None:
+            raise self._crossing.fault
+
+    def _trains_at_once(self, round_: Round) -> bool:
+        """Return whether the update is there already, or the trainer has it."""
+        if self._part.journal.update(round_.number) is not None:
+            return True
+        return self._ready(round_.j - 1, self._seed(round_.j, round_.number))
+
+    def _ready(self, number: int, seed: int | None = None) -> bool:
+        """Return whether the trainer answers at once: while it waits for others, this organisation goes on."""
+        answers = offered(self._part.trainer, "answers_at_once")
+        if answers is None:
+            return True
+        self._require_able()
+        if self._awaited is None or self._awaited[0] != number:
+            self._awaited = (number, self._part.models.read(number))
+        return bool(answers(self._part.training.for_round(number + 1), self._awaited[1], seed))
+
+    def _seed(self, j: int, number: int) -> int:
+        """Return the seed of training: in a masked task that of the model, because sums must not differ by it."""
+        part = self._part
+        return training_seed(part.task.lot, number if part.task.masking is None else j, part.msp_id)
+
+    def _join(self, status: TaskStatus) -> None:
+        """Join once everything is there that training needs: the others wait until then, and not longer."""
+        self._check_before_joining(status)
+        self._part.ledger.join_task(self._part.task.id, self._part.approval)
+        self._part.done("joined", status.round.number)
+
+    def _check_before_joining(self, status: TaskStatus) -> None:
+        model = self._part.models.read(status.head.j)
+        self._check(model)
+        if status.head.j == 0:
+            self._rehearse_noise(model)
+
+    def _rehearse_noise(self, initial: ModelBlob) -> None:
+        """Have the sponsor try a task with noise on its own records: the task waits for it, and nobody has paid yet."""
+        part, task = self._part, self._part.task
+        if task.privacy is None or part.msp_id != task.sponsor or part.accept:
+            return
+        worth = rehearse_noise(
+            part.trainer, part.training, task.id, part.msp_id, initial, rounds=task.rounds, organisations=task.k
+        )
+        if worth is None:
+            logger.info("%s: nothing is rehearsed, because there are no held-out records to test a model on", task.id)
+        elif not worth.is_better:
+            raise ModelError(
+                f"with so much noise {task.id} learns nothing. Rehearsed on your own records, its model is no better "
+                f"than the simplest guess: {worth}. No budget was charged",
+                code="FL-PRIVACY-REHEARSAL",
+                remedy="Change the task file to have fewer columns, a larger epsilon or more organisations, and run "
+                "`fabric-fl task replace FILE`. To train anyway, take part with `--accept`, or `accept=True`.",
+            )
+
+    def _awaits_sponsor(self, status: TaskStatus) -> bool:
+        """Return whether a task with noise has to be worth its budget first: after two models that tell nothing.
+
+        Its sponsor is asked then, and says yes by its own update. Until then whoever sees the same on its own records
+        sends none, and pays nothing.
+        """
+        part, task, round_ = self._part, self._part.task, status.round
+        if task.privacy is None or round_.j != _TRIED + 1 or part.journal.update(round_.number) is not None:
+            return False
+        if part.accept or task.sponsor in status.submitted or task.sponsor not in round_.selected:
+            return False
+        if self._worths is None:
+            tried = range(1, _TRIED + 1)
+            self._worths = [worth_of(part.trainer, part.training, part.models.read(number)) for number in tried]
+        if any(worth is None or worth.is_better for worth in self._worths):
+            return False
+        if part.msp_id == task.sponsor:
+            raise ModelError(
+                f"should {task.id} continue? Its first two models are no better than the simplest guess: "
+                f"{self._worths[-1]}. Organisations that see the same on their records wait, and spend no privacy "
+                "budget",
+                code="FL-PRIVACY-GUESS",
+                remedy=f"To end it: `fabric-fl task cancel {task.id}`. To continue, take part with `--accept`, or "
+                "`accept=True`.",
+            )
+        return True
+
+    def _check(self, model: ModelBlob) -> None:
+        if not self._checked:
+            self._require_able()
+            self._part.trainer.check(self._part.training, model)
+            if self._selection is not None and self._selection.choose():
+                self._part.trainer.check(self._part.training, model)  # those who are left may be too few
+            self._rehearse(model)
+            self._checked = True
+
+    def _require_able(self) -> None:
+        """Reject a trainer that would ignore the algorithm or the noise that the task asks for."""
+        algorithm = self._part.training.algorithm
+        if algorithm is not None and not offered(self._part.trainer, "corrects_drift"):
+            raise ModelError(
+                f"{self._part.task.id} trains with {algorithm}, which {type(self._part.trainer).__name__} lacks",
+                code="FL-MODEL-OPTION",
+                remedy="Take part with NumpyTrainer, TFFTrainer, KerasTrainer or TorchTrainer. "
+                "For a custom trainer, see `corrects_drift` in docs/api.md.",
+            )
+        if self._part.task.privacy is not None and not offered(self._part.trainer, "adds_noise"):
+            raise ModelError(
+                f"{self._part.task.id} asks for noise in training, which {type(self._part.trainer).__name__} lacks",
+                code="FL-PRIVACY-TRAINER",
+                remedy="Take part with a trainer that adds it: NumpyTrainer, TFFTrainer, KerasTrainer, or TorchTrainer "
+                "without a custom loop or loss. Or ask for a task without `privacy`.",
+            )
+
+    def _rehearse(self, model: ModelBlob) -> None:
+        """Look at what the trainer measures, where others will read it."""
+        task, trainer = self._part.task, self._part.trainer
+        scores = task.scoring.rule != "none"
+        if self._part.msp_id not in task.validators or not (scores or task.worst):
+            return
+        if task.stop is not None and task.stop.patience is not None and not kind_of(task.model.kind).adapter:
+            self._warn_unmeasured(task.stop.metric, model)
+        alone = task.masking is not None and task.masking.groups == 1  # one sum has nothing to be compared with
+        by_losses = (
+            scores and not alone and (offered(trainer, "holdout_gradient") is None or not task.scoring.is_cumulative)
+        )
+        rehearse(trainer, self._part.training, model, compares=by_losses or task.worst is not None)
+
+    def _warn_unmeasured(self, metric: str, model: ModelBlob) -> None:
+        """Warn before the first round if this validator cannot measure the metric by which the task stops."""
+        part, count = self._part, offered(self._part.trainer, "holdout_examples")
+        try:
+            if count is not None:
+                count(part.training, model)
+        except DataError as error:
+            if error.code != "FL-DATA-HOLDOUT":
+                raise
+            part.tell(
+                f"{part.task.id} stops when its {metric} no longer improves, and your organisation has no holdout. "
+                "If no validator measures it, the task ends early."
+            )
+
+    def _train(self, round_: Round) -> UpdateEntry:
+        part = self._part
+        with ThreadPoolExecutor(1) as disk:
+            folder = disk.submit(part.journal.folder, round_.number)  # it gets on the disk while this trains
+            blob = None if part.task.privacy is None else self._sent_before(round_)
+            blob = blob or self._update(round_)
+        folder.result()
+        if round_.sending is not None:
+            blob = replace(blob, header=replace(blob.header, salt=new_nonce()))
+        entry = part.journal.record_update(round_.number, round_.base, blob)
+        part.done("journaled", round_.number)
+        return entry
+
+    def _update(self, round_: Round) -> UpdateBlob:
+        quantisation = self._part.task.quantisation
+        return make_update(
+            self._trained(round_.j, round_.number),
+            task=self._part.task.id,
+            round=round_.number,
+            participant=self._part.msp_id,
+            base=round_.base,
+            f=quantisation.f,
+            bound=quantisation.bound,
+            rule=self._part.task.aggregation.to_json(),
+        )
+
+    def _sent_before(self, round_: Round) -> UpdateBlob | None:
+        """Return the noisy update that an earlier run for this model has had, with this round's header.
+
+        Another one, with other noise, would tell more of single records than the budget has paid for.
+        """
+        part, lost = self._part, False
+        for number in range(round_.number - 1, round_.j - 1, -1):
+            if part.ledger.round(part.task.id, number).base != round_.base:
+                break
+            revealed = {update.participant: reveal for update, reveal in part.ledger.updates(part.task.id, number)}
+            sent = revealed.get(part.msp_id) or part.journal.update(number)
+            if sent is None:
+                continue
+            path = own_update(part, number, sent.digest, sent.size, round_.validators)
+            if path is not None:
+                update = decode_update(path.read_bytes())
+                return replace(update, header=replace(update.header, round=round_.number))
+            lost = lost or revealed.get(part.msp_id) is not None
+        if lost:
+            part.ledger.pay_again(part.task.id, round_.number)
+        return None
+
+    def _trained(self, j: int, number: int) -> TrainResult:
+        """Train for the j-th model. Masked updates for one model are always the same: sums must not differ by them."""
+        part = self._part
+        model = part.models.read(j - 1)
+        self._check(model)
+        if self._selection is not None:
+            self._selection.begin()
+        training = part.training.for_round(j, None if self._scaffold is None else self._scaffold.correction(j, model))
+        result = trained(part.trainer, training, model, self._seed(j, number))
+        if not kind_of(training.kind).adapter:  # The totals of an analysis can be zero.
+            require_change(part.trainer, training, result)
+        if self._scaffold is not None:
+            self._scaffold.remember(training, result)
+        part.done("trained", number)
+        return result
+
+    def _submit(self, round_: Round, entry: UpdateEntry) -> None:
+        part = self._part
+        self._publisher.sync()
+        if part.spending is not None:
+            part.spending.recall()
+        if round_.sending is None:
+            commitment = update_commitment(
+                part.task.id, round_.number, part.msp_id, round_.base, entry.num_examples, entry.digest, entry.nonce
+            )
+            part.ledger.submit_update(part.task.id, round_.number, commitment)
+        else:
+            part.ledger.publish_update(
+                part.task.id, round_.number, digest=entry.digest, size=entry.size, num_examples=entry.num_examples
+            )
+        part.done("submitted", round_.number)
+
+    def _reveal(self, round_: Round) -> bool:
+        part = self._part
+        entry = part.journal.update(round_.number)
+        if entry is None:  # another folder's submission: its nonce is not here, so nobody here can open it
+            return False
+        if part.spending is not None:
+            part.spending.keep()
+        if not part.store.has(entry.digest):
+            part.store.adopt(part.journal.update_path(round_.number), entry.digest)
+            part.done("published", round_.number)
+        part.ledger.reveal_update(
+            part.task.id,
+            round_.number,
+            digest=entry.digest,
+            size=entry.size,
+            num_examples=entry.num_examples,
+            nonce=entry.nonce,
+        )
+        part.journal.forget_blob(round_.number)
+        part.done("revealed", round_.number)
+        return True
+
+
+def _selection(part: Participation) -> Selection | None:
+    """Return what keeps masked training from showing single patients beside earlier tasks.
+
+    Studies see to it themselves, noise hides single records anyway, and plain updates are read one by one.
+    """
+    task = part.task
+    if task.masking is None or task.privacy is not None or kind_of(task.model.kind).adapter or part.private is None:
+        return None
+    return Selection(part.training, part.trainer, part.private)

@@ -1,0 +1,53 @@
+"""The file of this organisation's own update: handing it over, and finding it again instead of training anew."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+from pathlib import Path
+
+from fabric_fl.blobs import BlobMissingError, BlobUnavailableError
+from fabric_fl.jobs.context import Participation
+
+logger = logging.getLogger(__name__)
+
+
+def hand_over(part: Participation, number: int, digest: str) -> bool:
+    """Move a round's update from the journal to the store, if the ledger names it; return whether it was moved."""
+    path = part.journal.update_path(number)
+    if not path.exists():
+        return False
+    entry = part.journal.update(number)
+    named = entry is not None and entry.digest == digest
+    if named:
+        if part.spending is not None:
+            part.spending.keep()
+        if part.task.masking is not None:
+            part.journal.keep_masked(number)
+        part.store.adopt(path, digest, durable=False)  # the others wait for it, and the journal had it on the disk
+        part.store.sync([digest])
+        part.done("published", number)
+    part.journal.forget_blob(number)  # only the update that the ledger names ever leaves the folder
+    return named
+
+
+def own_update(part: Participation, number: int, digest: str, size: int, others: Iterable[str]) -> Path | None:
+    """Return where the own update of a round lies, or None where nobody has it: then nobody has summed it either.
+
+    Args:
+        part: the organisation's means.
+        number: of the round.
+        digest: of the blob.
+        size: bytes of it.
+        others: in whose stores it may be as well.
+    """
+    entry, path = part.journal.update(number), part.journal.masked_path(number)
+    if entry is not None and entry.digest == digest and path.exists():
+        return path
+    try:
+        return part.reader.fetch(digest, size, [part.msp_id, *others])
+    except BlobUnavailableError as error:
+        if set(error.reasons.values()) != {BlobMissingError.code}:
+            raise
+        logger.warning("%s trains again for round %d, whose update is in no store", part.msp_id, number)
+        return None

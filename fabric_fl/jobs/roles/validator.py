@@ -1,0 +1,451 @@
+"""The validator's part of a round: fetch, recompute, score, attest, and commit what a quorum has proven.
+
+It votes when its patience ends, so that nobody's silence stops a round: to close (then what is missing is left out,
+or a disagreement is decided) and to abort (then the round is run again).
+"""
+
+from __future__ import annotations
+
+import math
+import threading
+import time
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from fabric_fl.aggregation import (
+    AggregationError,
+    AggregationResult,
+    AggregationWorker,
+    RoundInputs,
+    UpdateInput,
+    header_of,
+)
+from fabric_fl.aggregation.inputs import expected_header
+from fabric_fl.analyses.linked.tasks import pieces_of
+from fabric_fl.blobs import BlobStore
+from fabric_fl.jobs.context import Participation, Patience
+from fabric_fl.jobs.roles.divergence_check import Divergence
+from fabric_fl.jobs.roles.publisher import ModelPublisher
+from fabric_fl.jobs.roles.scorer import Scorer
+from fabric_fl.jobs.roles.update_fetcher import Intake
+from fabric_fl.ledger.refusals import Refusal, refusals
+from fabric_fl.ledger.status import Revealed, TaskStatus
+from fl_chaincode import hashes
+from fl_chaincode.records import ABORT, ACTIVE, CLOSE, DISPUTED, OPEN, WAITING, Attestation, Round
+from fl_chaincode.specification import BLAMELESS
+from fl_chaincode.training.quorum import current_attestations
+
+_TURN_S = 0.3
+"""How much longer each validator waits with a commit than the one before it."""
+
+_LOOK_AGAIN_S = 0.5
+"""How long the loop waits for stores behind a URL before it does other work."""
+
+_FIRST_LOOK_S = 0.02
+"""Seconds until the stores are first asked again for a file whose digest is on the ledger."""
+
+_SUSPENDED_S = 10.0
+"""How often to ask whether those who are waited for may still take part."""
+
+_MUCH = 1 << 22
+"""Bytes of a model whose files are worth taking out of the machine's memory."""
+
+_GRACE_S = 0.2
+"""Seconds a commit waits for missing attestations: an attestation that comes meanwhile would conflict."""
+
+
+@dataclass(frozen=True)
+class Computation:
+    """The result that this organisation computed for one attempt of a round, and its inputs."""
+
+    inputs: RoundInputs
+    result: AggregationResult
+
+    @property
+    def fetched(self) -> tuple[str, ...]:
+        """Digests that were verified and are served from the own store, sorted; two updates may have the same."""
+        return tuple(sorted({update.digest for update in self.inputs.updates if update.path is not None}))
+
+    @property
+    def read(self) -> tuple[str, ...]:
+        """Digests of all that the sum was made from, in the own store."""
+        base = [file.digest for file in (self.inputs.model, self.inputs.state) if file is not None]
+        return (*base, *self.fetched)
+
+    def of(self, participants: Iterable[str]) -> bool:
+        """Return whether it was made from exactly these participants' updates, and its model still lies there."""
+        made_from = {update.participant for update in self.inputs.updates}
+        return made_from == set(participants) and self.result.model.path.exists()
+
+
+class ValidatorRole:
+    """Act for an organisation that validates a task. Read the ledger, then take the next step, if there is one.
+
+    Attributes:
+        refusals: Of a round that gives no model because of them.
+        lacking: Trainers of whom no store is known here, and whose update no other store has.
+        unpublished: Trainers whose digest is on the ledger, and whose file is in no store yet.
+        turn_in_s: In how many seconds this organisation acts without an event: to commit, or to look for files again.
+        leaves_s: For how many seconds it leaves a commit to another, once enough have attested. Until then it need not
+            read the ledger.
+
+    Args:
+        participation: the organisation's means.
+        worker: does the sums in a process without TensorFlow.
+        openings: returns the openings of earlier rounds that can ride along with an attestation.
+        publisher: puts what was committed into the own store.
+    """
+
+    def __init__(
+        self,
+        participation: Participation,
+        worker: AggregationWorker,
+        openings: Callable[[TaskStatus], list[dict[str, Any]]],
+        publisher: ModelPublisher,
+    ) -> None:
+        self._part = participation
+        self._intake = Intake(participation.reader, worker)
+        self._scorer = Scorer(participation, worker)
+        self._openings = openings
+        self._patience = Patience(participation.task.patience_s)
+        self._looked = time.monotonic()  # whether somebody that is waited for was suspended
+        self._round = 0
+        self._computed: dict[tuple[int, int], Computation] = {}
+        self._invalid: Mapping[str, str] = {}  # the codes of a round in which no update is valid
+        self._publisher = publisher
+        self._divergence = Divergence(participation)
+        self._quorum_since: dict[tuple[int, int], float] = {}
+        self.refusals: tuple[Refusal, ...] = ()
+        self.lacking: tuple[str, ...] = ()
+        self.unpublished: tuple[str, ...] = ()
+        self.turn_in_s = math.inf
+        self.leaves_s = 0.0
+
+    def act(self, status: TaskStatus) -> bool:
+        """Take the next step that the round waits for from this organisation; return whether there was one."""
+        me, round_ = self._part.msp_id, status.round
+        self.turn_in_s, self.leaves_s = math.inf, 0.0
+        self.lacking = self.unpublished = ()
+        unsettled = (
+            committed.round for committed in status.unsettled
+        )  # whose validators may have been voted out since
+        if me in status.task.validators or any(me in open_round.validators for open_round in (round_, *unsettled)):
+            self._publisher.publish(status.head.j)
+        if round_.number != self._round:
+            self._round = round_.number
+            self._patience.forget()
+            self._quorum_since.clear()
+        if round_.final or me not in round_.validators:
+            return False
+        if status.ending and not status.submitted:  # nobody's work is lost, so no votes are needed
+            return self._end(round_)
+        if round_.status == WAITING:  # for its trainers, for as long as they need
+            return False
+        if round_.status == OPEN:
+            return self._while_open(status)
+        return self._while_sealed(status)
+
+    def attest_late(self, round_: Round, status: TaskStatus) -> bool:
+        """Attest a round that the others committed already: as evidence of agreement, or of dissent.
+
+        Returns False when an update can no longer be read.
+        """
+        self._publisher.publish(round_.j - 1)  # what this round started from, perhaps in no other store any more
+        self._part.models.layout(status.head.j)  # past the horizon there are no models to learn it from
+        submitted = self._part.ledger.updates(self._part.task.id, round_.number)
+        reveals = {
+            update.participant: Revealed(reveal.digest, reveal.size, reveal.num_examples)
+            for update, reveal in submitted
+            if reveal is not None
+        }
+        record = self._part.models.record(round_.j)
+        candidates = (*record.included, *record.refused)
+        updates = self._gather(round_, candidates, reveals, copying=False)
+        if len(updates) < len(candidates):
+            return False
+        known = self._computed.get((round_.number, round_.attempt))
+        if known is None or not known.of(candidates):  # a sum without what has arrived since would be a dissent
+            known = self._compute(round_, updates)
+        self._attest(round_, known, None, status)
+        self._publisher.publish_model(record)
+        return True
+
+    # ---------------------------------------------------------------- while updates come in
+
+    def _while_open(self, status: TaskStatus) -> bool:
+        round_ = status.round
+        missing = frozenset(round_.selected) - frozenset(status.submitted)
+        if not self._waited(missing, round_.number, OPEN) or self._in_vain(round_):
+            return False
+        if self._vote(status, CLOSE):
+            return True
+        if len(_voters(status, CLOSE)) < round_.q:
+            return False
+        if len(round_.usable(status.submitted)) >= round_.min_updates:
+            self._part.ledger.seal(status.task.id, round_.number)
+            self._part.done("sealed", round_.number)
+            return True
+        return self._abort(status)
+
+    def _waited(self, missing: frozenset[str], *phase: object) -> bool:
+        """Return whether a phase has lasted long enough; nobody waits for who was suspended or has withdrawn."""
+        if self._patience.over(*phase):
+            return True
+        if not missing or time.monotonic() - self._looked < _SUSPENDED_S:
+            return False
+        self._looked = time.monotonic()
+        active = {known.msp_id for known in self._part.ledger.participants() if known.status == ACTIVE}
+        return not missing & active
+
+    def _in_vain(self, round_: Round) -> bool:
+        """Return whether another run would only ask the same again: then votes help nobody, and this one waits."""
+        return bool(self._part.ledger.awaited(round_.task, round_.number))
+
+    # ---------------------------------------------------------------- once no more updates come in
+
+    def _while_sealed(self, status: TaskStatus) -> bool:
+        round_ = status.round
+        mine = status.attestations.get(self._part.msp_id)
+        if mine is not None and mine.attempt != round_.attempt:
+            mine = None
+        computation = self._computed.get((round_.number, round_.attempt)) or self._recompute(status)
+        if computation is None and self._awaits_stores(round_):
+            self.turn_in_s = 0.0  # it has waited for them, and goes on as soon as they are here
+            return False
+        if computation is None or self._too_few(round_, computation.result):
+            refused = self._invalid if computation is None else computation.result.invalid
+            self.refusals = refusals(round_.number, refused)
+            # whoever was moved for it before and is selected still cannot be replaced: a re-run may end as this one
+            fresh = bool(refused) and not any(participant in round_.moved for participant in refused)
+            waited = fresh or self._patience.over(round_.number, round_.attempt, "hopeless")
+            if not waited or (not round_.selected and self._in_vain(round_)):
+                return False
+            return self._abort(status, refused)
+        if mine is None and self._divergence.found(round_, computation.inputs.model, computation.result.model):
+            return self._abort(status)
+        if round_.status != DISPUTED and self._rank(sorted(round_.validators), round_.number) > 0:
+            self.leaves_s = _GRACE_S + _TURN_S
+        if mine is None or (round_.status == DISPUTED and mine.result != computation.result.result):
+            self._attest(round_, computation, status.attestations.get(self._part.msp_id), status)
+            return True
+        return self._decide(status, computation)
+
+    def _too_few(self, round_: Round, result: AggregationResult) -> bool:
+        """Return whether the contract takes no attestation of this result."""
+        weighed = self._part.task.aggregation.weighed(result.included, result.refused)
+        return not result.included or weighed < round_.min_updates
+
+    def _recompute(self, status: TaskStatus) -> Computation | None:
+        """Sum what can be fetched; None while updates that may still come are missing, or too few can be had."""
+        round_ = status.round
+        self._invalid = {}
+        candidates = round_.included or round_.set or ()
+        if not candidates:  # nobody was there to be selected
+            return None
+        complete = set(candidates) <= set(status.reveals)
+        updates = self._gather(round_, candidates, status.reveals, copying=complete, wait_s=_LOOK_AGAIN_S)
+        if len(updates) < len(candidates):
+            if self._awaits_stores(round_):
+                return None
+            here = {update.participant for update in updates}
+            sent = [participant for participant in candidates if participant in status.reveals]
+            absent = tuple(participant for participant in sent if participant not in here)
+            self.lacking = self._part.reader.unknown(absent)
+            if round_.publishes:  # No event says when a file arrives, so look again: soon at first, then less often.
+                self.unpublished = absent
+                self.turn_in_s = _FIRST_LOOK_S + self._patience.elapsed(round_.number, "unpublished") / 2
+            # Once the ledger has fixed what is included, a sum of anything else cannot be attested.
+            fixed = round_.included is not None
+            if fixed or not self._waited(frozenset(candidates) - here, round_.number, round_.attempt, "missing"):
+                return None
+            if len(round_.usable([update.participant for update in updates])) < round_.min_updates:
+                return None
+        try:
+            return self._compute(round_, updates)
+        except AggregationError as error:
+            if error.code == "FL-AGGREGATE-EMPTY":
+                self._invalid = {who: code for who, code in error.refused.items() if code not in BLAMELESS}
+                return None
+            if any(update.copy is not None and update.participant in error.participants for update in updates):
+                return self._recompute(status)  # somebody's file was not what it is named by: another's is tried
+            raise
+
+    def _gather(
+        self,
+        round_: Round,
+        candidates: Iterable[str],
+        reveals: Mapping[str, Revealed],
+        *,
+        copying: bool,
+        wait_s: float | None = None,
+    ) -> tuple[UpdateInput, ...]:
+        """Find the revealed updates; if `copying`, the sum reads others' files itself and copy them meanwhile."""
+        part = self._part
+        refused: list[UpdateInput] = []
+        wanted: list[UpdateInput] = []
+        layout, pieces = part.models.layout(round_.j - 1), pieces_of(part.task, round_)
+        for participant in sorted(candidates):
+            reveal = reveals.get(participant)
+            if reveal is None:
+                continue
+            header = expected_header(part.task, round_, participant, reveal.num_examples)
+            update = UpdateInput(participant, None, reveal.digest, reveal.size, reveal.num_examples)
+            expected = header_of(header, layout, part.task.quantisation.bound, part.weights.of(round_), pieces)
+            (wanted if expected and reveal.size == expected.file_size else refused).append(update)
+
+        def sources(participant: str) -> Iterable[str]:
+            return part.models.sources([participant, *round_.validators])
+
+        directory = part.journal.folder(round_.number) if copying else None
+        if directory is not None and round_.publishes:
+            self._intake.await_handing_over(wanted)
+        return (*refused, *self._intake.gather(wanted, sources, directory, wait_s))
+
+    def _awaits_stores(self, round_: Round) -> bool:
+        """Return whether updates are still on their way here, for no longer than the task's patience."""
+        return self._intake.fetching and not self._patience.over(round_.number, round_.attempt, "fetching")
+
+    def _compute(self, round_: Round, updates: tuple[UpdateInput, ...]) -> Computation:
+        part = self._part
+        self._release(round_.number)
+        base = part.models.files(round_.j - 1)
+        inputs = RoundInputs(
+            task=part.task.id,
+            round=round_.number,
+            attempt=round_.attempt,
+            base=round_.base,
+            model=base.model,
+            state=base.state,
+            updates=updates,
+            f=part.task.quantisation.f,
+            bound=part.task.quantisation.bound,
+            max_examples=part.task.max_examples,
+            server=part.task.server.to_json(),
+            rule=part.task.aggregation.to_json(),
+            groups=part.weights.of(round_),
+            pieces=pieces_of(part.task, round_),
+            is_salted=round_.sending is not None,
+        )
+        computation = Computation(*self._intake.aggregate(inputs, part.journal.folder(round_.number)))
+        self._computed[round_.number, round_.attempt] = computation
+        self._publisher.wrote(round_.number, computation.result.model.digest, computation.result.state.digest)
+        part.done("aggregated", round_.number)
+        return computation
+
+    def _attest(self, round_: Round, computation: Computation, stored: Attestation | None, status: TaskStatus) -> None:
+        part, result = self._part, computation.result
+        scores = self._scorer.score(round_, computation.inputs, result)
+        self._publisher.sync()
+        part.ledger.attest(
+            part.task.id,
+            round_.number,
+            {
+                "attempt": round_.attempt,
+                "version": 1 if stored is None else stored.version + 1,
+                "result": result.result,
+                "included": list(result.included),
+                "refused": dict(result.refused),
+                "model": result.model.digest,
+                "state": result.state.digest,
+                "fetched": list(computation.fetched),
+                "proof": self._proof(round_, result, part.msp_id),
+                "score_commitment": None
+                if scores is None
+                else hashes.score_commitment(
+                    part.task.id, round_.number, part.msp_id, scores.nonce, scores.scores, scores.metrics, scores.new
+                ),
+                "openings": self._openings(status),
+            },
+        )
+        part.done("attested", round_.number)
+
+    # ---------------------------------------------------------------- decisions
+
+    def _decide(self, status: TaskStatus, computation: Computation) -> bool:
+        round_, ledger, task = status.round, self._part.ledger, status.task.id
+        proven = [
+            organisation
+            for organisation, attestation in status.attestations.items()
+            if attestation.attempt == round_.attempt
+            and attestation.result == computation.result.result
+            and attestation.proof == self._proof(round_, computation.result, organisation)
+        ]
+        if len(proven) >= round_.q:
+            self.turn_in_s = self._turn_in_s(status, sorted(proven))
+            if self.turn_in_s > 0:
+                return False
+            ledger.commit(task, round_.number, computation.result.aggregate)
+            self._part.done("committed", round_.number)
+            return True
+        if round_.status != DISPUTED and status.stuck:
+            ledger.commit(task, round_.number)  # fixes what is included, or records the dispute
+            return True
+        if not self._patience.over(round_.number, round_.attempt, round_.status, "undecided"):
+            return False
+        return self._abort(status) if round_.status == DISPUTED else self._vote(status, CLOSE)
+
+    def _turn_in_s(self, status: TaskStatus, proven: list[str]) -> float:
+        """Return in how many seconds to commit. Anybody may at any time; but several at once would only conflict.
+
+        One after the other waits a little longer, so that nobody's silence delays a commit by more than that.
+        """
+        round_ = status.round
+        rank = self._rank(proven, round_.number)
+        complete = len(current_attestations(round_, status.attestations)) == len(round_.validators)
+        # A validator that is still scoring at the commit is not paid for checking, so wait as long as it took here.
+        scoring = self._scorer.seconds if self._scorer.is_cumulative else 0.0
+        grace = 0.0 if complete else max(_GRACE_S, scoring)
+        since = self._quorum_since.setdefault((round_.number, round_.attempt), time.monotonic())
+        return since + grace + rank * _TURN_S - time.monotonic()
+
+    def _rank(self, organisations: list[str], number: int) -> int:
+        """Return how many of these organisations are before this one in turn to commit the number-th round."""
+        me, count = self._part.msp_id, len(organisations)
+        return (organisations.index(me) - number) % count if me in organisations else count
+
+    def _vote(self, status: TaskStatus, kind: str, refused: Mapping[str, str] | None = None) -> bool:
+        round_ = status.round
+        if self._part.msp_id in _voters(status, kind):
+            return False
+        self._part.ledger.vote(status.task.id, round_.number, kind, round_.attempt, refused)
+        self._part.done(f"voted to {kind}", round_.number)
+        return True
+
+    def _abort(self, status: TaskStatus, refused: Mapping[str, str] | None = None) -> bool:
+        """Vote to abort, naming whose content is invalid; or abort the round, if enough have voted for it."""
+        if self._vote(status, ABORT, refused):
+            return True
+        return len(_voters(status, ABORT)) >= status.round.q and self._end(status.round)
+
+    def _end(self, round_: Round) -> bool:
+        self._part.ledger.abort(round_.task, round_.number)
+        self._part.done("aborted", round_.number)
+        return True
+
+    def _proof(self, round_: Round, result: AggregationResult, organisation: str) -> str:
+        return hashes.proof(self._part.task.id, round_.number, round_.attempt, organisation, result.aggregate)
+
+    def _release(self, number: int) -> None:
+        """Give back the memory that holds what earlier rounds than the number-th were computed from.
+
+        Meanwhile the sum of this round needs the processors, and the disk has nothing to do. If scores add up, large
+        updates of the round before are read once more. Files of small models take little memory, and each would be
+        waited for until it is on the disk.
+        """
+        first = number - 1 if self._scorer.is_cumulative else number
+        over = [computed for (earlier, _), computed in self._computed.items() if earlier < first]
+        digests = [digest for computed in over for digest in computed.read]
+        if digests and self._part.task.model.size >= _MUCH:
+            threading.Thread(target=_release, args=(self._part.store, digests), daemon=True).start()
+        self._computed = {key: value for key, value in self._computed.items() if key[0] >= number - 1}
+
+
+def _release(store: BlobStore, digests: Iterable[str]) -> None:
+    for digest in digests:
+        store.release(digest)
+
+
+def _voters(status: TaskStatus, kind: str) -> tuple[str, ...]:
+    """Return who has voted in the round's present attempt."""
+    return status.votes.get(kind, {}).get(status.round.attempt, ())

@@ -1,0 +1,192 @@
+"""The loop of a job: read where a task stands, let each role act, wait for the next event."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import math
+from collections.abc import Mapping
+from dataclasses import replace
+from functools import partial
+
+from fabric_fl.blobs import BlobUnavailableError, StoreWaitError
+from fabric_fl.errors import FabricFLError
+from fabric_fl.jobs.events import POLL_S, Wakeups
+from fabric_fl.jobs.organisation import Choices, Member
+from fabric_fl.jobs.preconditions import require_ready
+from fabric_fl.jobs.retention import Horizon
+from fabric_fl.jobs.retry import Outage
+from fabric_fl.jobs.roles.publisher import ModelPublisher
+from fabric_fl.jobs.roles.settler import SettlerRole
+from fabric_fl.jobs.roles.trainer import TrainerRole
+from fabric_fl.jobs.roles.validator import ValidatorRole
+from fabric_fl.jobs.unknown_stores import Newcomers
+from fabric_fl.jobs.wait_notices import Announcer, with_names
+from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.ledger.status import TaskStatus
+from fabric_fl.models import CommittedModel
+from fabric_fl.notebook import TaskBar, in_cell
+from fabric_fl.reporting.stopping import stopped_unmeasured
+from fabric_fl.tasks.taskgroup import name_of
+from fl_chaincode.records import CANCELLED, SUSPENDED
+from hlf.gateway import GatewayError
+
+logger = logging.getLogger(__name__)
+
+_SOON_S = 0.5  # after a step of its own, whose event wakes it too, unless the step was found done already
+_REFUSALS = 5  # the same refusal so often in a row is not a race that reading again resolves
+
+
+class Job:
+    """One organisation's part in one task, as trainer, validator and settler.
+
+    Raises:
+        FabricFLError: The organisation cannot, or must not, take part.
+    """
+
+    def __init__(self, member: Member, task: str, choices: Choices) -> None:
+        self._member, self._choices = member, choices
+        part = member.participation(task, choices.accept)
+        require_ready(member, part, without_noise=choices.without_noise)
+        self._part = part = replace(part, approval=member.approval_of(part.task, choices.approval))
+        self._publisher = ModelPublisher(part)
+        self._settler = SettlerRole(part)
+        self._validator = ValidatorRole(part, member.worker, self._settler.openings, self._publisher)
+        self._trainer = TrainerRole(part, self._publisher)
+        self._horizon = Horizon(part, self._publisher) if member.keep == "horizon" else None
+        self._announcer = Announcer(member.ledger, member.msp_id, member.on_wait)
+        self._newcomers = Newcomers(lambda text: member.on_wait(with_names(text, member.ledger)))
+        self._store_outage = Outage(part.task.patience_s, member.on_wait)
+
+    def run(self) -> CommittedModel:
+        """Take part until the task has ended or the job is stopped, and return the newest model."""
+        if self._part.task.sending is None or self._member.follow is None:
+            return self._run()
+        with self._member.follow() as ledger:
+            self._part.ledger = ledger  # The roles write through it, so that it knows what the copy must have.
+            return self._run()
+
+    def _run(self) -> CommittedModel:
+        member, task, ledger = self._member, self._part.task, self._part.ledger
+        refusals, dismissal = _Refusals(member.ledger, member.msp_id), member.dismissal()
+        status: TaskStatus | None = None
+        shown = in_cell() if self._choices.progress is None else self._choices.progress
+        with Wakeups(ledger, task.id) as wakeups, TaskBar(shown=shown) as bar:
+            while not self._choices.is_stopped:
+                member.require_no_refusal(name_of(task))
+                known = None if status is None else wakeups.tell(status, member.msp_id)
+                if known is None:
+                    wakeups.forget()
+                awaited: Mapping[str, int] = {}
+                pause = POLL_S
+                try:
+                    status = known or ledger.status(task.id)
+                    awaited = status.awaited
+                    self._announcer.look(status, self._validator.refusals, self._validator.unpublished)
+                    bar.look(status)
+                    has_acted, has_ended = self._act(status)
+                    awaited = self._trainer.awaited or awaited
+                    if has_ended:
+                        self._end(status)
+                        break
+                    self._newcomers.look(self._validator.lacking, status.round.j)
+                    pause = _SOON_S if has_acted else min(POLL_S, self._validator.turn_in_s)
+                except LedgerRefused as refusal:  # the ledger moved on in between: read again, decide anew
+                    refusals.count(refusal)
+                except GatewayError as error:
+                    if error.refuses_organisation and status is not None and member.is_dismissed():
+                        return self._leave(status)
+                    member.outage.bear(error)
+                except (BlobUnavailableError, StoreWaitError) as error:
+                    self._store_outage.bear(error)
+                else:
+                    refusals.clear()
+                    self._store_outage.end()
+                    member.outage.end()
+                # Also after a refusal: an organisation that is suspended first gets nothing else from its own peer.
+                if status is not None and dismissal.found(status):
+                    return self._leave(status)
+                wakeups.wait(pause, awaited, self._validator.leaves_s)
+        self._trainer.require_result()
+        return self._store_outage.outlast(
+            partial(self._published, member.ledger.latest_model(task.id).j), self._choices.stop
+        )
+
+    def _act(self, status: TaskStatus) -> tuple[bool, bool]:
+        """Let each role do what is due. Return whether any did something, and whether nothing is left to do."""
+        validator = self._validator
+        self._part.models.know(status.model)
+        self._trainer.unseal(status)  # First, because all validators wait for the file.
+        has_acted = any([self._settler.act(status, validator), validator.act(status), self._trainer.act(status)])
+        has_ended = status.finished and not self._settler.pending(status)
+        if self._horizon is not None and not self._member.shares_store():
+            waits = validator.leaves_s > 0 or not (has_acted or validator.turn_in_s < math.inf)
+            self._horizon.act(status, waits=waits, completely=has_ended)
+        return has_acted, has_ended
+
+    def _end(self, status: TaskStatus) -> None:
+        self._part.journal.forget_masking()  # nothing is masked for this task any more
+        if status.state == CANCELLED:
+            self._member.on_wait(_cancelled(status))
+        elif unmeasured := stopped_unmeasured(status.task, status.head):
+            self._member.on_wait(unmeasured)
+
+    def _published(self, number: int) -> CommittedModel:
+        self._publisher.publish(number)  # committed just before all jobs were stopped, it is in no store yet
+        self._publisher.sync()
+        return self._member.model(self._part.task.id, number)
+
+    def _leave(self, status: TaskStatus) -> CommittedModel:
+        """Return the newest model that can still be read after the channel has dismissed this organisation."""
+        part, number = self._part, status.head.j
+        with contextlib.suppress(FabricFLError):  # this job may have committed one since
+            number = part.ledger.latest_model(part.task.id).j
+            self._publisher.publish(number)
+            self._publisher.sync()
+        while True:
+            try:
+                model = CommittedModel(part.task, number, part.models.record(number).digest, part.models.read(number))
+                break
+            except (BlobUnavailableError, GatewayError):
+                if number == 0:
+                    raise
+                number -= 1
+        self._member.leave(part.task, f", with model {number} of {part.task.rounds}")
+        return model
+
+
+def _cancelled(status: TaskStatus) -> str:
+    """Return what a program that continues with the newest model should know."""
+    models = status.head.j
+    worth = f"the newest is model {models}" if models else "there is only the initial one, which has learnt nothing"
+    return f"{name_of(status.task)} was cancelled after {models} of {status.task.rounds} models: {worth}"
+
+
+class _Refusals:
+    """Distinguish a race or a suspension, both of which pass, from a refusal that would repeat for ever."""
+
+    def __init__(self, ledger: FLLedger, msp_id: str) -> None:
+        self._ledger, self._msp_id = ledger, msp_id
+        self._last, self._times = "", 0
+        self._has_warned = False
+
+    def count(self, refusal: LedgerRefused) -> None:
+        """Raise a refusal that has come too often in a row, unless the organisation is suspended."""
+        if refusal.code == "FL-PARTICIPANT-INACTIVE" and self._is_suspended():
+            return
+        text = str(refusal)
+        self._times = self._times + 1 if text == self._last else 1
+        self._last = text
+        logger.info("refused, reading the ledger again: %s", text)
+        if self._times >= _REFUSALS:
+            raise refusal
+
+    def clear(self) -> None:
+        self._last, self._times = "", 0
+
+    def _is_suspended(self) -> bool:
+        participant = self._ledger.participant(self._msp_id)
+        if participant.status == SUSPENDED and not self._has_warned:
+            logger.warning("%s is suspended by the %s: waiting", self._msp_id, participant.suspended_by)
+            self._has_warned = True
+        return participant.status == SUSPENDED

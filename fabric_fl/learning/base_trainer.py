@@ -1,0 +1,90 @@
+"""What trainers of one organisation begin with: arrays as given, or a table that is read in the terms of each task."""
+
+from __future__ import annotations
+
+import logging
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from numbers import Real
+from typing import Any
+
+from fabric_fl.data import ReadingOptions
+from fabric_fl.data.parsing.chunk import Mask
+from fabric_fl.learning.datasets.holdout import Share
+from fabric_fl.learning.datasets.packed import opened
+from fabric_fl.learning.disclosure.example_filter import Held, Parts
+from fabric_fl.learning.errors import DataError
+from fabric_fl.learning.trainer import TrainingTask
+from fabric_fl.tabular.local_table import OwnTable, is_table
+
+logger = logging.getLogger(__name__)
+
+
+class Holding(ABC):
+    """A trainer that holds its organisation's examples.
+
+    Args:
+        data: What to train on.
+        holdout: What to score on, never trained on; or a share of the data, such as 0.2.
+        reading: What a table leaves open.
+
+    Attributes:
+        table: Where the examples come from; None where they were given as arrays.
+    """
+
+    _data: Any
+    _holdout: Any = None
+    _terms: str | None = None  # in which the table was read
+    _selected: tuple[Held, Held] | None = None  # all examples, and those that train
+
+    def __init__(self, data: Any, holdout: Any, reading: ReadingOptions | None) -> None:
+        data, holdout = opened(data), opened(holdout)
+        share = Share(float(holdout)) if isinstance(holdout, Real) else None
+        self.table = OwnTable(data, holdout if share is None else share.value, reading) if is_table(data) else None
+        if self.table is not None:
+            return
+        if share is None:
+            self._hold(data, holdout)
+            return
+        self._data, self._holdout = self._to_train_on(data).split(share)
+        if self._data is None:
+            raise share.leaves_nothing(is_held_out=False)
+        if self._holdout is None:
+            logger.warning("%s, so this organisation gives no scores", share.leaves_nothing(is_held_out=True).message)
+
+    @abstractmethod
+    def _to_train_on(self, data: Any) -> Any:
+        """Return examples as the trainer takes them."""
+
+    @abstractmethod
+    def _to_score_on(self, data: Any) -> Any:
+        """Return held-out examples as the trainer takes them."""
+
+    def select(self, choose: Callable[[Parts], Mask]) -> bool:
+        """Train on those examples alone that `choose` takes; return whether any is left out."""
+        known = self._selected is not None and self._selected[1] is self._data  # or they were read anew
+        everything: Held = self._selected[0] if known and self._selected is not None else self._data
+        chosen = choose(everything.parts())
+        self._data = everything if chosen.all() else everything.only(chosen)
+        self._selected = (everything, self._data)
+        return not chosen.all()
+
+    def _read(self, task: TrainingTask) -> None:
+        """Read a table in the task's terms, unless it was read in them."""
+        if self.table is not None and (self._terms is None or self._terms != task.data):
+            self._hold(*self.table.examples(task.data))
+            self._terms = task.data
+
+    def _hold(self, data: Any, holdout: Any) -> None:
+        self._data = self._to_train_on(data)
+        self._holdout = None if holdout is None else self._to_score_on(holdout)
+
+    def _held_out(self) -> Any:
+        """Return the held-out examples.
+
+        Raises:
+            DataError: There are none (FL-DATA-HOLDOUT).
+        """
+        if self._holdout is None:
+            raise DataError("this trainer was given no holdout", code="FL-DATA-HOLDOUT")
+        return self._holdout

@@ -1,0 +1,1 @@
+"""Convert training data to validated arrays, and split off held-out records."""

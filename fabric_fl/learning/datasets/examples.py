@@ -1,0 +1,224 @@
+"""An organisation's examples as arrays, checked before they are used."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from itertools import accumulate, pairwise
+from typing import Any, NamedTuple
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.learning.datasets.convert import Array, array_of
+from fabric_fl.learning.datasets.holdout import Share
+from fabric_fl.learning.datasets.lazy_array import Rows, lie_elsewhere, part_size, parts_of, read_size
+from fabric_fl.learning.errors import DataError
+from fl_device.network import batches_of
+
+
+class Read(NamedTuple):
+    """Some batches in memory: their examples one after another, and the places of each batch's among these."""
+
+    x: Array
+    y: Array
+    weights: Array | None
+    batches: list[npt.NDArray[np.int64]]
+
+
+@dataclass(frozen=True)
+class Examples:
+    """An organisation's examples, finite numbers.
+
+    Attributes:
+        x: Features `[n, …]`: an array, or `Rows`, which are read when they are asked for.
+        y: Labels `[n, …]`, likewise.
+        weights: How much each example counts in training `[n]`; None where all count the same.
+    """
+
+    x: Any
+    y: Any
+    weights: Array | None = None
+
+    def __post_init__(self) -> None:
+        given = {"features": self.x, "labels": self.y, "weights": self.weights}
+        for name, values in given.items():
+            if values is None:
+                continue
+            if values.ndim == 0 or values.dtype.kind not in "fiub":
+                raise DataError(f"the {name} are {values.dtype} values, not an array of numbers", code="FL-DATA-TYPE")
+            if values.dtype.kind == "f" and (bad := sum(map(_not_finite, parts_of(values)))):
+                raise DataError(f"the {name} of {bad} examples hold NaN or infinity", code="FL-DATA-NOT-FINITE")
+        if len(self.x) != len(self.y):
+            message = f"there are {len(self.x)} examples with features and {len(self.y)} with labels"
+            raise DataError(message, code="FL-DATA-SHAPE")
+        if not len(self.x):
+            raise DataError("there are no examples", code="FL-DATA-EMPTY")
+        if self.weights is not None and self.weights.shape != (len(self.x),):
+            message = f"there are {len(self.x)} examples, and weights of the shape {list(self.weights.shape)}"
+            raise DataError(message, code="FL-DATA-SHAPE")
+        if self.weights is not None and (self.weights.min() < 0 or not self.weights.any()):
+            raise DataError("the weights are negative, or all 0", code="FL-DATA-WEIGHTS")
+
+    def __len__(self) -> int:
+        return len(self.x)
+
+    @classmethod
+    def of(cls, data: Any) -> Examples:
+        """Take a pair of arrays, or of what numbers can be read from; a third one are weights.
+
+        What has a shape and a dtype and gives rows by their numbers, such as a data set of HDF5, stays where it is.
+
+        Raises:
+            DataError: It is not such a pair, or not finite, or empty.
+        """
+        if isinstance(data, Examples):
+            return data
+        if not isinstance(data, tuple | list) or len(data) not in (2, 3):
+            message = "expected a pair (features, labels) of arrays, or with weights as (features, labels, weights)"
+            raise DataError(
+                f"{message}, and not as a {type(data).__name__}",
+                code="FL-DATA-TYPE",
+                remedy="For data larger than the memory, give a packed folder or data sets of HDF5 instead of the "
+                "arrays: docs/data.md shows how. Keras models also take a tf.data.Dataset.",
+            )
+        try:
+            return cls(
+                *(_taken(part, what) for part, what in zip(data, ("features", "labels", "weights"), strict=False))
+            )
+        except ValueError as error:  # rows of different lengths
+            raise DataError(f"the data are not arrays of numbers: {error}", code="FL-DATA-TYPE") from error
+
+    @classmethod
+    def held_out(cls, data: Any) -> Examples:
+        """Take a holdout, whose examples all count the same: organisations compare what they measure.
+
+        Raises:
+            DataError: As `of`, or it has weights.
+        """
+        examples = cls.of(data)
+        if examples.weights is not None:
+            raise DataError("a holdout cannot have weights", code="FL-DATA-WEIGHTS")
+        return examples
+
+    def weighted(self, classes: Mapping[int, float]) -> Examples:
+        """Return the examples with each weight multiplied by that of its class; a class that is not named counts 1.
+
+        Labels are class numbers, or one-hot.
+        """
+        weights = np.concatenate([class_weights(part, classes) for part in parts_of(self.y)])
+        return replace(self, weights=weights if self.weights is None else weights * self.weights)
+
+    def require_features(self, shape: tuple[int | None, ...]) -> None:
+        """Refuse features of another shape than the model takes; None stands for any length.
+
+        Raises:
+            DataError: They are.
+        """
+        given = self.x.shape[1:]
+        if len(given) != len(shape) or any(want not in (None, have) for want, have in zip(shape, given, strict=True)):
+            message = f"each example has features of the shape {list(given)}, the model takes {_shown(shape)}"
+            raise DataError(message, code="FL-DATA-SHAPE")
+
+    def require_classes(self, classes: int) -> None:
+        """Refuse labels that are not integers from 0 to `classes` - 1, one an example.
+
+        Raises:
+            DataError: They are not.
+        """
+        each = int(np.prod(self.y.shape[1:], dtype=np.int64))
+        if each != 1:
+            raise DataError(f"an example has {each} labels, the loss takes one class", code="FL-DATA-SHAPE")
+        labels = np.asarray(self.y)
+        low, high = labels.min(), labels.max()
+        if low < 0 or high >= classes or np.any(labels != np.rint(labels)):
+            message = f"the labels run from {low} to {high}, the model has {classes} classes"
+            raise DataError(message, code="FL-DATA-LABELS")
+
+    def batches(self, size: int, seed: int, epochs: int) -> list[npt.NDArray[np.int64]]:
+        """Return the indices of each batch, as `batches_of` does."""
+        return batches_of(len(self), size, seed, epochs)
+
+    def read(self, batches: Iterable[npt.NDArray[np.int64]]) -> Iterator[Read]:
+        """Yield the examples of these batches, of as many at once as fit into memory."""
+        size, some, count = read_size(self.x), list[npt.NDArray[np.int64]](), 0
+        for batch in batches:
+            if some and count + len(batch) > size:
+                yield self._read(some)
+                some, count = [], 0
+            some.append(batch)
+            count += len(batch)
+        if some:
+            yield self._read(some)
+
+    def take(self, places: npt.NDArray[np.int64] | slice) -> Examples:
+        """Return these examples, in memory."""
+        return Examples(self.x[places], self.y[places], None if self.weights is None else self.weights[places])
+
+    def only(self, chosen: npt.NDArray[np.bool_]) -> Examples:
+        """Return some examples, which stay where they are."""
+        places = np.flatnonzero(chosen)
+        x, y = (part.take(places) if isinstance(part, Rows) else part[places] for part in (self.x, self.y))
+        return Examples(x, y, None if self.weights is None else self.weights[places])
+
+    def split(self, share: Share) -> tuple[Examples | None, Examples | None]:
+        """Return the examples to train on and, without weights, those that are held out; None for an empty side."""
+        kept = share.chosen(self.parts())
+        if not kept.any():
+            return self, None
+        return None if kept.all() else self.only(~kept), replace(self, weights=None).only(kept)
+
+    def parts(self) -> Iterator[tuple[Array, Array]]:
+        """Yield features and labels of all examples in their order, some at a time."""
+        size = part_size(self.x)
+        for start in range(0, len(self), size):
+            yield self.x[start : start + size], self.y[start : start + size]
+
+    def _read(self, batches: list[npt.NDArray[np.int64]]) -> Read:
+        places = np.concatenate(batches)
+        ends = list(accumulate(map(len, batches), initial=0))
+        return Read(
+            self.x[places],
+            self.y[places],
+            None if self.weights is None else self.weights[places],
+            [np.arange(start, end) for start, end in pairwise(ends)],
+        )
+
+
+def _taken(values: Any, what: str) -> Any:
+    """Return an array of numbers, or rows that stay where they are if there is more than one number in each."""
+    if not lie_elsewhere(values):
+        return array_of(values, what)
+    rows = Rows(values)
+    return rows if np.prod(rows.shape[1:], dtype=np.int64) > 1 else np.asarray(rows)
+
+
+def _not_finite(part: Array) -> int:
+    """Return in how many rows there is NaN or infinity."""
+    finite = np.isfinite(part)
+    return 0 if finite.all() else int(np.count_nonzero(~finite.reshape(len(part), -1).all(axis=1)))
+
+
+def class_weights(labels: Array, classes: Mapping[int, float]) -> Array:
+    """Return the weight of each example's class, given class numbers or one-hot labels; 1 for a class not named."""
+    rows = labels.reshape(len(labels), -1)
+    numbers = rows[:, 0] if rows.shape[1] == 1 else rows.argmax(axis=1)
+    weights = np.ones(len(labels))
+    for number, weight in classes.items():
+        weights[numbers == number] = weight
+    return weights
+
+
+def require_number(count: int, max_examples: int) -> None:
+    """Refuse more examples than the task allows an update to claim.
+
+    Raises:
+        DataError: There are more.
+    """
+    if count > max_examples:
+        message = f"there are {count} examples, the task allows {max_examples}"
+        raise DataError(message, code="FL-DATA-TOO-MANY")
+
+
+def _shown(shape: tuple[int | None, ...]) -> str:
+    return "[" + ", ".join("any" if length is None else str(length) for length in shape) + "]"

@@ -1,0 +1,115 @@
+"""Arrays that are larger than the memory: whatever has a shape, a dtype and gives the rows that are asked for."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.data import TableError
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.errors import DataError
+
+PART = 8192
+"""Examples that are looked at together."""
+_PART_BYTES = 1 << 28  # fewer, where so many would take more than this as float64
+_READ_BYTES = 1 << 22
+
+
+class Rows:
+    """Rows of an array that lies elsewhere: in a file of numpy, HDF5 or Zarr.
+
+    Args:
+        source: It has `shape` and `dtype` as numpy's arrays do, and gives rows for a slice or an ascending array of
+            their numbers.
+        places: Which of its rows these are, ascending; all without it.
+
+    Attributes:
+        shape: As numpy's arrays have it.
+        dtype: Likewise.
+    """
+
+    def __init__(self, source: Any, places: np.ndarray[Any, Any] | None = None) -> None:
+        self._source, self._places = source, places
+        count = source.shape[0] if places is None else len(places)
+        self.shape: tuple[int, ...] = (int(count), *map(int, source.shape[1:]))
+        self.dtype = np.dtype(source.dtype)
+
+    @property
+    def ndim(self) -> int:
+        return len(self.shape)
+
+    def __len__(self) -> int:
+        return self.shape[0]
+
+    def __getitem__(self, chosen: Any) -> Array:
+        """Return these rows, in memory.
+
+        Raises:
+            DataError: They cannot be read, or what they lie in has changed.
+        """
+        try:
+            if isinstance(chosen, slice) and self._places is None:
+                return np.asarray(self._source[chosen])
+            places = _numbers(chosen) if self._places is None else self._places[chosen]
+            if places.ndim == 0:
+                return np.asarray(self._source[int(places) : int(places) + 1])[0]  # type: ignore[no-any-return]
+            if not len(places):
+                return np.empty((0, *self.shape[1:]), self.dtype)
+            ascending, back = np.unique(places, return_inverse=True)  # as HDF5 takes them
+            rows = np.asarray(self._source[ascending])
+            return rows if np.array_equal(ascending, places) else np.asarray(rows[back])
+        except TableError as error:
+            raise DataError(error.message, code=error.code, remedy=error.remedy) from error
+        except OSError as error:
+            raise DataError(f"the data cannot be read: {error}", code="FL-DATA-FILE") from error
+
+    def __array__(self, dtype: Any = None) -> Array:
+        rows = self[:]
+        return rows if dtype is None else rows.astype(dtype)
+
+    def take(self, places: np.ndarray[Any, Any]) -> Rows:
+        """Return these rows alone, which stay where they are."""
+        return Rows(self._source, places if self._places is None else self._places[places])
+
+
+def _numbers(chosen: Any) -> np.ndarray[Any, Any]:
+    places = np.asarray(chosen)
+    return np.flatnonzero(places) if places.dtype == np.bool_ else places
+
+
+def lie_elsewhere(values: Any) -> bool:
+    """Return whether rows of it can be read one by one, and are not in memory already."""
+    return (
+        isinstance(getattr(values, "dtype", None), np.dtype)
+        and isinstance(getattr(values, "shape", None), tuple)
+        and len(values.shape) > 0
+        and hasattr(values, "__getitem__")
+        and not isinstance(values, np.ndarray | np.generic)
+        and not hasattr(values, "iloc")  # of pandas, whose rows are asked for by their labels
+        and not hasattr(values, "__array_interface__")  # in memory
+        and not hasattr(values, "__dlpack__")
+    )
+
+
+def part_size(values: Array | Rows, most: int = _PART_BYTES) -> int:
+    """Return how many rows are looked at together: the same number wherever they lie.
+
+    Args:
+        values: The rows.
+        most: So many bytes they may take as float64.
+    """
+    row = 8 * int(np.prod(values.shape[1:], dtype=np.int64))
+    return max(1, min(PART, most // max(1, row)))
+
+
+def read_size(values: Array | Rows) -> int:
+    """Return how many rows are read together for training, where nothing follows from the number."""
+    return part_size(values, _READ_BYTES)
+
+
+def parts_of(values: Array | Rows) -> Iterator[Array]:
+    """Yield all rows in their order, some at a time."""
+    size = part_size(values)
+    return (values[start : start + size] for start in range(0, len(values), size))

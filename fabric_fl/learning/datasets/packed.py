@@ -1,0 +1,28 @@
+"""Packed folders of arrays as examples, which stay in their files."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+from fabric_fl.data import TableError
+from fabric_fl.data.formats.packed import holds_table, is_folder, open_arrays
+from fabric_fl.learning.datasets.examples import Examples
+from fabric_fl.learning.errors import DataError
+
+
+def opened(data: Any) -> Any:
+    """Return the examples of a packed folder of arrays; anything else as it is.
+
+    Raises:
+        DataError: The folder's files are missing or damaged.
+    """
+    return _examples(Path(data)) if is_folder(data) and not holds_table(Path(data)) else data
+
+
+def _examples(folder: Path) -> Examples:
+    try:
+        arrays = open_arrays(folder)
+    except TableError as error:
+        raise DataError(error.message, code=error.code, remedy=error.remedy) from error
+    return Examples.of([part for part in arrays if part is not None])

@@ -1,0 +1,191 @@
+"""The patients in whom two analyses differ, and whom to exclude if these are too few."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Self
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl._text import in_words
+from fabric_fl.data.parsing.chunk import Mask
+from fabric_fl.learning.disclosure.record_hashes import Hashes, Read, numbered
+
+
+@dataclass(frozen=True)
+class Difference:
+    """The patients in whom two analyses differ, judged by the columns that both have read.
+
+    Attributes:
+        patients: For each record of the later analysis a number for its patient.
+        new: Its records of patients whom the earlier one did not have.
+        both: Its records of patients who have as many in the earlier one.
+        apart: How many patients are in only one analysis, or have more records there.
+        gone: How many patients the later analysis lacks.
+        changed: By column, records with another value.
+        names: Whether records say whose they are.
+        pairs: For each record of the later analysis, its place in the earlier one; -1 if it is not there.
+    """
+
+    patients: Hashes
+    new: Mask
+    both: Mask
+    apart: int
+    gone: int
+    changed: Mapping[str, Mask]
+    names: bool
+    pairs: npt.NDArray[np.int64]
+
+    @classmethod
+    def of(cls, now: Read, before: Read) -> Self:
+        """Compare two analyses."""
+        common = sorted(now.columns.keys() & before.columns.keys())
+        names = now.names and before.names
+        if not names:
+            now, before = (replace(read, people=np.zeros_like(read.people)) for read in (now, before))
+        pairs = _pairs(now, before, common)
+        paired = pairs >= 0
+        changed = {}
+        for name in common:
+            changed[name] = np.zeros(len(now), np.bool_)
+            changed[name][paired] = now.columns[name][paired] != before.columns[name][pairs[paired]]
+        lost = np.ones(len(before), np.bool_)
+        lost[pairs[paired]] = False
+        here, there = now.patients, before.patients
+        if not names:  # who has gone and who is new may be one patient, of whom several values were corrected
+            gone = int(np.count_nonzero(lost))
+            apart = max(int(np.count_nonzero(~paired)), gone)
+            return cls(here, ~paired, paired, apart, gone, changed, names, pairs)
+        others = np.union1d(here[~paired], there[lost])
+        new = ~np.isin(here, there)
+        both = ~new & ~np.isin(here, others)
+        return cls(here, new, both, len(others), len(np.setdiff1d(there, here)), changed, names, pairs)
+
+    def count(self, records: Mask) -> int:
+        """Return how many patients have one of these records."""
+        return len(np.unique(self.patients[records]))
+
+    def few(self, least: int) -> bool:
+        """Return whether the difference of both analyses would describe fewer than `least` patients."""
+        if self.apart:
+            return self.apart < least  # in as many patients every column differs, too
+        return any(0 < self.count(records) < least for records in self.changed.values() if records.any())
+
+
+def _pairs(now: Read, before: Read, common: Sequence[str]) -> npt.NDArray[np.int64]:
+    """Return for each record the place of the same one in an earlier analysis; -1 where there is none.
+
+    First come records that say the same, then those that differ in one column, then others of the same patient.
+    """
+    pairs = np.full(len(now), -1, np.int64)
+    left, right = np.arange(len(now)), np.arange(len(before))
+    own, others = now.together(common), before.together(common)
+
+    def keys() -> Iterator[tuple[Hashes, Hashes]]:
+        yield own, others
+        for name in common:
+            yield own - now.columns[name], others - before.columns[name]
+        if now.names:
+            yield now.people, before.people
+
+    for mine, theirs in keys():
+        if not len(left) or not len(right):
+            break
+        here, there = numbered(mine[left]), numbered(theirs[right])
+        if mine is now.people:  # two records that name nobody are not of one patient
+            here, there = np.where(mine[left] == 0, 0, here), np.where(theirs[right] == 0, 1, there)
+        _, i, j = np.intersect1d(here, there, return_indices=True)
+        pairs[left[i]] = right[j]
+        left, right = np.delete(left, i), np.delete(right, j)
+    return pairs
+
+
+def lots(patients: Hashes, seed: int) -> Hashes:
+    """Return a number for each patient by which some are drawn. Only the organisation knows hashes and seed."""
+    mixed = patients ^ np.uint64(seed)
+    for shift, factor in ((30, 0xBF58476D1CE4E5B9), (27, 0x94D049BB133111EB)):
+        mixed = (mixed ^ (mixed >> np.uint64(shift))) * np.uint64(factor)
+    return np.asarray(mixed ^ (mixed >> np.uint64(31)))
+
+
+@dataclass(frozen=True)
+class Choice:
+    """The records that an analysis may use.
+
+    Attributes:
+        taken: Which records, `[n]`.
+        least: In how many patients two analyses differ, if they do.
+        waiting: How many new patients wait until there are enough.
+        left_out: How many others are excluded.
+        gone: How many patients an earlier analysis had and this one lacks, if that is the reason.
+        corrected: How many values differ from those of an earlier analysis, if that is the reason.
+        study: The ID of that earlier analysis.
+    """
+
+    taken: Mask = field(repr=False)
+    least: int = 0
+    waiting: int = 0
+    left_out: int = 0
+    gone: int = 0
+    corrected: int = 0
+    study: str = ""
+
+    def then(self, step: Choice) -> Choice:
+        """Return the choice after further records were excluded."""
+        taken = self.taken.copy()
+        taken[taken] = step.taken
+        return Choice(
+            taken,
+            max(self.least, step.least),
+            self.waiting + step.waiting,
+            self.left_out + step.left_out,
+            self.gone or step.gone,
+            self.corrected or step.corrected,
+            self.study or step.study,
+        )
+
+    @property
+    def why(self) -> str:
+        """Return why some patients are excluded, for the organisation's staff; "" if all are analysed."""
+        least, said = in_words(self.least), []
+        if self.waiting:
+            wait = "1 new patient waits" if self.waiting == 1 else f"{self.waiting} new patients wait"
+            said.append(f"{wait} until there are {least}, to protect them.")
+        if self.left_out:
+            why = []
+            if self.gone:
+                who = f"{_many(self.gone, 'patient')} of {self.study}"
+                why.append(f"{who} {'is' if self.gone == 1 else 'are'} not in this analysis")
+            if self.corrected:
+                values = _many(self.corrected, "value")
+                why.append(f"{values} {'was' if self.corrected == 1 else 'were'} corrected since {self.study}")
+            others = f"{self.left_out} {'other is' if self.left_out == 1 else 'others are'} excluded"
+            said.append(
+                f"{' and '.join(why) or f'A few patients of {self.study} have other records'}: {others}, so that both "
+                f"analyses differ in {least} patients."
+            )
+        return " ".join(said)
+
+
+def _many(number: int, what: str) -> str:
+    return f"{number:,} {what}{'' if number == 1 else 's'}"
+
+
+def exclusion(apart: Difference, task: str, least: int, draws: Hashes) -> Choice:
+    """Return whom to exclude because an analysis differs from an earlier one in too few patients.
+
+    Args:
+        apart: Their difference.
+        task: The earlier one's ID.
+        least: In how many patients they have to differ.
+        draws: The records' `lots`.
+    """
+    new = apart.count(apart.new)
+    if new and new == apart.apart and not apart.gone:
+        return Choice(~apart.new, least, waiting=new)
+    lacking = least - (apart.apart if apart.names else apart.gone)
+    drawn = np.unique(draws[apart.both])[:lacking]
+    corrected = sum(int(np.count_nonzero(records)) for records in apart.changed.values())
+    return Choice(~np.isin(draws, drawn), least, left_out=len(drawn), gone=apart.gone, corrected=corrected, study=task)

@@ -1,0 +1,93 @@
+"""Whether a table holds the people of an earlier analysis. The organisation decides this locally, from hashes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from enum import Enum
+from itertools import combinations
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.learning.disclosure.record_hashes import Hashes, Read
+
+_DISTINGUISHED = 0.3  # Columns can tell if this share of the records has values that no other record has.
+_FOUND = 0.5  # They are the same people if this share of those records is in the earlier table.
+_IGNORED = 2  # An export may write some columns differently, or time may have gone on in them.
+_COLUMNS, _SAMPLE = 10, 1000  # So many columns and records are looked up, so that large tables stay quick.
+
+
+class Verdict(Enum):
+    """What two tables show about their people."""
+
+    SAME = "same"
+    OTHERS = "others"
+    UNKNOWN = "unknown"
+
+
+@dataclass(frozen=True)
+class PatientNumbers:
+    """The patient numbers of a table.
+
+    Attributes:
+        kind: Whether they number people, machines or cases; see `data.groups.rank`.
+        hashes: One for each distinct number.
+    """
+
+    kind: int
+    hashes: Hashes = field(repr=False)
+
+
+def by_numbers(now: PatientNumbers | None, before: PatientNumbers | None) -> Verdict:
+    """Compare patient numbers: the people are the same if half of the smaller table's are in the other one."""
+    if now is None or before is None:
+        return Verdict.UNKNOWN
+    if np.isin(now.hashes, before.hashes).sum() >= _FOUND * min(len(now.hashes), len(before.hashes)):
+        return Verdict.SAME
+    return Verdict.OTHERS if now.kind == before.kind else Verdict.UNKNOWN  # One patient has many case numbers.
+
+
+def by_columns(now: Read, before: Read) -> Verdict:
+    """Compare the shared columns, also without any one or two of them.
+
+    The people are the same if one of these comparisons finds them, clearly more often than it would find strangers.
+    They are others only if that does not rest on a single column, which may just be written differently.
+    """
+    if not len(now) or not len(before):
+        return Verdict.UNKNOWN
+    sample = np.linspace(0, len(now) - 1, min(len(now), _SAMPLE)).astype(np.int64)
+    shared = sorted(now.columns.keys() & before.columns.keys())
+    shared = sorted(shared, key=lambda name: -len(np.unique(now.columns[name][sample])))[:_COLUMNS]
+    verdict = Verdict.OTHERS if len(shared) > 1 else Verdict.UNKNOWN
+    for ignored, own, earlier in _records(now, before, shared):
+        looked_up = own[sample]
+        distinguished = looked_up[_occurrences(looked_up, own) == 1]
+        if len(distinguished) < _DISTINGUISHED * len(sample):
+            if not ignored:  # Fewer columns cannot tell either.
+                return Verdict.UNKNOWN
+            verdict = Verdict.UNKNOWN if ignored == 1 else verdict
+        elif (share := np.mean(_occurrences(distinguished, earlier) > 0)) >= _FOUND:
+            chance = _chance_of_a_match(earlier)
+            if share >= chance + _FOUND * (1 - chance):
+                return Verdict.SAME
+            verdict = Verdict.UNKNOWN
+    return verdict
+
+
+def _chance_of_a_match(hashes: Hashes) -> float:
+    """Return how likely a stranger has the values of one of these records: as likely as they have each other's."""
+    return float(np.mean(_occurrences(hashes[:: 1 + len(hashes) // _SAMPLE], hashes) > 1))
+
+
+def _records(now: Read, before: Read, shared: list[str]) -> Iterator[tuple[int, Hashes, Hashes]]:
+    """Yield how many columns are ignored, and a hash of each record of both tables without them."""
+    for ignored in range(min(_IGNORED + 1, len(shared))):
+        for names in combinations(shared, len(shared) - ignored):
+            yield ignored, now.together(names) - now.people, before.together(names) - before.people
+
+
+def _occurrences(wanted: Hashes, hashes: Hashes) -> npt.NDArray[np.int64]:
+    """Return how often each of the wanted hashes occurs."""
+    ordered = np.sort(hashes)
+    return np.asarray(np.searchsorted(ordered, wanted, "right") - np.searchsorted(ordered, wanted))

@@ -1,0 +1,148 @@
+"""Two analyses of the same population differ in at least ten of an organisation's patients, or in none.
+
+Otherwise, subtracting their totals would reveal the few patients in whom they differ. The rule holds for who is
+analysed, and for each column that both have read. Masked training counts as an analysis.
+
+Each organisation checks this before it joins. New patients wait while there are fewer than ten. If a few others are
+gone or have other values, further patients are excluded until the difference is ten; they are drawn anew for each
+analysis.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from copy import copy
+from typing import Self
+
+import numpy as np
+
+from fabric_fl._text import in_words
+from fabric_fl.analyses.participant_flow import OwnFlow
+from fabric_fl.data import Table
+from fabric_fl.learning.disclosure.cohort_difference import Choice, Difference, exclusion, lots
+from fabric_fl.learning.disclosure.cohort_match import Verdict
+from fabric_fl.learning.disclosure.history_store import Earlier, Notes
+from fabric_fl.learning.disclosure.populations import Patients
+from fabric_fl.learning.disclosure.record_hashes import Hashes, Read
+from fabric_fl.learning.errors import DataError
+
+_TURNS = 50
+"""How often further patients are excluded before the organisation cannot join with this table."""
+
+
+class Studies(Notes):
+    """An organisation's earlier analyses, and what they leave for the next one."""
+
+    _patients = Patients()
+
+    def about(self, patients: Patients) -> Self:
+        """Return the same analyses, to be compared with a new one about these patients."""
+        studies = copy(self)
+        studies._patients = patients
+        return studies
+
+    def choose(self, study: str, read: Read, least: int) -> Choice:
+        """Return the records with which an analysis differs from each earlier one in enough patients, or in none.
+
+        Args:
+            study: A text that identifies the analysis.
+            read: What it would read of all records.
+            least: The `least` of its schema.
+
+        Raises:
+            DataError: The organisation cannot take part with this table (FL-DATA-EARLIER).
+        """
+        choice = Choice(np.ones(len(read), np.bool_))
+        draws = lots(read.patients, self.keyed.of("draw", study))
+        for _ in range(_TURNS):
+            step = self._step(study, read.take(choice.taken), least, draws[choice.taken])
+            if step is None:
+                if np.count_nonzero(choice.taken) < min(least, len(read)):
+                    break
+                return choice
+            choice = choice.then(step)
+        fewer = f"fewer than {in_words(choice.least)} patients"
+        raise DataError(
+            f"this table and that of {choice.study or 'an earlier analysis'} differ in {fewer}, and too many others "
+            "would have to be excluded to protect them",
+            code="FL-DATA-EARLIER",
+            remedy=f"Use the earlier table again, or wait until {in_words(choice.least)} patients are new.",
+        )
+
+    def _step(self, study: str, read: Read, least: int, draws: Hashes) -> Choice | None:
+        """Return whom to exclude because of the newest analysis that is too similar; None if there is none."""
+        for earlier in self.others(study):
+            if self._patients.can_be_subtracted(read, earlier):
+                apart, needed = Difference.of(read, earlier.read), max(least, earlier.least)
+                if apart.few(needed) and not self._patients.are_strangers(read, earlier):
+                    return exclusion(apart, earlier.task, needed, draws)
+        return None
+
+    def begin(
+        self,
+        study: str,
+        task: str,
+        read: Read,
+        least: int,
+        table: Table | None = None,
+        *,
+        compare: bool = True,
+        flow: OwnFlow | None = None,
+    ) -> bool:
+        """Record an analysis before its first totals are sent. Call it within `locked`.
+
+        Args:
+            study: As for `choose`.
+            task: The task's ID.
+            read: What it reads of the chosen records.
+            least: The `least` of its schema.
+            table: A copy to keep, with which the analysis continues if the organisation's table changes.
+            compare: False if the records were chosen within the same `locked`, or their totals were sent already.
+            flow: The organisation's exact numbers, which have to stay the same in all rounds.
+
+        Returns:
+            False if another analysis has begun since `choose`, so that the records have to be chosen again.
+        """
+        if self._file(study) is None:
+            if compare and not self.choose(study, read, least).taken.all():
+                return False
+            patients = self._patients
+            self.add(study, Earlier(task, least, read, patients.population, patients.numbers, flow), table)
+        return True
+
+    def newest(self, study: str) -> Earlier | None:
+        """Return the newest other analysis, except those of other populations."""
+        return next((each for each in self.others(study) if not self._patients.is_other_population(each)), None)
+
+    def number(self, study: str, read: Read, least: int, tables: Mapping[str, int]) -> int:
+        """Return the number of a table: it grows with enough patients who are new, or have new values in each column.
+
+        Args:
+            study: As for `choose`.
+            read: What the analysis reads of the chosen records.
+            least: The `least` of its schema.
+            tables: By task, the number with which this organisation has joined it; 1 for others.
+        """
+        patients, lowest = self._patients, 1
+        new = {name: np.ones(len(read), np.bool_) for name in read.columns}
+        others = [earlier for earlier in self.others(study) if not patients.is_other_population(earlier)]
+        for earlier in sorted(others, key=lambda each: tables.get(each.task, 1)):
+            number = tables.get(earlier.task, 1)
+            lowest = max(lowest, number)
+            is_repeated = read.columns.keys() == earlier.read.columns.keys()
+            if not (is_repeated or patients.shares_properties(read, earlier)):
+                continue
+            apart = Difference.of(read, earlier.read)
+            if is_repeated or apart.names or patients.verdict(read, earlier) == Verdict.SAME:
+                for name in new:
+                    new[name] &= (apart.pairs < 0) | apart.changed.get(name, np.False_)
+                if any(len(np.unique(read.patients[records])) < least for records in new.values()):
+                    return number
+            elif patients.are_strangers(read, earlier):
+                continue
+            elif apart.apart < least:  # The columns cannot tell who is new, but it may be the same table.
+                return number
+            elif apart.count(apart.new) < least:
+                continue
+            lowest = number + 1
+        return lowest

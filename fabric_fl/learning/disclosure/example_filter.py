@@ -1,0 +1,103 @@
+"""Whose examples train in a masked task: it and each earlier study differ in at least ten of them, or in none.
+
+Who knows the sums of two masked tasks subtracts them, and reads what the examples give in which they differ. So masked
+training asks `earlier`, as studies do.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Protocol, Self
+
+from fabric_fl.data import Terms
+from fabric_fl.data.parsing.chunk import Mask
+from fabric_fl.data.schema import LEAST
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.disclosure.differencing_guard import Studies
+from fabric_fl.learning.disclosure.populations import Patients, patients_of
+from fabric_fl.learning.disclosure.record_hashes import Read
+from fabric_fl.learning.trainer import Trainer, TrainingTask, offered
+from fabric_fl.tabular.local_table import OwnTable
+
+logger = logging.getLogger(__name__)
+
+Parts = Iterable[tuple[Array, Array]]
+"""Features and labels of all examples in their order, some at a time."""
+
+
+class Held(Protocol):
+    """An organisation's examples, as trainers hold them."""
+
+    def parts(self) -> Parts:
+        """Yield all examples."""
+
+    def only(self, chosen: Mask) -> Self:
+        """Return some of them."""
+
+
+class Selection:
+    """An organisation's part in a masked task.
+
+    Args:
+        task: The task.
+        trainer: Whose examples are chosen; one that cannot leave out any trains on all.
+        private: The organisation's private folder.
+    """
+
+    def __init__(self, task: TrainingTask, trainer: Trainer, private: Path) -> None:
+        self._task, self._trainer = task, trainer
+        self._studies = Studies(private)
+        table = offered(trainer, "table")
+        self._table: OwnTable | None = table if isinstance(table, OwnTable) and task.data is not None else None
+        self._terms = None if self._table is None else Terms.from_text(task.data or "")
+        self._least = LEAST if self._terms is None else self._terms.schema.least
+        self._name, self._told = "", ""
+        self._read: Read | None = None
+
+    def choose(self) -> bool:
+        """Choose who takes part; return whether anybody is left out.
+
+        Raises:
+            DataError: The organisation cannot take part with these examples (FL-DATA-EARLIER).
+        """
+        select = offered(self._trainer, "select")
+        return select is not None and bool(select(self._chosen))
+
+    def begin(self) -> None:
+        """Record whose examples are used, before the first update is sent."""
+        if self._read is None:
+            return
+        with self._studies.locked():
+            if not self._studies.begin(self._name, self._task.id, self._read, self._least):
+                self.choose()  # Another analysis has begun meanwhile.
+                self._studies.begin(self._name, self._task.id, self._read, self._least, compare=False)
+
+    def _chosen(self, parts: Parts) -> Mask:
+        keyed, patients = self._studies.keyed, Patients()
+        if self._table is None or self._terms is None:
+            read = Read.of_arrays(keyed, parts)
+        else:
+            schema, patients = self._terms.schema, patients_of(self._terms, self._table, self._studies)
+            read = Read.of_table(keyed, self._table.parts(schema)[0], [column.name for column in schema.columns])
+        self._studies = self._studies.about(patients)
+        name, again, edition = self._name_of(0), None, 0
+        while (begun := self._studies.begun(name)) is not None:  # each table with which it went on has a file
+            again, edition = read.again(begun.read), edition + 1
+            if again is not None:
+                break
+            name = self._name_of(edition)
+        if again is None:
+            patients.require_answers()
+            patients.remember(self._studies.private)
+            choice = self._studies.choose(name, read, self._least)
+            again, told = choice.taken, f"{choice.taken.sum():,} of {len(read):,} records take part. {choice.why}"
+            if choice.why and told != self._told:
+                logger.warning("%s", told)
+                self._told = told
+        self._name, self._read = name, read.take(again)
+        return again
+
+    def _name_of(self, edition: int) -> str:
+        return "\n".join((self._task.id, self._task.architecture, self._task.data or "", str(edition)))

@@ -1,0 +1,266 @@
+"""What an organisation keeps of its earlier analyses: one file for each in the private folder, and copies of tables."""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import json
+import secrets
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import asdict, dataclass, replace
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.analyses.participant_flow import OwnFlow
+from fabric_fl.data import Table, Terms
+from fabric_fl.data.parsing.chunk import Mask
+from fabric_fl.data.population import Population
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.disclosure.cohort_match import PatientNumbers
+from fabric_fl.learning.disclosure.record_hashes import Keyed, Read
+from fabric_fl.learning.errors import DataError
+from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.portability import lock
+
+_ABOUT, _HASHES, _PEOPLE, _NUMBERS, _COPY = "about", "hashes", "people", "numbers", ".table"
+_REMEMBERED = 1 << 26  # bytes of a file that is not read again
+
+
+@dataclass(frozen=True)
+class Earlier:
+    """An analysis that has begun.
+
+    Attributes:
+        task: Its task's ID.
+        least: The `least` of its schema.
+        read: What it has read of the organisation's records.
+        population: The population in its plan, if it names one.
+        numbers: The patient numbers of its table, if that has any and the plan names a population.
+        flow: How many of the table's people it has excluded, and why, if it counts that.
+    """
+
+    task: str
+    least: int
+    read: Read
+    population: Population | None = None
+    numbers: PatientNumbers | None = None
+    flow: OwnFlow | None = None
+
+
+class Notes:
+    """The files. In all methods, `study` is a text that identifies one analysis.
+
+    Args:
+        private: The organisation's private folder.
+    """
+
+    def __init__(self, private: Path) -> None:
+        self.private = private
+        self._folder = private / "studies" / "earlier"
+        self._known: dict[Path, Earlier] = {}
+
+    @cached_property
+    def keyed(self) -> Keyed:
+        """Return what hashes the organisation's records."""
+        return Keyed(self.private)
+
+    @contextmanager
+    def locked(self) -> Iterator[None]:
+        """Keep other processes waiting: two analyses that begin at the same time have to know of each other."""
+        self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        with (self._folder / "lock").open("a") as file:
+            with suppress(OSError):  # a file system without locks
+                lock(file, wait=True)
+            yield
+
+    def begun(self, study: str) -> Earlier | None:
+        """Return an analysis that has begun; None if it has not."""
+        file = self._file(study)
+        return None if file is None else self._load(file)
+
+    def others(self, study: str = "") -> Iterator[Earlier]:
+        """Yield all analyses but this one, the newest first."""
+        return (self._load(file) for file in self._files() if not file.stem.endswith(_name(study)))
+
+    def flow_of(self, task: str) -> OwnFlow | None:
+        """Return the organisation's exact numbers in the analysis with this task ID; None if there are none."""
+        return next((earlier.flow for earlier in self.others() if earlier.task == task), None)
+
+    def add(self, study: str, earlier: Earlier, table: Table | None) -> None:
+        """Record an analysis, with a copy of its table if one is given."""
+        self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        number = 1 + max((int(file.stem.partition("-")[0]) for file in self._files()), default=0)
+        file = self._folder / f"{number:08}-{_name(study)}.npz"
+        if table is not None:
+            _save_table(file.with_suffix(_COPY), table)
+        _save_earlier(file, earlier)
+
+    def copy(self, study: str | None = None) -> Table | None:
+        """Return the table that is kept of an analysis, or the newest one; None if none is kept."""
+        files = self._files() if study is None else filter(None, [self._file(study)])
+        return next((_table(copy) for file in files if (copy := file.with_suffix(_COPY)).exists()), None)
+
+    def forget_copies(self, is_running: Callable[[str], bool]) -> None:
+        """Delete the tables of analyses that have ended, except the newest one.
+
+        Args:
+            is_running: Returns whether the task with this ID has not ended.
+        """
+        if not self._folder.exists():
+            return
+        with self.locked():
+            known = [file.with_suffix(_COPY) for file in self._files()]
+            kept = [copy for copy in known if copy.exists()]
+            ended = [copy for copy in kept[1:] if not is_running(self._load(copy.with_suffix(".npz")).task)]
+            left = [copy for copy in self._folder.glob(f"*{_COPY}") if copy not in known]  # by a killed process
+            for copy in (*ended, *left):
+                copy.unlink(missing_ok=True)
+
+    def forget_patient(self, patient: int, is_running: Callable[[str], bool]) -> tuple[str, ...]:
+        """Replace a patient who asks for erasure by a random number.
+
+        The totals with this patient were sent, so one person still counts when later analyses are compared with them.
+
+        Args:
+            patient: The fingerprint of the patient number, as in `Table.groups`.
+            is_running: Returns whether the task with this ID has not ended.
+
+        Returns:
+            The tasks in whose notes the patient's records were found, the newest first.
+
+        Raises:
+            DataError: A running analysis has the patient, and keeps its people until it ends (FL-DATA-RUNNING).
+        """
+        if not self._folder.exists():
+            return ()
+        (own,) = self.keyed.patients(np.array([patient], np.int64))
+        with self.locked():
+            notes = {file: _load(file) for file in self._files()}
+            tasks = tuple(earlier.task for earlier in notes.values() if own in earlier.read.people)
+            for task in filter(is_running, tasks):
+                raise DataError(
+                    f"{task} is running with records of this patient, and has to keep the people it began with",
+                    code="FL-DATA-RUNNING",
+                    remedy=f"Wait until it has ended, or cancel it: `fabric-fl task cancel {task}`. Then try again.",
+                )
+            for file, earlier in notes.items():
+                numbers, records = earlier.numbers, earlier.read.people == own
+                if records.any() and (copy := file.with_suffix(_COPY)).exists():
+                    table = _table(copy)
+                    assert table.groups is not None
+                    _save_table(copy, table.take(table.groups != patient))
+                if records.any() or (numbers is not None and own in numbers.hashes):
+                    numbers = numbers and replace(numbers, hashes=numbers.hashes[numbers.hashes != own])
+                    _save_earlier(file, replace(earlier, read=_without(earlier.read, records), numbers=numbers))
+                    self._known.pop(file, None)
+        return tasks
+
+    def forget_all_copies(self) -> None:
+        """Delete the tables of all analyses, because the organisation has left."""
+        if self._folder.exists():
+            with self.locked():
+                for copy in self._folder.glob(f"*{_COPY}"):
+                    copy.unlink(missing_ok=True)
+
+    def _load(self, file: Path) -> Earlier:
+        if file in self._known:
+            return self._known[file]
+        earlier = _load(file)
+        if file.stat().st_size < _REMEMBERED:
+            self._known[file] = earlier
+        return earlier
+
+    def _files(self) -> list[Path]:
+        """Return the files of all analyses, the newest first."""
+        return sorted(self._folder.glob("*.npz"), reverse=True)
+
+    def _file(self, study: str) -> Path | None:
+        return next((file for file in self._files() if file.stem.endswith(_name(study))), None)
+
+
+def _name(study: str) -> str:
+    return hashlib.sha256(study.encode()).hexdigest()[:32]
+
+
+def _by_place(columns: Mapping[str, Array]) -> dict[str, Array]:
+    """Return columns by their place, because names of files have no slashes."""
+    return {str(place): values for place, values in enumerate(columns.values())}
+
+
+def _arrays(table: Table) -> dict[str, Array]:
+    groups = {} if table.groups is None else {_PEOPLE: table.groups}
+    return {"rows": table.rows, **groups, **_by_place(table.values)}
+
+
+def _without(read: Read, forgotten: Mask) -> Read:
+    """Return what was read, with random numbers in the place of one patient's records."""
+
+    def drawn() -> np.uint64:
+        return np.uint64(secrets.randbits(64) | 1)
+
+    columns = {name: hashes.copy() for name, hashes in read.columns.items()}
+    for hashes in columns.values():
+        hashes[forgotten] = [drawn() for _ in range(np.count_nonzero(forgotten))]
+    return Read(columns, np.where(forgotten, drawn(), read.people))
+
+
+def _save_earlier(file: Path, earlier: Earlier) -> None:
+    read = earlier.read
+    about: dict[str, Any] = {"v": 1, "task": earlier.task, "least": earlier.least, "columns": list(read.columns)}
+    arrays = {_HASHES: np.stack([read.people, *read.columns.values()])}
+    if earlier.population is not None:
+        about["population"] = earlier.population.to_json()
+    if earlier.flow is not None:
+        about["flow"] = asdict(earlier.flow)
+    if earlier.numbers is not None:
+        about[_NUMBERS], arrays[_NUMBERS] = earlier.numbers.kind, earlier.numbers.hashes
+    _save(file, about, arrays)
+
+
+def _save_table(file: Path, table: Table) -> None:
+    _save(file, {"terms": Terms(table.schema).to_text(), "columns": list(table.values)}, _arrays(table))
+
+
+def _table(file: Path) -> Table:
+    about, arrays = _read(file)
+    schema = Terms.from_text(about["terms"]).schema
+    values = {name: arrays[str(place)] for place, name in enumerate(about["columns"])}
+    return Table(schema, values, arrays["rows"], groups=arrays.get(_PEOPLE))
+
+
+def _load(file: Path) -> Earlier:
+    about, arrays = _read(file)
+    people, *columns = arrays[_HASHES]
+    return Earlier(
+        about["task"],
+        about["least"],
+        Read(dict(zip(about["columns"], columns, strict=True)), people),
+        Population(**about["population"]) if "population" in about else None,
+        PatientNumbers(about[_NUMBERS], arrays[_NUMBERS]) if _NUMBERS in about else None,
+        OwnFlow.from_json(about["flow"]) if "flow" in about else None,
+    )
+
+
+def _save(file: Path, about: Mapping[str, Any], arrays: Mapping[str, Array]) -> None:
+    content = io.BytesIO()
+    everything: dict[str, Any] = {_ABOUT: np.array(json.dumps(about)), **arrays}
+    np.savez(content, **everything)
+    write_whole(file, content.getvalue(), mode=PRIVATE, durable=True)
+
+
+def _read(file: Path) -> tuple[dict[str, Any], dict[str, Array]]:
+    try:
+        with np.load(file, allow_pickle=False) as content:
+            arrays = {name: content[name] for name in content.files}
+        return json.loads(str(arrays.pop(_ABOUT))), arrays
+    except (OSError, ValueError, KeyError, EOFError) as error:
+        raise DataError(
+            f"{file}, which records the patients of an earlier analysis, cannot be read: {error}",
+            code="FL-DATA-EARLIER",
+            remedy="Restore it from a backup of the private folder. Without it, the program cannot check what the "
+            "difference of two analyses would reveal.",
+        ) from error

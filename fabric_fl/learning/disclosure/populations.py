@@ -1,0 +1,267 @@
+"""Which earlier analyses are about the same patients, and the questions that people answer about that.
+
+The analyst names a question's population. A creator could avoid the rule of `earlier` by inventing one, so each
+organisation checks whether its table holds patients of another population. If it does, or if the columns cannot tell,
+the data manager is asked. "Yes" and "I do not know" both mean that the analyses are compared.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any, Self
+
+import numpy as np
+
+from fabric_fl.data import Schema, TableError, Terms
+from fabric_fl.data.clarifications import SAME_PATIENTS, Question
+from fabric_fl.data.population import Population
+from fabric_fl.data.schema import LEAST
+from fabric_fl.data.words import heading
+from fabric_fl.learning.disclosure.cohort_match import PatientNumbers, Verdict, by_columns, by_numbers
+from fabric_fl.learning.disclosure.history_store import Earlier, Notes
+from fabric_fl.learning.disclosure.record_hashes import Read
+from fabric_fl.learning.errors import DataError
+from fabric_fl.tabular.local_table import OwnTable
+from hlf.osutil.atomic_write import PRIVATE, write_whole
+
+NEW = "other patients"
+"""The analyst's answer "No, these are other patients". All other answers are IDs of populations."""
+
+_NO = "no"
+_CHOICES = {"yes": "yes, all or some of them", _NO: "no, these are other patients", "unknown": "I do not know"}
+
+Answers = Mapping[str, Mapping[str, Any]]
+"""By the ID of another population: the `answer`, and whether the program had `found` its patients at that time."""
+
+
+class SamePatientsError(DataError):
+    """The data manager has not said whether a table holds patients of other populations."""
+
+    code = "FL-DATA-POPULATION"
+
+    def __init__(self, questions: Sequence[Question]) -> None:
+        ways = " ".join(f"{question.remedy}." for question in questions)
+        argument = f"reading=ReadingOptions(answers={{{questions[0].key!r}: 'yes'}})"
+        super().__init__(
+            " ".join(question.text for question in questions),
+            remedy=f"Nothing was sent. {ways} In a program, pass `{argument}` to the trainer. Unless you answer no, "
+            "the analyses are compared, so that their difference reveals no single patient.",
+        )
+        self.questions = tuple(questions)
+
+
+@dataclass(frozen=True)
+class Patients:
+    """The people of a new analysis, as far as they decide with which earlier ones it is compared.
+
+    Attributes:
+        population: The population in its plan, if it names one.
+        outcome: The heading of its outcome's column.
+        numbers: The patient numbers of its table, if that has any and the plan names a population.
+        answers: What the data manager has said about other populations.
+        questions: What the data manager has not answered yet.
+    """
+
+    population: Population | None = None
+    outcome: str = ""
+    numbers: PatientNumbers | None = None
+    answers: Answers = field(default_factory=dict)
+    questions: tuple[Question, ...] = ()
+
+    @classmethod
+    def as_answered(cls, population: Population | None, private: Path, outcome: str = "") -> Self:
+        """Return the patients of a task with the answers that were given earlier, without looking at a table."""
+        answers = {} if population is None else _stored(private).get(population.id, {})
+        return cls(population, heading(outcome), answers=answers)
+
+    @property
+    def same_populations(self) -> frozenset[str]:
+        """Return the IDs of other populations whose patients are, or may be, among these."""
+        return frozenset(other for other, given in self.answers.items() if given["answer"] != _NO)
+
+    def require_answers(self) -> None:
+        """Stop until all questions are answered.
+
+        Raises:
+            SamePatientsError: One is not.
+        """
+        if self.questions:
+            raise SamePatientsError(self.questions)
+
+    def remember(self, private: Path) -> None:
+        """Keep the answers, so that each pair of populations is asked about once."""
+        if self.population is None:
+            return
+        stored, own = _stored(private), self.population.id
+        changed = {other: given for other, given in self.answers.items() if stored.get(own, {}).get(other) != given}
+        for other, given in changed.items():
+            stored.setdefault(own, {})[other] = stored.setdefault(other, {})[own] = given
+        if changed:
+            write_whole(_file(private), json.dumps(stored, ensure_ascii=False), mode=PRIVATE, durable=True)
+
+    def is_other_population(self, earlier: Earlier) -> bool:
+        """Return whether both analyses name populations that are kept apart."""
+        if self.population is None or earlier.population is None:
+            return False
+        return earlier.population.id not in {self.population.id, *self.same_populations}
+
+    def can_be_subtracted(self, read: Read, earlier: Earlier) -> bool:
+        """Return whether the difference of both analyses could describe people."""
+        if self.is_other_population(earlier):
+            return False
+        if self._are_both_named(earlier) and read.columns.keys() & earlier.read.columns.keys():
+            return True
+        return self.shares_properties(read, earlier)
+
+    def shares_properties(self, read: Read, earlier: Earlier) -> bool:
+        """Return whether both analyses have patient numbers, or more in common than one column such as `sex`."""
+        if read.names and earlier.read.names:
+            return True
+        shared = read.columns.keys() & earlier.read.columns.keys()
+        if len(shared) != 1:
+            return bool(shared)
+        (name,) = shared
+        is_incidental = name != self.outcome and min(len(read.columns), len(earlier.read.columns)) > 1
+        return not is_incidental or len(np.unique(read.columns[name])) >= LEAST
+
+    def are_strangers(self, read: Read, earlier: Earlier) -> bool:
+        """Return whether the tables show that their people are different ones, unless people have said otherwise."""
+        return not self._are_both_named(earlier) and self.verdict(read, earlier) == Verdict.OTHERS
+
+    def verdict(self, read: Read, earlier: Earlier) -> Verdict:
+        """Return what patient numbers and shared columns show. If either finds the same people, that counts."""
+        numbers = by_numbers(self.numbers or _numbers_in(read), earlier.numbers or _numbers_in(earlier.read))
+        if numbers == Verdict.SAME:
+            return numbers
+        columns = by_columns(read, earlier.read)  # Each export may have its own pseudonyms.
+        return numbers if columns == Verdict.UNKNOWN else columns
+
+    def _are_both_named(self, earlier: Earlier) -> bool:
+        return self.population is not None and earlier.population is not None
+
+
+def patients_of(terms: Terms, table: OwnTable, notes: Notes) -> Patients:
+    """Return the people of a new analysis, with the questions that the data manager still has to answer.
+
+    Nothing is written. The answers are those of earlier tasks, and those in the table's reading options.
+
+    Raises:
+        DataError: The table does not fit.
+    """
+    patients = Patients.as_answered(terms.population, notes.private, terms.schema.target)
+    if terms.population is None:
+        return patients
+    patients = replace(patients, numbers=_numbers(table, terms.schema, notes))
+    others = _by_population(notes.others())
+    others = {other: analyses for other, analyses in others.items() if other.id != terms.population.id}
+    if not others:
+        return patients
+    read, answers, questions = _read(table, terms.schema, notes), dict(patients.answers), []
+    given = {} if table.reading is None else table.reading.answers
+    for other, analyses in others.items():
+        key, known = f"{SAME_PATIENTS}:{other.id}", answers.get(other.id)
+        if key not in given and other.id in patients.same_populations:
+            continue
+        verdicts = {patients.verdict(read, earlier) for earlier in analyses}
+        is_found = Verdict.SAME in verdicts
+        if key in given:
+            answers[other.id] = {"answer": given[key], "found": is_found}
+        elif is_found and not (known and known["found"]):
+            evidence = f"This table seems to hold patients of an earlier question about “{other.name}”."
+            questions.append(Question(f"{evidence} Are they among these?", key, _CHOICES))
+        elif Verdict.UNKNOWN in verdicts and known is None:
+            questions.append(Question(f"Are patients of “{other.name}” among these?", key, _CHOICES))
+    return replace(patients, answers=answers, questions=tuple(questions))
+
+
+@dataclass(frozen=True)
+class Proposal:
+    """What an analyst is asked about the patients of a new question.
+
+    Attributes:
+        question: Its choices are the IDs of the earlier populations, and `NEW`.
+        population: The proposed one; None if there is none. "No" is never proposed, because "Yes" protects more.
+        reason: A sentence that says why it is proposed; "" if none is.
+    """
+
+    question: Question
+    population: Population | None = None
+    reason: str = ""
+
+
+def propose(table: OwnTable, schema: Schema, private: Path, known: Sequence[Population]) -> Proposal:
+    """Return the analyst's question, with a proposal from the organisation's own earlier tables.
+
+    Args:
+        table: The analyst's table.
+        schema: Its columns.
+        private: The organisation's private folder.
+        known: The populations of earlier questions, as `ledger.populations.populations_on` returns them.
+
+    Raises:
+        DataError: The table does not fit.
+    """
+    choices = {each.id: f"Yes, all or some of them: {each.name}" for each in known}
+    choices[NEW] = "No, these are other patients"
+    question = Question("Are these patients also in an earlier question?", "", choices, option="population")
+    notes = Notes(private)
+    named = [(each, earlier) for earlier in notes.others() for each in known if _is_about(earlier, each)]
+    if not named:
+        return Proposal(question)
+    patients, read = Patients(numbers=_numbers(table, schema, notes)), _read(table, schema, notes)
+    similar = Proposal(question)
+    for population, earlier in named:
+        verdict, which = patients.verdict(read, earlier), f"your table for “{population.name}”"
+        if verdict == Verdict.SAME:
+            return Proposal(question, population, f"Probably yes: many of these patients are in {which}.")
+        has_columns = earlier.read.columns.keys() <= read.columns.keys()
+        if verdict == Verdict.UNKNOWN and has_columns and similar.population is None:
+            similar = Proposal(question, population, f"Probably yes: this table has the columns of {which}.")
+    return similar
+
+
+def _is_about(earlier: Earlier, population: Population) -> bool:
+    return earlier.population is not None and earlier.population.id == population.id
+
+
+def _by_population(analyses: Iterable[Earlier]) -> dict[Population, list[Earlier]]:
+    """Return the analyses that name a population. It has the name that it has in the newest one."""
+    newest: dict[str, Population] = {}
+    grouped: dict[Population, list[Earlier]] = {}
+    for earlier in analyses:
+        if earlier.population is not None:
+            grouped.setdefault(newest.setdefault(earlier.population.id, earlier.population), []).append(earlier)
+    return grouped
+
+
+def _read(table: OwnTable, schema: Schema, notes: Notes) -> Read:
+    """Return all records with all columns of the schema, also those that the analysis will not use."""
+    records, _ = table.records(schema, held_out=False)
+    return Read.of_table(notes.keyed, records, [column.name for column in schema.columns])
+
+
+def _numbers(table: OwnTable, schema: Schema, notes: Notes) -> PatientNumbers | None:
+    try:
+        numbers = table.patient_numbers(schema)
+    except TableError as error:
+        raise DataError(error.message, code=error.code, remedy=error.remedy) from error
+    return None if numbers is None else PatientNumbers(numbers[0], notes.keyed.patients(numbers[1]))
+
+
+def _numbers_in(read: Read) -> PatientNumbers | None:
+    return PatientNumbers(0, np.unique(read.people[read.people != 0])) if read.names else None
+
+
+def _file(private: Path) -> Path:
+    return private / "studies" / "populations.json"
+
+
+def _stored(private: Path) -> dict[str, dict[str, Mapping[str, Any]]]:
+    """Return all answers, by the IDs of both populations. If the file is lost, the questions are asked again."""
+    try:
+        return dict(json.loads(_file(private).read_text(encoding="utf-8")))
+    except (FileNotFoundError, ValueError):
+        return {}

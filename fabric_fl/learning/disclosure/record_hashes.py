@@ -1,0 +1,140 @@
+"""An organisation's records as keyed hashes (HMAC-SHA256), which can be compared without keeping the values."""
+
+from __future__ import annotations
+
+import hmac
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from decimal import Decimal
+from functools import cached_property
+from pathlib import Path
+from typing import Self
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.data import Table
+from fabric_fl.data.parsing.chunk import Integers, Mask, missing_in
+from fabric_fl.data.parsing.distinct import distinct
+from fabric_fl.data.schema import Category, Column, Number
+from fabric_fl.data.words import heading
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.privacy.keys import own_key
+
+Hashes = npt.NDArray[np.uint64]
+
+_ODD = np.uint64(0x9E3779B97F4A7C15)
+_RECORD = "record"
+
+
+class Keyed:
+    """Hash what people's records say, with a key that never leaves the private folder.
+
+    Args:
+        private: The organisation's private folder.
+    """
+
+    def __init__(self, private: Path) -> None:
+        self._key = hmac.digest(own_key(private), b"fabric-fl/earlier/v1", "sha256")
+
+    def of(self, *words: str | bytes) -> int:
+        """Return 64 bits, the same for the same words."""
+        said = b"\n".join(word if isinstance(word, bytes) else word.encode() for word in words)
+        return int.from_bytes(hmac.digest(self._key, said, "sha256")[:8], "little")
+
+    def column(self, column: Column, table: Table) -> Hashes:
+        """Return a hash of each record's value in a column; equal values have the same in every analysis."""
+        values = table.values[column.name]
+        kinds, _, _, places = distinct(values)
+        words = (_word(column, value) if value != missing_in(values) else "" for value in kinds.tolist())
+        name = heading(column.name)
+        return np.array([self.of(name, column.kind, word) for word in words], np.uint64)[places]
+
+    def patients(self, fingerprints: Integers) -> Hashes:
+        """Return a hash for each fingerprint of a patient number, as `Table.groups` has them; 0 for a missing one."""
+        known, places = np.unique(fingerprints, return_inverse=True)
+        nobody = missing_in(fingerprints)
+        hashes = [0 if each == nobody else self.of("patient", str(each)) for each in known.tolist()]
+        return np.array(hashes, np.uint64)[places]
+
+
+def _word(column: Column, value: int) -> str:
+    """Return what a value means in whatever schema: 62 and 62.0 are the same."""
+    if isinstance(column, Number):
+        return str(Decimal(value).scaleb(-column.decimals).normalize())
+    if isinstance(column, Category):
+        level = column.levels[value].name
+        return f"{level}\n{column.join.get(level, '')}"  # a small level counts with that one
+    return str(value)
+
+
+@dataclass(frozen=True)
+class Read:
+    """What an analysis reads of an organisation's records, as keyed hashes.
+
+    Attributes:
+        columns: By name, one hash a record.
+        people: Each record's patient number, `[n]`; 0 if it has none. Such a record is identified by its values.
+    """
+
+    columns: Mapping[str, Hashes]
+    people: Hashes
+
+    @classmethod
+    def of_table(cls, keyed: Keyed, table: Table, columns: Sequence[str]) -> Self:
+        """Hash these columns of a table."""
+        read = {heading(name): keyed.column(table.schema.column(name), table) for name in columns}
+        return cls(read, np.zeros(len(table), np.uint64) if table.groups is None else keyed.patients(table.groups))
+
+    @classmethod
+    def of_arrays(cls, keyed: Keyed, parts: Iterable[tuple[Array, Array]]) -> Self:
+        """Hash examples, which have no columns: each as a whole."""
+        hashes = [
+            keyed.of(features.tobytes(), label.tobytes())
+            for x, y in parts
+            for features, label in zip(x, y, strict=True)
+        ]
+        return cls({_RECORD: np.array(hashes, np.uint64)}, np.zeros(len(hashes), np.uint64))
+
+    def __len__(self) -> int:
+        return len(self.people)
+
+    def take(self, chosen: Mask) -> Read:
+        """Return what it reads of these records."""
+        return Read({name: hashes[chosen] for name, hashes in self.columns.items()}, self.people[chosen])
+
+    def together(self, columns: Sequence[str]) -> Hashes:
+        """Return one hash a record of what it says in these columns, and of whom."""
+        total = self.people.copy()
+        for name in columns:
+            total += self.columns[name]
+        return total
+
+    def again(self, before: Read) -> Mask | None:
+        """Return the records with which an analysis began; None if one of them is missing or has changed."""
+        if self.columns.keys() != before.columns.keys():
+            return None
+        own, others = (numbered(read.together(sorted(before.columns))) for read in (self, before))
+        same = np.isin(own, others)
+        return same if np.count_nonzero(same) == len(before) else None
+
+    @cached_property
+    def names(self) -> bool:
+        """Return whether any record says whose it is."""
+        return bool(self.people.any())
+
+    @cached_property
+    def patients(self) -> Hashes:
+        """Return for each record a number for its patient: a record that names nobody is a patient of its own."""
+        return np.where(self.people != 0, self.people, numbered(self.together(sorted(self.columns))))
+
+
+def numbered(hashes: Hashes) -> Hashes:
+    """Return hashes of which equal ones are numbered, so that all differ."""
+    order = np.argsort(hashes, kind="stable")
+    ordered = hashes[order]
+    starts = np.flatnonzero(np.append(True, ordered[1:] != ordered[:-1])[: len(hashes)])
+    number = np.arange(len(hashes)) - np.repeat(starts, np.diff(np.append(starts, len(hashes))))
+    made = np.empty_like(hashes)
+    made[order] = ordered + number.astype(np.uint64) * _ODD
+    return made

@@ -1,0 +1,86 @@
+"""The trainer that a task's model needs, on an organisation's data."""
+
+from __future__ import annotations
+
+import inspect
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.analyses.jobs.linked_trainer import NoData
+from fabric_fl.data import Terms
+from fabric_fl.data.formats.sniff import holds_arrays
+from fabric_fl.learning.errors import DataError, OptionError
+from fabric_fl.learning.registry import imported, make_trainer, require_trainer
+from fabric_fl.learning.trainer import Trainer
+from fabric_fl.tabular.offline_rl.fitted_q import LogTrainer
+from fl_chaincode.records import Task
+
+_REMEDY = "Write the file with numpy.savez(file, x=features, y=labels)."
+
+
+def trainer_for_task(task: Task, data: Any, holdout: Any, options: Mapping[str, Any]) -> Trainer:
+    """Return a trainer for a task, as `Participant.train` describes its arguments.
+
+    Raises:
+        DataError: The data cannot be used.
+        ModelError: No trainer is known for the task's kind of model (FL-MODEL-KIND).
+        OptionError: The trainer does not have one of the options.
+    """
+    if data is None:
+        if holdout is not None or options:
+            raise DataError("a holdout or an option was given, but no data", code="FL-DATA-EMPTY", remedy="Add data.")
+        return NoData()
+    if task.data is not None and Terms.from_text(task.data).policy is not None:
+        _require_options([LogTrainer], options)
+        return LogTrainer(data, holdout)
+    _require_options([imported(name) for name in require_trainer(task.model.kind).trainers], options)
+    return make_trainer(task.model.kind, loaded(data), loaded(holdout, held_out=True), **options)
+
+
+def loaded(data: Any, *, held_out: bool = False) -> Any:
+    """Return the arrays of an .npz file, and anything else as it is: a table is read when its task is known.
+
+    Raises:
+        DataError: The file is missing, or holds something other than examples.
+    """
+    if not isinstance(data, str | os.PathLike):
+        return data
+    path = Path(data)
+    try:
+        return _arrays(path, held_out=held_out) if not path.is_dir() and holds_arrays(path) else path
+    except OSError as error:
+        raise DataError(
+            f"{path} cannot be read: {error.strerror}", code="FL-DATA-FILE", remedy="Name a table or an .npz file."
+        ) from error
+
+
+def _arrays(path: Path, *, held_out: bool) -> tuple[np.ndarray[Any, Any], np.ndarray[Any, Any]]:
+    try:
+        # without pickle: a data set is data, never code
+        with np.load(path, allow_pickle=False) as arrays:
+            if held_out and {"x_holdout", "y_holdout"} <= set(arrays):  # beside what is trained on
+                return arrays["x_holdout"], arrays["y_holdout"]
+            if {"state", "action"} <= set(arrays):
+                raise DataError(
+                    f"{path} is a log of decisions", code="FL-DATA-TYPE", remedy=f"Name it with `--log {path}`."
+                )
+            return arrays["x"], arrays["y"]
+    except (OSError, ValueError, KeyError, EOFError, TypeError) as error:
+        raise DataError(f"{path} has no arrays x and y: {error}", code="FL-DATA-FILE", remedy=_REMEDY) from error
+
+
+def _require_options(trainers: list[type], options: Mapping[str, Any]) -> None:
+    parameters = [parameter for kind in trainers for parameter in inspect.signature(kind).parameters.values()]
+    if any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters):
+        return
+    known = dict.fromkeys(parameter.name for parameter in parameters if parameter.kind is parameter.KEYWORD_ONLY)
+    if unknown := [name for name in options if name not in known]:
+        raise OptionError(
+            f"{trainers[0].__name__} has no option {unknown[0]}",
+            remedy=f"Its options are: {', '.join(known) or 'none'}. Rounds, epochs, batch size and optimizer are "
+            "arguments of `create_task`, because all organisations train alike.",
+        )

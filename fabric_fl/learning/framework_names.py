@@ -1,0 +1,203 @@
+"""Losses, optimizers and metrics of Keras, TensorFlow Federated and PyTorch, as the names and numbers of a task.
+
+Each object is compared with the one that trainers will build from these. If they differ, the object is rejected.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from numbers import Real
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.optimizers import DEFAULTS
+from fabric_fl.learning.tff.model import LOSS_CLASSES, LOSSES, make_optimizer
+from fabric_fl.learning.tff.runtime import tensorflow
+from fabric_fl.learning.tff.unwrap import is_from
+
+_KERAS = ("keras", "tf_keras")
+_SHORT_NAMES = {"mse": "mean_squared_error", "mae": "mean_absolute_error"}
+_TORCH_LOSSES = {
+    "CrossEntropyLoss": "sparse_categorical_crossentropy_from_logits",
+    "BCEWithLogitsLoss": "binary_crossentropy_from_logits",
+    "BCELoss": "binary_crossentropy",
+    "MSELoss": "mean_squared_error",
+    "L1Loss": "mean_absolute_error",
+    "HuberLoss": "huber",
+}
+_METRICS = {"AUC": "auc", "Precision": "precision", "Recall": "recall"}
+_METRICS |= {"MeanAbsoluteError": "mae", "mean_absolute_error": "mae", "RootMeanSquaredError": "rmse"}
+_METRICS |= dict.fromkeys(("BinaryAccuracy", "CategoricalAccuracy", "SparseCategoricalAccuracy", "acc"), "accuracy")
+_METRICS |= dict.fromkeys(("binary_accuracy", "categorical_accuracy", "sparse_categorical_accuracy"), "accuracy")
+_ADDED_BY_TFF = ("_WeightedMeanLossMetric", "NumExamplesCounter", "NumBatchesCounter")
+_WITHOUT_EFFECT = ("name", "fn", "dtype", "jit_compile", "is_legacy_optimizer", "training", "foreach", "fused")
+
+
+def loss_name(loss: Any) -> str:
+    """Return a task's name for a loss: given as a name, a loss object of Keras or PyTorch, or a function of Keras.
+
+    Raises:
+        ModelError: A task cannot express it (FL-MODEL-OPTION).
+    """
+    if isinstance(loss, str):
+        return _SHORT_NAMES.get(loss.lower(), loss)
+    kind = type(loss)
+    if _package(loss) in _KERAS and getattr(loss, "__name__", "") in LOSSES:
+        return str(loss.__name__)
+    if _package(kind) == "torch" and kind.__name__ in _TORCH_LOSSES:
+        _require_same(kind.__name__, _public(loss), _public(kind()))
+        return _TORCH_LOSSES[kind.__name__]
+    if _package(kind) in _KERAS and hasattr(loss, "get_config"):
+        given = loss.get_config()
+        for name, (known, options) in LOSS_CLASSES.items():
+            if known == kind.__name__ and options.get("from_logits", False) == given.get("from_logits", False):
+                usual = kind(**options).get_config()
+                if given["reduction"] == "sum_over_batch_size":  # which Keras 2 also calls "auto"
+                    usual["reduction"] = given["reduction"]
+                _require_same(kind.__name__, given, usual)
+                return name
+    raise ModelError(
+        f"a task cannot express the loss {getattr(loss, '__name__', kind.__name__)}, because it carries no code",
+        code="FL-MODEL-OPTION",
+        remedy=f"Choose one of {', '.join(LOSSES)}.",
+    )
+
+
+def optimizer_fields(optimizer: Any) -> dict[str, Any]:
+    """Return the fields of a task's `training` for an optimizer: its name, learning rate and other settings.
+
+    Args:
+        optimizer: A name; an optimizer of TensorFlow Federated, Keras or PyTorch; or a function that returns one.
+
+    Raises:
+        ModelError: A task cannot express it (FL-MODEL-OPTION).
+    """
+    if isinstance(optimizer, str):
+        return {"optimizer": optimizer}
+    if callable(optimizer):
+        optimizer = optimizer()
+    kind = type(optimizer)
+    name = kind.__name__.strip("_").lower()
+    read = _READERS.get(_package(kind))
+    if read is None or name not in DEFAULTS:
+        raise ModelError(
+            f"a task cannot express the optimizer {kind.__name__}",
+            code="FL-MODEL-OPTION",
+            remedy=f"Choose one of {', '.join(DEFAULTS)}.",
+        )
+    settings = read(optimizer, name)
+    if name == "sgd" and settings.get("momentum"):
+        name = "sgdm"
+    return {"optimizer": name} | {
+        setting: _decimal(settings[setting])
+        for setting in ("learning_rate", *DEFAULTS[name])
+        if _decimal(settings[setting]) != DEFAULTS[name].get(setting)
+    }
+
+
+def metric_names(metrics: Iterable[Any]) -> tuple[list[str], list[str]]:
+    """Return a task's names for metrics, given as names or Keras objects, and the names of those that it lacks."""
+    known, unknown = [], []
+    for metric in metrics:
+        kind = type(metric)
+        if isinstance(metric, str):
+            known.append(_METRICS.get(metric, metric))
+        elif _package(kind) in _KERAS and kind.__name__ in _METRICS and not _differences(*_configs(metric)):
+            known.append(_METRICS[kind.__name__])
+        elif kind.__name__ not in _ADDED_BY_TFF:
+            unknown.append(str(getattr(metric, "name", None) or getattr(metric, "__name__", kind.__name__)))
+    return list(dict.fromkeys(known)), unknown
+
+
+def _of_tff(optimizer: Any, name: str) -> Mapping[str, Any]:
+    state = optimizer.initialize(tensorflow().TensorSpec((), np.float32))
+    settings: dict[str, Any] = dict(optimizer.get_hparams(state))
+    name = "sgdm" if settings.get("momentum") else name
+    given = [(setting, repr(_number(settings[setting]))) for setting in DEFAULTS[name]]
+    rebuilt = make_optimizer(name, repr(_number(settings["learning_rate"])), given)
+    if name != "sgd":  # which has a momentum of 0 or of None, and nothing else
+        _require_same(type(optimizer).__name__.strip("_"), vars(optimizer), vars(rebuilt))
+    return settings
+
+
+def _of_keras(optimizer: Any, name: str) -> Mapping[str, Any]:
+    settings: dict[str, Any] = optimizer.get_config()
+    own = {setting: _number(settings[setting]) for setting in _expressed(name)}
+    _require_same(type(optimizer).__name__, settings, type(optimizer)(**own).get_config())
+    return settings
+
+
+def _of_torch(optimizer: Any, name: str) -> Mapping[str, Any]:
+    from fabric_fl.learning.torch.trainer import make_optimizer as make_torch_optimizer
+
+    if len(optimizer.param_groups) != 1:
+        raise ModelError(
+            "a task has one learning rate, and the optimizer has several groups of parameters",
+            code="FL-MODEL-OPTION",
+            remedy="Use one group, or train with your own loop: `train(…, fit=…)`.",
+        )
+    (group,) = optimizer.param_groups
+    beta_1, beta_2 = group.get("betas", (None, None))
+    settings = {**group, "learning_rate": group["lr"], "epsilon": group.get("eps"), "beta_1": beta_1, "beta_2": beta_2}
+    given = [(setting, repr(settings[setting])) for setting in _expressed(name)[1:]]
+    rebuilt = make_torch_optimizer("sgdm" if name == "sgd" else name, group["lr"], group["params"], given)
+    _require_same(type(optimizer).__name__, {**group, "params": None}, {**rebuilt.param_groups[0], "params": None})
+    return settings
+
+
+_READERS = {"tensorflow_federated": _of_tff, "torch": _of_torch, **dict.fromkeys(_KERAS, _of_keras)}
+
+
+def _expressed(name: str) -> tuple[str, ...]:
+    """Return the settings that a task can give an optimizer class. The class SGD covers `sgd` and `sgdm`."""
+    return ("learning_rate", *DEFAULTS["sgdm" if name == "sgd" else name])
+
+
+def _number(value: Any) -> float:
+    if isinstance(value, Real) or (is_from(value, "tensorflow") and not callable(value)):
+        return float(value)
+    raise ModelError(
+        "a task has one learning rate for all steps, and cannot express a schedule",
+        code="FL-MODEL-OPTION",
+        remedy="Give the optimizer numbers.",
+    )
+
+
+def _decimal(value: Any) -> float:
+    """Return the number that was written: 0.1 for the 0.10000000149 that Keras keeps in float32."""
+    number = float(value)
+    return float(str(np.float32(number))) if float(np.float32(number)) == number else number
+
+
+def _package(thing: Any) -> str:
+    return str(getattr(thing, "__module__", "")).partition(".")[0]
+
+
+def _public(module: Any) -> dict[str, Any]:
+    """Return the settings of a PyTorch loss, with a mark for each tensor that it has."""
+    tensors = {name: "given" for name, _ in module.named_buffers()}
+    return {name: value for name, value in vars(module).items() if not name.startswith("_")} | tensors
+
+
+def _configs(metric: Any) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
+    # Keras approximates the AUC, and from_logits changes only that approximation.
+    return {**metric.get_config(), "from_logits": None}, {**type(metric)().get_config(), "from_logits": None}
+
+
+def _differences(given: Mapping[str, Any], usual: Mapping[str, Any]) -> list[str]:
+    return [
+        f"{name.strip('_')}={value!r}"
+        for name, value in given.items()
+        if name not in _WITHOUT_EFFECT and not np.array_equal(value, np.asarray(usual.get(name)))
+    ]
+
+
+def _require_same(what: str, given: Mapping[str, Any], usual: Mapping[str, Any]) -> None:
+    if differences := _differences(given, usual):
+        raise ModelError(
+            f"a task cannot express {what} with {', '.join(differences)}",
+            code="FL-MODEL-OPTION",
+            remedy="Use the settings that docs/tasks.md lists, or use a custom trainer: see docs/tff.md.",
+        )

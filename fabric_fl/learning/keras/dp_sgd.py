@@ -1,0 +1,124 @@
+"""Training models of Keras 3 with noise, as `noise.py` has it: the gradient of each example is shortened by itself."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from importlib import import_module
+from typing import Any
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.privacy.dp_sgd import Noise, Weights, require_sgd, trained_with_noise
+from fabric_fl.learning.trainer import TrainingTask
+
+_BACKENDS = ("jax", "torch")
+
+
+def require_noise(task: TrainingTask, backend: str) -> None:
+    """Refuse what noise is not added with.
+
+    Raises:
+        ModelError: It is another optimizer than sgd, whose momentum belongs to the server step; or another backend than
+            JAX and PyTorch, which follow a loss for single examples.
+    """
+    require_sgd(task.optimizer)
+    if backend not in _BACKENDS:
+        raise ModelError(
+            f"Keras 3 trains with noise on JAX and PyTorch, not on {backend}",
+            code="FL-MODEL-OPTION",
+            remedy="Install one of them and name it before Python starts: KERAS_BACKEND=jax.",
+        )
+
+
+class PrivateSteps:
+    """Train a model so that nobody can tell from it whether a single example was there.
+
+    Args:
+        network: The model; what is trained stays in it.
+        loss: Called with labels and answers; returns their mean loss.
+        task: It has `privacy`.
+        backend: On which Keras runs.
+    """
+
+    def __init__(self, network: Any, loss: Any, task: TrainingTask, backend: str) -> None:
+        assert task.privacy is not None
+        require_noise(task, backend)
+        self._network, self._loss, self._task = network, loss, task
+        self._noise = Noise.of(task.privacy)
+        self._gradients = self._by_jax() if backend == "jax" else self._by_torch()
+
+    def learn(self, arrays: Sequence[Array]) -> None:
+        """Train on features, labels and, if there are any, weights of the examples."""
+        variables, task = self._network.trainable_variables, self._task
+        weights = arrays[2] if len(arrays) > 2 else np.ones(len(arrays[0]), np.float32)
+        examples = (arrays[0], arrays[1], weights.astype(np.float32))
+
+        def clipped(current: Weights, parts: list[npt.NDArray[np.int64]]) -> Weights:
+            _put(variables, current)
+            total = [np.zeros_like(array) for array in current]
+            for part in parts:
+                padded = np.resize(part, task.batch_size)  # so that JAX compiles one shape
+                rows = self._gradients(*(array[padded] for array in examples))
+                of_part = _shortened([row[: len(part)] for row in rows], self._noise)
+                total = [before + added.reshape(before.shape) for before, added in zip(total, of_part, strict=True)]
+            return total
+
+        trained = trained_with_noise(
+            [np.asarray(array, np.float64) for array in _values(variables)],
+            len(examples[0]),
+            self._noise,
+            epochs=task.epochs,
+            rate=float(task.learning_rate),
+            at_once=task.batch_size,
+            clipped=clipped,
+        )
+        _put(variables, trained)
+
+    def _of_one(self, trained: Any, others: Any, x: Any, y: Any, weight: Any) -> Any:
+        answers, _ = self._network.stateless_call(trained, others, x[None], training=False)
+        return self._loss(y[None], answers) * weight
+
+    def _by_jax(self) -> Callable[..., list[Array]]:
+        jax = import_module("jax")
+        gradients = jax.jit(jax.vmap(jax.grad(self._of_one), in_axes=(None, None, 0, 0, 0)))
+        return lambda *examples: [np.asarray(rows) for rows in gradients(*self._state(), *examples)]
+
+    def _by_torch(self) -> Callable[..., list[Array]]:
+        torch = import_module("torch")
+        gradients = torch.func.vmap(torch.func.grad(self._of_one), in_dims=(None, None, 0, 0, 0))
+
+        def rows(*examples: Array) -> list[Array]:
+            trained, others = ([value.detach() for value in values] for values in self._state())
+            device = trained[0].device
+            of_examples = gradients(trained, others, *(torch.from_numpy(array).to(device) for array in examples))
+            return [row.cpu().numpy() for row in of_examples]
+
+        return rows
+
+    def _state(self) -> tuple[list[Any], list[Any]]:
+        network = self._network
+        return [item.value for item in network.trainable_variables], [
+            item.value for item in network.non_trainable_variables
+        ]
+
+
+def _shortened(rows: list[Array], noise: Noise) -> Weights:
+    """Add up gradients `[n, …]`, each shortened to the noise's `clip` over all tensors together; return them flat."""
+    flat = [row.reshape(len(row), -1).astype(np.float64) for row in rows]
+    with np.errstate(all="ignore"):
+        squares = np.sum([(row * row).sum(axis=1) for row in flat], axis=0)
+    shares = noise.shares(squares)
+    usable = shares[:, np.newaxis] > 0  # also where a gradient is not a number
+    return [shares @ np.where(usable, row, 0.0) for row in flat]
+
+
+def _values(variables: Sequence[Any]) -> list[Array]:
+    return [variable.numpy() for variable in variables]
+
+
+def _put(variables: Sequence[Any], weights: Weights) -> None:
+    for variable, array in zip(variables, weights, strict=True):
+        variable.assign(array.astype(np.float32))

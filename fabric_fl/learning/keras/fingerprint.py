@@ -1,0 +1,160 @@
+"""What a Keras model says of fixed inputs, with fixed weights: it stands beside the architecture in a task.
+
+Keras 2.14 and Keras 3 compute some layers differently, without a word. Whoever has a library that says something else
+than the creator's is told before the first round. Keras passes over the field, and so do trainers that do not know it.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import re
+import sys
+from collections.abc import Iterator, Mapping
+from math import prod
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.fingerprint import APART, Probe, fixed_numbers
+from fabric_fl.learning.models.layer_allowlist import LIMIT
+
+logger = logging.getLogger(__name__)
+
+_FIELD = "probe"
+_OPEN = 32
+"""How long an input is along an axis that the model leaves open."""
+
+
+def with_answers(architecture: str, model: Any) -> str:
+    """Return an architecture with what its model says; as it is, where that is nothing to compare, such as infinity.
+
+    Args:
+        architecture: The task's.
+        model: Built from it.
+    """
+    described = json.loads(architecture)
+    answers = _answers(described, model)
+    if answers is None or not np.isfinite(answers).all():
+        return architecture
+    said = {"answers": Probe(()).kept(answers), "library": _library(model)}
+    text = json.dumps(described | {_FIELD: said})
+    return text if len(text) <= LIMIT else architecture
+
+
+def answers_in(architecture: str) -> Array:
+    """Return the answers that `with_answers` has written; none if it wrote none."""
+    return np.array(json.loads(architecture).get(_FIELD, {}).get("answers", ()))
+
+
+def require_same_answers(architecture: str, model: Any) -> None:
+    """Refuse a library that computes a task's model differently than the creator's; a task without answers passes.
+
+    Args:
+        architecture: The task's.
+        model: Built from it.
+
+    Raises:
+        ModelError: The answers differ (FL-MODEL-SHAPE).
+    """
+    described = json.loads(architecture)
+    said = described.get(_FIELD)
+    if said is None:
+        return
+    library, expected = _read(said)
+    answers = _answers(described, model)
+    distance = 0.0 if answers is None else expected.distance(answers)
+    if distance > APART:
+        trainer = "TFFTrainer" if library.startswith("Keras 2") else "KerasTrainer"
+        raise ModelError(
+            f"{_library(model)} computes the task's model differently than {library}, with which it was made: its "
+            f"outputs differ by {100 * distance:.2g}%",
+            code="FL-MODEL-SHAPE",
+            remedy=f"Take part with {trainer} and {library}, or ask the creator for a model that both compute "
+            "identically, such as one without masks.",
+        )
+
+
+def distance_between(architecture: str, first: Any, second: Any) -> float:
+    """Return how far apart the answers of two models with the same weights are, both made for an architecture."""
+    inputs = _inputs(json.loads(architecture), second)
+    expected, answers = _said(first, inputs), _said(second, inputs)
+    if expected is None or answers is None:
+        return 0.0
+    return Probe((), answers=Probe(()).kept(expected)).distance(answers)
+
+
+def _read(said: Any) -> tuple[str, Probe]:
+    """Return what stands in somebody else's task: a library, and the answers with it."""
+    try:
+        library, answers = str(said["library"]), tuple(map(float, said["answers"]))
+    except (TypeError, KeyError, ValueError) as error:
+        raise ModelError(
+            f"the reference outputs of the task's model are not valid: {error}", code="FL-MODEL-SHAPE"
+        ) from error
+    if re.fullmatch(r"Keras [0-9A-Za-z.+-]{1,30}", library) is None:
+        raise ModelError(f"the task's model was made with {library[:40]!r}, not with Keras", code="FL-MODEL-SHAPE")
+    return library, Probe((), answers=answers)
+
+
+def _answers(described: Mapping[str, Any], model: Any) -> Array | None:
+    """Return what a model says of fixed inputs with fixed weights; None where it does not take such inputs."""
+    own = model.get_weights()
+    model.set_weights([_fixed(variable, place) for place, variable in enumerate(model.weights, 1)])
+    try:
+        return _said(model, _inputs(described, model))
+    finally:
+        model.set_weights(own)
+
+
+def _said(model: Any, inputs: Array) -> Array | None:
+    try:
+        outputs = model(inputs, training=False)
+    except Exception as error:  # noqa: BLE001  # whatever a layer raises, for instance of an image that is too small
+        logger.debug("the model's outputs are not compared: %s", error)
+        return None
+    ops = getattr(_package(model), "ops", None)  # which Keras 3 has
+    return np.asarray(outputs if ops is None else ops.convert_to_numpy(outputs))
+
+
+def _inputs(described: Mapping[str, Any], model: Any) -> Array:
+    """Return two examples: numbers from -1 to 1, or whole ones where they are looked up. The second one is padded."""
+    layers = list(_layers(described))
+    known = [config["input_dim"] for kind, config in layers if kind == "Embedding"]
+    ends = [config["mask_value"] for kind, config in layers if kind == "Masking"]
+    ends += [0 for kind, config in layers if kind == "Embedding" and config.get("mask_zero")]
+    first = model.inputs[0]
+    shape = tuple(_OPEN if size is None else int(size) for size in first.shape[1:])
+    inputs = Probe(shape, min(known, default=None)).inputs()
+    if ends and shape:
+        inputs[1, shape[0] - shape[0] // 3 :] = ends[0]
+    return inputs.astype(getattr(first.dtype, "as_numpy_dtype", first.dtype))
+
+
+def _layers(value: Any) -> Iterator[tuple[str, Mapping[str, Any]]]:
+    """Yield class and settings of all that an architecture describes."""
+    if isinstance(value, dict) and isinstance(value.get("config"), dict):
+        yield value["class_name"], value["config"]
+    for item in value.values() if isinstance(value, dict) else value if isinstance(value, list) else ():
+        yield from _layers(item)
+
+
+def _fixed(variable: Any, place: int) -> Array:
+    """Return the numbers that stand in for a weight: as large as in a model that has learnt something."""
+    shape = tuple(variable.shape)
+    numbers = fixed_numbers(shape, place)
+    if len(shape) < 2:
+        return numbers / 10 + np.float32(0.5)  # above 0, because a variance is among them
+    if "embeddings" in getattr(variable, "path", variable.name):
+        return numbers
+    return np.asarray(numbers * (6.0 / prod(shape[:-1])) ** 0.5, np.float32)
+
+
+def _library(model: Any) -> str:
+    return f"Keras {_package(model).__version__}"
+
+
+def _package(model: Any) -> Any:
+    return sys.modules[type(model).__module__.partition(".")[0]]

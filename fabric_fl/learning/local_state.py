@@ -1,0 +1,68 @@
+"""Tensors that an organisation carries from round to round, in its private folder."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import numpy as np
+
+from fabric_fl.aggregation import BlobError, ModelBlob, Tensors, decode_model, encode
+from fabric_fl.learning.errors import LearningError
+from hlf.osutil.atomic_write import PRIVATE, write_whole
+
+_KEPT = 2  # A round may be trained again, from the state before it.
+
+
+class LocalState:
+    """The tensors after each of the last rounds, by the number of the model that the round was for.
+
+    Args:
+        folder: Holds nothing else.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+
+    def numbers(self) -> list[int]:
+        """Return the numbers for which tensors are stored, in ascending order."""
+        return sorted(int(path.stem) for path in self._folder.glob("[0-9]*.safetensors"))
+
+    def newest(self, before: int | None = None) -> tuple[int, Tensors] | None:
+        """Return the newest number, or the newest before a given one, with its tensors; None if there is none.
+
+        Raises:
+            LearningError: The file is damaged.
+        """
+        numbers = [number for number in self.numbers() if before is None or number < before]
+        if not numbers:
+            return None
+        path = self._path(numbers[-1])
+        try:
+            return numbers[-1], decode_model(path.read_bytes()).tensors
+        except (OSError, BlobError) as error:
+            raise LearningError(
+                f"{path} cannot be read: {error}",
+                code="FL-LEARN-STATE",
+                remedy="Restore it from a backup. Without the file, training continues from an earlier state.",
+            ) from error
+
+    def save(self, number: int, tensors: Tensors) -> None:
+        """Store tensors durably, as float32, and delete older ones that no round can need.
+
+        Raises:
+            LearningError: They cannot be written.
+        """
+        try:
+            self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            write_whole(self._path(number), encode(ModelBlob(tensors.astype(np.float32))), mode=PRIVATE, durable=True)
+            for old in self.numbers()[:-_KEPT]:
+                self._path(old).unlink()
+        except OSError as error:
+            raise LearningError(
+                f"{self._folder} cannot be written: {error.strerror}",
+                code="FL-LEARN-STATE",
+                remedy="Free some space there, and start the job again. Nothing was sent.",
+            ) from error
+
+    def _path(self, number: int) -> Path:
+        return self._folder / f"{number:08d}.safetensors"

@@ -1,0 +1,1 @@
+"""Describe, save and export models, and predict with them."""

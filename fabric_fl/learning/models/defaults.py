@@ -1,0 +1,207 @@
+"""Small models to begin with, as data. Those of Keras are made without TensorFlow and trained with it.
+
+Their architecture is the text that Keras writes for the same layers; the weights are drawn as Keras draws them.
+"""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.aggregation import ModelBlob, Tensors
+from fabric_fl.data.policy import Policy
+from fabric_fl.data.schema import Category, Number, Schema
+from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.models.description import ModelDescription, ModelRequest
+from fabric_fl.learning.numpy_trainer import KIND as NUMPY
+from fabric_fl.learning.numpy_trainer import describe_mlp
+from fabric_fl.learning.tff.model import KIND as KERAS
+
+ANSWERS = {
+    "yes-no": ("sigmoid", "binary_crossentropy"),
+    "class": ("softmax", "sparse_categorical_crossentropy"),
+    "number": ("linear", "mean_squared_error"),
+}
+"""What a model is to say, with its last layer's activation and its loss."""
+MOST_UNITS = 1 << 20
+_CHOOSE = "Choose one of these."
+"""As many inputs, units of a layer or pixels a side at most."""
+
+
+def describe_table_model(
+    inputs: int, *, answer: str, classes: int = 1, hidden: int = 16, seed: int = 0
+) -> ModelDescription:
+    """Describe a network for tables: one hidden layer, or none where `hidden` is 0.
+
+    Args:
+        inputs: Columns that it reads.
+        answer: One of `ANSWERS`.
+        classes: Among how many it chooses, where the answer is a class.
+        hidden: Units of the hidden layer.
+        seed: Of the first weights.
+
+    Raises:
+        ModelError: A number is too small or too large, or there is no such answer.
+    """
+    _require(inputs=(inputs, 1), hidden=(hidden, 0))
+    network = _Network((inputs,), seed)
+    if hidden:
+        network.dense(hidden, "relu")
+    return network.described(answer, classes)
+
+
+def describe_model_of(schema: Schema, kind: str, hidden: int = 16, seed: int = 0) -> ModelDescription:
+    """Describe a network of `kind`, keras or numpy-mlp, that reads the schema's columns and tells its target.
+
+    Raises:
+        ModelError: `hidden` is too small or too large, or there is no such kind.
+    """
+    target = schema.column(schema.target)
+    answer = "class" if isinstance(target, Category) else "number" if isinstance(target, Number) else "yes-no"
+    classes = target.width if answer == "class" else 1
+    if kind == KERAS:
+        return describe_table_model(schema.width, answer=answer, classes=classes, hidden=hidden, seed=seed)
+    if kind != NUMPY:
+        raise ModelError(
+            f"a model's kind must be {KERAS} or {NUMPY}, not {kind!r}", code="FL-MODEL-OPTION", remedy=_CHOOSE
+        )
+    _require(hidden=(hidden, 0))
+    return describe_mlp([schema.width, *([hidden] if hidden else []), classes], ANSWERS[answer][1], seed)
+
+
+def describe_requested(request: ModelRequest) -> ModelDescription:
+    """Describe the network that a task file asks for: for the columns of its schema, with so many `hidden` units.
+
+    Raises:
+        Exception: As reading a field raises it: there is no schema, or the number is too small or too large.
+    """
+    hidden = request.fields.get("hidden")
+    if request.terms is None:
+        assert hidden is not None  # without it the file names files
+        raise hidden.error("this needs `data`, the schema of the table that the model reads")
+    usual = 0 if request.private else 16  # noise is added to every weight
+    units = usual if hidden is None else hidden.integer(0, MOST_UNITS)
+    if request.terms.policy is not None:
+        return describe_rule(request.terms.policy, request.kind, units)
+    return describe_model_of(request.terms.schema, request.kind, units)
+
+
+def describe_rule(policy: Policy, kind: str = NUMPY, hidden: int = 16) -> ModelDescription:
+    """Describe a network that says what each action is worth in a state.
+
+    Raises:
+        ModelError: Another kind is asked for, or the policy does not say what a state is.
+    """
+    if kind != NUMPY:
+        raise ModelError(
+            f"a rule for decisions is learnt by a model of the kind {NUMPY}, not {kind}",
+            code="FL-MODEL-KIND",
+            remedy="Leave out `model` in the task's file.",
+        )
+    if not policy.state:
+        raise ModelError(
+            "the policy does not say which numbers describe a state",
+            code="FL-MODEL-SHAPE",
+            remedy="Name them in the task's file, such as `state: [wear, planned work]`; or name the model's files.",
+        )
+    return describe_mlp([len(policy.state), *([hidden] if hidden else []), len(policy.actions)], "mean_squared_error")
+
+
+def describe_image_model(
+    height: int, width: int, *, channels: int = 1, answer: str = "class", classes: int = 10, seed: int = 0
+) -> ModelDescription:
+    """Describe a small convolutional network for images; args and errors are those of `describe_table_model`."""
+    _require(height=(height, 10), width=(width, 10), channels=(channels, 1))
+    network = _Network((height, width, channels), seed)
+    network.convolution(16)
+    network.halved()
+    network.convolution(32)
+    network.averaged()
+    return network.described(answer, classes)
+
+
+class _Network:
+    """Layers one after the other, with the shape that each one gives."""
+
+    def __init__(self, shape: tuple[int, ...], seed: int) -> None:
+        self._shape = shape
+        self._generator = np.random.default_rng(seed)
+        self._named: list[tuple[str, np.ndarray[Any, Any]]] = []
+        self._counts: dict[str, int] = {}
+        first = {"batch_input_shape": [None, *shape], "dtype": "float32", "sparse": False, "ragged": False}
+        self._layers: list[dict[str, Any]] = [_object("keras.layers", "InputLayer", first | {"name": "input_1"})]
+
+    def dense(self, units: int, activation: str) -> None:
+        self._weighted("dense", "Dense", (self._shape[-1], units), {"units": units}, activation)
+        self._shape = (*self._shape[:-1], units)
+
+    def convolution(self, filters: int) -> None:
+        about = {"filters": filters, "kernel_size": [3, 3], "strides": [1, 1], "padding": "valid"}
+        about |= {"data_format": "channels_last", "dilation_rate": [1, 1], "groups": 1}
+        self._weighted("conv2d", "Conv2D", (3, 3, self._shape[-1], filters), about, "relu")
+        height, width, _ = self._shape
+        self._shape = (height - 2, width - 2, filters)
+
+    def halved(self) -> None:
+        about = {"pool_size": [2, 2], "padding": "valid", "strides": [2, 2], "data_format": "channels_last"}
+        self._add("max_pooling2d", "MaxPooling2D", about)
+        height, width, channels = self._shape
+        self._shape = (height // 2, width // 2, channels)
+
+    def averaged(self) -> None:
+        about = {"data_format": "channels_last", "keepdims": False}
+        self._add("global_average_pooling2d", "GlobalAveragePooling2D", about)
+        self._shape = self._shape[-1:]
+
+    def described(self, answer: str, classes: int) -> ModelDescription:
+        if answer not in ANSWERS:
+            message = f"a model's output must be one of {', '.join(ANSWERS)}, not {answer!r}"
+            raise ModelError(message, code="FL-MODEL-OPTION", remedy=_CHOOSE)
+        activation, loss = ANSWERS[answer]
+        if answer == "class":
+            _require(classes=(classes, 2))
+        self.dense(classes if answer == "class" else 1, activation)
+        config = {"name": "sequential", "layers": self._layers}
+        written = {"class_name": "Sequential", "config": config, "keras_version": "2.14.0", "backend": "tensorflow"}
+        return ModelDescription(KERAS, json.dumps(written), loss, ModelBlob(Tensors.in_order(self._named)))
+
+    def _weighted(self, name: str, kind: str, kernel: tuple[int, ...], about: dict[str, Any], activation: str) -> None:
+        name = self._add(
+            name,
+            kind,
+            {
+                **about,
+                "activation": activation,
+                "use_bias": True,
+                "kernel_initializer": _object("keras.initializers", "GlorotUniform", {"seed": None}),
+                "bias_initializer": _object("keras.initializers", "Zeros", {}),
+                **dict.fromkeys(("kernel_regularizer", "bias_regularizer", "activity_regularizer")),
+                **dict.fromkeys(("kernel_constraint", "bias_constraint")),
+            },
+        )
+        field = int(np.prod(kernel[:-2]))
+        limit = (6.0 / (field * (kernel[-2] + kernel[-1]))) ** 0.5
+        self._named.append((f"{name}/kernel", self._generator.uniform(-limit, limit, kernel).astype(np.float32)))
+        self._named.append((f"{name}/bias", np.zeros(kernel[-1], np.float32)))
+
+    def _add(self, name: str, kind: str, about: dict[str, Any]) -> str:
+        count = self._counts.get(name, 0)
+        self._counts[name] = count + 1
+        name = f"{name}_{count}" if count else name
+        config = {"name": name, "trainable": True, "dtype": "float32", **about}
+        layer = _object("keras.layers", kind, config)
+        self._layers.append({**layer, "build_config": {"input_shape": [None, *self._shape]}})
+        return name
+
+
+def _object(module: str, kind: str, config: dict[str, Any]) -> dict[str, Any]:
+    return {"module": module, "class_name": kind, "config": config, "registered_name": None}
+
+
+def _require(**numbers: tuple[int, int]) -> None:
+    for name, (number, least) in numbers.items():
+        if not least <= number <= MOST_UNITS:
+            message = f"{name} must be between {least} and {MOST_UNITS}, not {number}"
+            raise ModelError(message, code="FL-MODEL-OPTION", remedy="Choose a number between these.")

@@ -1,0 +1,73 @@
+"""A model as data: architecture as JSON text and weights as tensors. Never code, no pickle, nothing to import."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, Protocol
+
+from fabric_fl.aggregation import ModelBlob, digest, encode
+from fabric_fl.data import Terms
+from hlf.osutil.strictyaml import Field
+
+
+class HasDigest(Protocol):
+    """A written blob: `BlobFile` and `StoredBlob` are such."""
+
+    @property
+    def digest(self) -> str: ...
+
+    @property
+    def size(self) -> int: ...
+
+
+@dataclass(frozen=True)
+class ModelDescription:
+    """All that a task says about its model, with the initial weights.
+
+    Attributes:
+        kind: Whose architecture it is.
+        architecture: That kind's own JSON text.
+        task: Fields of the task that follow from the model, such as how many rounds it takes.
+    """
+
+    kind: str
+    architecture: str
+    loss: str
+    initial: ModelBlob
+    task: Mapping[str, Any] = field(default_factory=dict)
+
+    def to_spec(self, blob: HasDigest) -> dict[str, Any]:
+        """Return the `model` part of a task, given where the initial weights were put."""
+        return {
+            "kind": self.kind,
+            "architecture": self.architecture,
+            "loss": self.loss,
+            "initial": blob.digest,
+            "size": blob.size,
+        }
+
+    def encoded(self) -> tuple[dict[str, Any], bytes]:
+        """Return the `model` part of a task, and the blob with the initial weights."""
+        blob = encode(self.initial)
+        about = {"kind": self.kind, "architecture": self.architecture, "loss": self.loss}
+        return about | {"initial": digest(blob), "size": len(blob)}, blob
+
+
+@dataclass(frozen=True)
+class ModelRequest:
+    """A model that a task file asks for without naming its files.
+
+    Attributes:
+        fields: What stands under `model` besides `kind`. Reading such a field tells file and line of a mistake.
+        terms: What the columns of everybody's tables mean, with the totals once these were counted; None where the file
+            names no schema.
+        trainers: How many organisations train.
+        private: Whether noise hides single records in training.
+    """
+
+    kind: str
+    fields: Mapping[str, Field]
+    terms: Terms | None
+    trainers: int
+    private: bool = False

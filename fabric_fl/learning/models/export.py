@@ -1,0 +1,200 @@
+"""A committed model, taken out: as a plain Keras model, and as the state that TFF's own programs go on from."""
+
+from __future__ import annotations
+
+import json
+import zipfile
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.aggregation import (
+    FedAdagrad,
+    FedAdam,
+    FedAvg,
+    FedAvgM,
+    FedYogi,
+    ModelBlob,
+    ServerStep,
+    StateBlob,
+    Tensors,
+    server_step,
+)
+from fabric_fl.data import Terms
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.keras.convert import opened_by_both
+from fabric_fl.learning.keras.model import build_keras_3_model, has_keras_3
+from fabric_fl.learning.registry import part_of
+from fabric_fl.learning.tff.io_spec import Interface
+from fabric_fl.learning.tff.model import KIND, build_keras_model, make_optimizer, model_fn
+from fabric_fl.learning.tff.runtime import libraries, tensorflow
+from fabric_fl.tabular.keras_preprocessing import with_named_inputs
+from fl_chaincode.records import Task
+from fl_chaincode.specification import ModelSpec
+
+# TFF's Adam and Yogi correct the bias of the first rounds; the steps that validators take, which are the paper's, do
+# not. By this step every correction has become a factor of one, so that TFF goes on as the validators do.
+_LATE = 1 << 24
+
+
+def to_keras(task: Task, model: ModelBlob) -> Any:
+    """Return a `tf.keras.Model` with the committed weights, not compiled.
+
+    Where the task says what the columns of a table mean, the model takes their values by name.
+
+    Raises:
+        ModelError: Keras has no layers for such a model.
+    """
+    network = part_of(task.model.kind, "keras")(task.model, model)
+    terms = None if task.data is None else Terms.from_text(task.data)
+    if terms is None or terms.policy is not None:
+        return network
+    return with_named_inputs(network, terms, task.model.loss)
+
+
+def keras_module(task: Task, model: ModelBlob) -> Any:
+    """Return a committed Keras model in the Keras that is installed; see `to_keras`."""
+    if task.data is None and has_keras_3():
+        return build_keras_3_model(task.model.architecture, model)
+    return to_keras(task, model)
+
+
+def save_keras(place: Path, task: Task, _number: int, model: ModelBlob, _state: StateBlob | None) -> Path:
+    """Write a committed model as a plain Keras model; Keras goes by how the file's name ends.
+
+    Where Keras 3 is installed it writes the file itself: no file with attention opens in both libraries.
+    """
+    if task.model.kind == KIND and task.data is None and has_keras_3():
+        build_keras_3_model(task.model.architecture, model).save(place)
+        return place
+    to_keras(task, model).save(place)
+    write_for_both(place)
+    return place
+
+
+def write_for_both(place: Path) -> None:
+    """Write a saved model's configuration so that Keras 3 opens it, too: the weights stay as they are."""
+    with zipfile.ZipFile(place) as saved:
+        parts = {part.filename: saved.read(part) for part in saved.infolist()}
+    parts["config.json"] = json.dumps(opened_by_both(json.loads(parts["config.json"]))).encode()
+    with zipfile.ZipFile(place, "w") as written:
+        for name, content in parts.items():
+            written.writestr(zipfile.ZipInfo(name), content)
+
+
+def network_of_keras(described: ModelSpec, model: ModelBlob) -> Any:
+    """Return the Keras model itself."""
+    return build_keras_model(described.architecture, model)
+
+
+def network_of_mlp(described: ModelSpec, model: ModelBlob) -> Any:
+    """Return Keras's layers that say what a network of NumpyTrainer says."""
+    layers = tensorflow().keras.layers
+    weights = model.tensors.arrays()
+    activations = {"binary_crossentropy": "sigmoid", "sparse_categorical_crossentropy": "softmax"}
+    last = activations.get(described.loss, "linear")
+    network = tensorflow().keras.Sequential([layers.InputLayer((weights[0].shape[0],))])
+    for bias in weights[1::2]:
+        network.add(layers.Dense(len(bias), last if bias is weights[-1] else "tanh"))
+    network.set_weights(weights)
+    return network
+
+
+def learning_process(task: Task) -> Any:
+    """Make TFF's `build_weighted_fed_avg` with the task's model, client optimizer and server step.
+
+    Raises:
+        ModelError: The task's model is not a Keras model.
+    """
+    require_keras(task)
+    interface = Interface.of(build_keras_model(task.model.architecture), task.model.loss)
+    algorithms, training = libraries().tff.learning.algorithms, task.training
+    return algorithms.build_weighted_fed_avg(
+        model_fn(task.model.architecture, task.model.loss, interface.spec()),
+        client_optimizer_fn=make_optimizer(training.optimizer, training.learning_rate, training.settings),
+        server_optimizer_fn=_server_optimizer(server_step(task.server.to_json())),
+    )
+
+
+def learning_process_state(task: Task, process: Any, model: ModelBlob, state: StateBlob | None) -> Any:
+    """Make the state from which a TFF process continues after a committed model.
+
+    TFF keeps less than the server step's state: `m` and `v` are rounded to its float32, and the float64 weights `w`
+    have no counterpart beside the model's. It keeps one number more, the rounds taken, by which its Adam and Yogi
+    correct the bias of the first rounds; it is set so high that they correct nothing, as the validators do not.
+    FedAdagrad's epsilon stands elsewhere in TFF (below the root) and becomes 0 there.
+
+    Args:
+        task: The model's.
+        process: As `learning_process` made it.
+        model: The weights.
+        state: The server step's state; None before the first step.
+    """
+    learning = libraries().tff.learning
+    initial = process.initialize()
+    flags = _trained(task)
+    finalizer = dict(initial.finalizer)
+    slots = _start(task, model) if state is None else state.slots
+    for slot, name in (("m", "accumulator"), ("v", "preconditioner")):
+        if slot in slots:
+            finalizer[name] = _chosen(slots[slot], flags, trained=True)
+    if "step" in finalizer:
+        finalizer["step"] = np.int32(_LATE)
+    weights = learning.models.ModelWeights(
+        trainable=_chosen(model.tensors, flags, trained=True),
+        non_trainable=_chosen(model.tensors, flags, trained=False),
+    )
+    return initial._replace(global_model_weights=weights, finalizer=type(initial.finalizer)(finalizer))
+
+
+def require_keras(task: Task) -> None:
+    """Refuse a task whose model TensorFlow does not know.
+
+    Raises:
+        ModelError: It is not a Keras model.
+    """
+    if task.model.kind != KIND:
+        raise ModelError(
+            f"the task's model is of the kind {task.model.kind!r}, and only {KIND!r} can be exported",
+            code="FL-MODEL-KIND",
+            remedy="Take the weights as they are: `fabric-fl models fetch TASK --out FILE` writes them as safetensors.",
+        )
+
+
+def _start(task: Task, model: ModelBlob) -> dict[str, Tensors]:
+    """Return the server step's state before its first step."""
+    step = server_step(task.server.to_json())
+    started = {name: step.init(array.astype(np.float64)) for name, array in model.tensors.items()}
+    return {slot: Tensors({name: blocks[slot] for name, blocks in started.items()}) for slot in step.slots}
+
+
+def _trained(task: Task) -> list[bool]:
+    keras_model = build_keras_model(task.model.architecture)
+    trained = {id(variable) for variable in keras_model.trainable_weights}
+    return [id(variable) in trained for variable in keras_model.weights]
+
+
+def _chosen(tensors: Tensors, flags: list[bool], *, trained: bool) -> list[Array]:
+    return [array.astype(np.float32) for array, flag in zip(tensors.arrays(), flags, strict=True) if flag is trained]
+
+
+def _server_optimizer(step: ServerStep) -> Any:
+    optimizers = libraries().tff.learning.optimizers
+    if isinstance(step, FedAvgM):
+        return optimizers.build_sgdm(step.learning_rate, step.momentum)
+    if isinstance(step, FedAdagrad):
+        return optimizers.build_adagrad(step.learning_rate, step.initial_preconditioner_value, epsilon=0.0)
+    if isinstance(step, FedYogi):  # before FedAdam, whose kind it is
+        start = step.initial_preconditioner_value
+        return optimizers.build_yogi(step.learning_rate, step.beta_1, step.beta_2, step.epsilon, start)
+    if isinstance(step, FedAdam):
+        return optimizers.build_adam(step.learning_rate, step.beta_1, step.beta_2, step.epsilon)
+    if isinstance(step, FedAvg):
+        return optimizers.build_sgdm(step.learning_rate)
+    raise ModelError(
+        f"TFF has no server optimizer like {type(step).__name__}",
+        code="FL-MODEL-OPTION",
+        remedy="Export it without the server step's state: `fabric-fl models export TASK --as keras --out FILE`.",
+    )

@@ -1,0 +1,116 @@
+"""A committed model as a single file, which predicts without a network.
+
+The file is a ZIP archive with the task's record as JSON and the weights as safetensors: data, never code.
+"""
+
+from __future__ import annotations
+
+import io
+import json
+import zipfile
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import IO, Any, Self
+
+from fabric_fl.aggregation import BlobError, ModelBlob, decode_model, encode
+from fabric_fl.data import ReadingOptions, Terms
+from fabric_fl.data.schema import Column, Number
+from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.models.prediction import like_input, predict, predict_arrays, predict_table, takes_arrays
+from fabric_fl.learning.registry import kind_of
+from fabric_fl.learning.trainer import TrainingTask
+from fabric_fl.tabular.offline_rl.policy import decide
+from fl_chaincode.errors import FLError
+from fl_chaincode.records import Task
+
+SUFFIX = ".flmodel"
+_TASK, _WEIGHTS = "task.json", "model.safetensors"
+
+
+@dataclass(frozen=True)
+class SavedModel:
+    """A committed model of a task, which predicts without a network.
+
+    Attributes:
+        task: The task's record.
+        number: How many models of the task were committed up to this one.
+        weights: Its tensors.
+    """
+
+    task: Task
+    number: int
+    weights: ModelBlob = field(repr=False)
+
+    @classmethod
+    def load(cls, path: str | Path | IO[bytes]) -> Self:
+        """Read a file that the web interface or `fabric-fl models export` wrote.
+
+        Raises:
+            ModelError: It is not such a file, or damaged.
+            OSError: It cannot be read.
+        """
+        try:
+            with zipfile.ZipFile(path) as archive:
+                about = json.loads(archive.read(_TASK))
+                return cls(Task.from_json(about["task"]), int(about["number"]), decode_model(archive.read(_WEIGHTS)))
+        except (zipfile.BadZipFile, KeyError, TypeError, ValueError, BlobError, FLError) as error:
+            raise ModelError(
+                f"{path} is not a model of fabric-fl, or is damaged: {error}",
+                remedy="Download it again, or write it with `fabric-fl models export TASK --out FILE`.",
+            ) from error
+
+    def to_bytes(self) -> bytes:
+        """Return the file's content."""
+        content = io.BytesIO()
+        with zipfile.ZipFile(content, "w", zipfile.ZIP_DEFLATED) as archive:
+            about = json.dumps({"task": self.task.to_json(), "number": self.number}, ensure_ascii=False, indent=1)
+            for name, data in ((_TASK, about.encode()), (_WEIGHTS, encode(self.weights))):
+                archive.writestr(zipfile.ZipInfo(name, (1980, 1, 1, 0, 0, 0)), data)
+        return content.getvalue()
+
+    def predict(self, records: Any, reading: ReadingOptions | None = None) -> Any:
+        """Predict the target of one record, a DataFrame, a file, a cursor or arrays, as `Participant.predict` does.
+
+        Args:
+            records: The records.
+            reading: How to read them, if their headers or units differ from the schema's.
+        """
+        task = TrainingTask.from_spec(self.task)
+        if takes_arrays(task, records):
+            return predict_arrays(task, self.weights, records)
+        if isinstance(records, Mapping):
+            return predict(task, self.weights, records, reading)
+        return like_input(records, *predict_table(task, self.weights, records, reading))
+
+    def decide(self, state: Any) -> int:
+        """Return the number of the best action in a state, as `Participant.decide` does."""
+        return decide(TrainingTask.from_spec(self.task), self.weights, state)
+
+
+def save_model(place: Path, task: Task, number: int, model: ModelBlob, _state: object) -> Path:
+    """Write a committed model as such a file."""
+    place.write_bytes(SavedModel(task, number, model).to_bytes())
+    return place
+
+
+def predicts(task: Mapping[str, Any]) -> bool:
+    """Return whether a task's models make predictions for single records."""
+    if not task.get("data") or not kind_of(task["model"]["kind"]).outputs:
+        return False
+    return Terms.from_text(task["data"]).policy is None
+
+
+def example_record(task: Mapping[str, Any]) -> dict[str, object]:
+    """Return an invented record that the task's model takes, with each number's mean and the commonest words."""
+    terms = Terms.from_text(task["data"]) if task.get("data") else None
+    return {} if terms is None else {column.name: _common(terms, column) for column in terms.schema.features}
+
+
+def _common(terms: Terms, column: Column) -> object:
+    counts = (terms.counts or {}).get(column.name, ())
+    if isinstance(column, Number):
+        mean = float(terms.scaling[column.name][0])
+        return round(mean, column.decimals) if column.decimals else round(mean)
+    told = counts[-len(column.answers) :]
+    return column.answers[max(range(len(told)), key=told.__getitem__) if told else 0]

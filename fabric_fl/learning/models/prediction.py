@@ -1,0 +1,226 @@
+"""What a committed model says of new records."""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Collection, Mapping
+from dataclasses import replace
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.aggregation import ModelBlob
+from fabric_fl.data import ReadingOptions, TableError, Terms
+from fabric_fl.data.reader import read_new_records, reading_as_usual
+from fabric_fl.data.schema import Category, Number, Schema
+from fabric_fl.data.table import Table
+from fabric_fl.learning.datasets.convert import Array, array_of
+from fabric_fl.learning.errors import DataError
+from fabric_fl.learning.metrics import chances
+from fabric_fl.learning.numpy_trainer import probabilities
+from fabric_fl.learning.registry import imported, kind_of, part_of
+from fabric_fl.learning.trainer import TrainingTask
+
+logger = logging.getLogger(__name__)
+
+
+def predict(
+    task: TrainingTask, model: ModelBlob, record: Mapping[str, object], reading: ReadingOptions | None = None
+) -> dict[str, float]:
+    """Predict the target of one record, which is written as in anybody's file.
+
+    Args:
+        task: Which has the schema.
+        model: Of this task.
+        record: Values by header.
+        reading: What the organisation's own headers stand for.
+
+    Returns:
+        Probabilities of `yes` and `no` or of the levels by name; a number, in the schema's unit, by the target's name.
+
+    Raises:
+        DataError: The task has no schema, or the record does not fit it.
+        ModelError: The model cannot be used here.
+    """
+    terms = _terms(task)
+    try:
+        table = terms.table_of(record, _needed(task, terms), reading)
+    except TableError as error:
+        raise DataError(error.message, code=error.code, remedy=error.remedy) from error
+    outputs = part_of(task.kind, "outputs")(task, model, terms, table)
+    return {name: float(values[0]) for name, values in outputs.items()}
+
+
+def predict_table(
+    task: TrainingTask,
+    model: ModelBlob,
+    data: Any,
+    reading: ReadingOptions | None = None,
+    usual: ReadingOptions | None = None,
+) -> tuple[Table, dict[str, Array]]:
+    """Predict the target of each record of a file, a DataFrame or a cursor.
+
+    Columns that the model does not read do no harm. Each column that it reads must be there or be named in
+    `reading.absent`: a misspelt header never counts as missing values.
+
+    Args:
+        task: Which has the schema.
+        model: Of this task.
+        data: New records; whether their target is known does not matter.
+        reading: What the table leaves open.
+        usual: How the organisation's other tables are read, as far as this one has the same headers.
+
+    Returns:
+        The records, and what `predict` says of each; NaN where a record lacks a value that the model needs, or has one
+        that does not fit. The table's doubts name these values.
+
+    Raises:
+        DataError: The task has no schema, or the table does not fit it.
+        ModelError: The model cannot be used here.
+    """
+    terms = _terms(task)
+    outputs = part_of(task.kind, "outputs")
+    try:
+        schema, chosen = read_as(task, data, reading, usual)
+        table, unfit = read_new_records(data, schema, chosen)
+    except TableError as error:
+        raise DataError(error.message, code=error.code, remedy=error.remedy) from error
+    complete = np.logical_and.reduce([table.given(name) for name in _needed(task, terms)], initial=True)
+    complete = np.broadcast_to(complete, len(table)) & ~unfit
+    answers = outputs(task, model, terms, table.take(complete))
+    predictions = {name: np.full(len(table), np.nan) for name in answers}
+    for name, values in answers.items():
+        predictions[name][complete] = values
+    return table, predictions
+
+
+def takes_arrays(task: TrainingTask, records: Any) -> bool:
+    """Return whether `predict_arrays` answers for these records: the task has no schema, and they are numbers."""
+    is_table = isinstance(records, Mapping | str | os.PathLike) or hasattr(records, "fetchmany")
+    return task.data is None and not is_table and bool(kind_of(task.kind).arrays)
+
+
+def predict_arrays(task: TrainingTask, model: ModelBlob, features: Any, **options: Any) -> Array:
+    """Return a model's outputs for features `[n, …]`, as its last layer gives them.
+
+    Raises:
+        DataError: The model does not take such features.
+    """
+    x = array_of(features, "features")
+    try:
+        outputs: Array = imported(kind_of(task.kind).arrays)(task, model, x, **options)
+    except (ValueError, TypeError, RuntimeError) as error:  # as numpy, Keras and PyTorch reject a shape
+        raise DataError(
+            f"the model does not take features of the shape {list(x.shape)} and the type {x.dtype}",
+            code="FL-DATA-SHAPE",
+            remedy="Pass one row for each example, as in training; a single example as `x[None]`.",
+        ) from error
+    return outputs
+
+
+def keras_arrays(task: TrainingTask, model: ModelBlob, x: Array) -> Array:
+    """Return a Keras model's outputs for features `[n, …]`. In a stateful model each example starts afresh."""
+    from fabric_fl.learning.keras.model import build_keras_3_model, has_keras_3
+    from fabric_fl.learning.tff.model import build_keras_model
+    from fabric_fl.learning.tff.stateful import without_state
+
+    build = build_keras_3_model if has_keras_3() else build_keras_model
+    return np.asarray(build(without_state(task.architecture) or task.architecture, model).predict(x, verbose=0))
+
+
+def read_as(
+    task: TrainingTask, data: Any, reading: ReadingOptions | None, usual: ReadingOptions | None
+) -> tuple[Schema, ReadingOptions]:
+    """Return the columns that a task's model reads of new records, and how they are read.
+
+    The arguments are those of `predict_table`.
+
+    Raises:
+        DataError: The task has no schema.
+        TableError: The data are not a table, or too large.
+    """
+    schema, reads = _terms(task).unanswered, kind_of(task.kind).reads
+    if reads:
+        known: Collection[str] = imported(reads)(task)
+        others = [column.name for column in schema.columns if column.name not in known]
+        schema = replace(schema, columns=tuple(column for column in schema.columns if column.name in known))
+        reading, usual = (None if given is None else given.without(others) for given in (reading, usual))
+    return schema, reading_as_usual(data, schema, reading, usual)
+
+
+def like_input(data: Any, table: Table, predictions: Mapping[str, Array]) -> Any:
+    """Return predictions as people want them: beside the rows of a DataFrame, or as lists with the rows' numbers."""
+    for doubt in table.doubts:
+        logger.warning("%s", doubt)
+    if not hasattr(data, "columns"):
+        return {"row": table.rows.tolist(), **{name: values.tolist() for name, values in predictions.items()}}
+    columns = {}
+    for name, values in predictions.items():
+        columns[name] = np.full(len(data), np.nan)
+        columns[name][table.rows - 1] = values  # empty rows were passed over
+    return type(data)(columns, index=data.index) if hasattr(data, "index") else type(data)(columns)
+
+
+def _needed(task: TrainingTask, terms: Terms) -> Collection[str]:
+    """Return the columns without whose values the model says nothing."""
+    needs = kind_of(task.kind).needs
+    return imported(needs)(task) if needs else terms.needed
+
+
+def terms_of_records(task: TrainingTask) -> Terms:
+    """Return what the columns of a record mean.
+
+    Raises:
+        DataError: The task does not say it (FL-DATA-TYPE).
+    """
+    if task.data is None:
+        raise DataError(
+            "this task has no schema",
+            code="FL-DATA-TYPE",
+            remedy="Evaluate its model on arrays, or export it.",
+        )
+    return Terms.from_text(task.data)
+
+
+def _terms(task: TrainingTask) -> Terms:
+    terms = terms_of_records(task)
+    if terms.policy is not None:
+        raise DataError(
+            "this task's model chooses actions, and does not predict anything about records",
+            code="FL-DATA-TYPE",
+            remedy="Ask it for an action: `me.decide(model, state)`, or `SavedModel.load(FILE).decide(state)`.",
+        )
+    return terms
+
+
+def mlp_outputs(task: TrainingTask, model: ModelBlob, terms: Terms, table: Table) -> dict[str, Array]:
+    """Return what a network of NumpyTrainer says of a table's records, by name."""
+    return _named(terms, probabilities(task, model, terms.inputs(table)))
+
+
+def keras_outputs(task: TrainingTask, model: ModelBlob, terms: Terms, table: Table) -> dict[str, Array]:
+    """Return what a Keras model says of a table's records, by name."""
+    from fabric_fl.learning.tff.model import build_keras_model
+
+    answers = np.asarray(build_keras_model(task.architecture, model)(terms.inputs(table)), np.float64)
+    return _named(terms, chances(task.loss, answers))
+
+
+def torch_outputs(task: TrainingTask, model: ModelBlob, terms: Terms, table: Table) -> dict[str, Array]:
+    """Return what a PyTorch module says of a table's records, by name."""
+    from fabric_fl.learning.torch.model import answers_of
+
+    return _named(terms, chances(task.loss, answers_of(task, model, terms.inputs(table))))
+
+
+def _named(terms: Terms, answers: Array) -> dict[str, Array]:
+    """Return a network's answers `[n, …]` by name: probabilities of classes, or the target in the schema's unit."""
+    target = terms.schema.column(terms.schema.target)
+    if isinstance(target, Number):
+        center, scale = map(float, terms.scaling[target.name])
+        return {target.name: answers[:, 0] * scale + center}
+    if isinstance(target, Category):
+        return {level.name: shares for level, shares in zip(target.levels, answers.T, strict=True)}
+    yes = answers[:, -1]
+    return {"yes": yes, "no": 1 - yes}

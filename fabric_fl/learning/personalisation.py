@@ -1,0 +1,97 @@
+"""Layers that stay with each organisation, such as the head of a network or its normalisations.
+
+The committed model keeps their initial weights, and every update is zero there. So they decide nothing that others must
+recompute. Each organisation trains, measures and predicts with its own weights in their place.
+
+References:
+    Arivazhagan et al. 2019, Federated Learning with Personalization Layers.
+    Li et al. 2021, FedBN: Federated Learning on Non-IID Features via Local Batch Normalization.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+from fnmatch import fnmatchcase
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.aggregation import ModelBlob, Tensors
+from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.local_state import LocalState
+from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult
+from fabric_fl.learning.trainer_checks import slope, trained
+from fl_chaincode.records import Task
+
+_MEASURING = ("evaluate", "holdout_answers")
+
+
+def own_names(names: Iterable[str], patterns: Sequence[str]) -> list[str]:
+    """Return the names of a model's tensors that stay with each organisation.
+
+    Raises:
+        ModelError: A pattern matches no tensor, or no tensor is left to be shared (FL-MODEL-OPTION).
+    """
+    plain = {name: name.partition(":")[2] for name in names}
+    remedy = f"Write patterns for some of the model's weights. Its last ones are {', '.join([*plain.values()][-4:])}."
+    for pattern in patterns:
+        if not any(fnmatchcase(name, pattern) for name in plain.values()):
+            raise ModelError(f"the model has no weight {pattern!r}", code="FL-MODEL-OPTION", remedy=remedy)
+    own = [name for name in plain if any(fnmatchcase(plain[name], pattern) for pattern in patterns)]
+    if len(own) == len(plain):
+        raise ModelError("all weights would stay with each organisation", code="FL-MODEL-OPTION", remedy=remedy)
+    return own
+
+
+def with_own_layers(task: Task, model: ModelBlob, private: Path) -> ModelBlob:
+    """Return a model with an organisation's newest own layers; the model itself if it has none in this task."""
+    return model if task.own is None else _replaced(model, task.own, _state(task, private).newest())
+
+
+class OwnLayers:
+    """A trainer that keeps some layers in the private folder, and otherwise does what another trainer does.
+
+    Args:
+        trainer: The other trainer.
+        task: Its `own` has the patterns.
+        private: The organisation's private folder.
+    """
+
+    def __init__(self, trainer: Trainer, task: Task, private: Path) -> None:
+        self._trainer, self._patterns, self._state = trainer, task.own or (), _state(task, private)
+
+    def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
+        """Train all layers, store the own ones, and return the update of the others."""
+        start = _replaced(model, self._patterns, self._state.newest(before=task.round))
+        result = trained(self._trainer, task, start, seed)
+        own = own_names(model.tensors.names, self._patterns)
+        last = ((name, np.subtract(start.tensors[name], result.delta[name])) for name in own)
+        self._state.save(task.round, Tensors.in_order(last))
+        return replace(result, delta=self._shared(result.delta))
+
+    def __getattr__(self, name: str) -> Any:
+        method = getattr(self._trainer, name)
+        if name == "holdout_gradient":
+            return lambda task, model: self._shared(slope(self._trainer, self._on(method, task, model), model.tensors))
+        return partial(self._on, method) if name in _MEASURING else method
+
+    def _on(self, method: Callable[[TrainingTask, ModelBlob], Any], task: TrainingTask, model: ModelBlob) -> Any:
+        return method(task, _replaced(model, self._patterns, self._state.newest()))
+
+    def _shared(self, tensors: Tensors) -> Tensors:
+        own = own_names(tensors.names, self._patterns)
+        return Tensors({name: np.zeros_like(array) if name in own else array for name, array in tensors.items()})
+
+
+def _state(task: Task, private: Path) -> LocalState:
+    return LocalState(private / task.id / "own")
+
+
+def _replaced(model: ModelBlob, patterns: Sequence[str], stored: tuple[int, Tensors] | None) -> ModelBlob:
+    if stored is None:
+        return model
+    own = dict(zip(own_names(model.tensors.names, patterns), stored[1].arrays(), strict=True))
+    return ModelBlob(Tensors({name: own.get(name, array) for name, array in model.tensors.items()}))

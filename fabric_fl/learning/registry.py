@@ -1,0 +1,499 @@
+"""Kinds of models: all that is known of each, in one table.
+
+A task names the kind of its model, and everything that depends on it asks here: reading a task file, training,
+predicting, exporting. So a new kind is an entry of `KINDS` and the module that it names. Studies have a table of their
+own, `STUDIES`: what is known of one follows from its class. Other packages add kinds by the entry point
+`fabric_fl.kinds`. Importing this loads none of these modules: text such as ``module:name`` is imported when it is
+needed.
+
+A sponsor may name a kind of its own that is not listed. Its task file then names the files of its model, and everybody
+takes part from a program, with a trainer that knows the kind.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable, Iterator, Mapping, MutableMapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from importlib import import_module
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from fabric_fl.analyses.registry import STUDIES, as_study, study_class
+from fabric_fl.learning.errors import LearningUnavailableError, ModelError
+from fabric_fl.learning.plugins import AddedKindError, added_kind, require_package
+
+if TYPE_CHECKING:
+    from fabric_fl.analyses.computation import Study
+    from fabric_fl.learning.trainer import Trainer
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True)
+class Export:
+    """A form in which models are taken out.
+
+    Attributes:
+        write: Called as `write(place, task, number, model, state)`; returns the path of what it has written.
+        suffix: How the file's name ends; "" where a new folder is written.
+        state: Whether it needs the server step's state. Otherwise this is not fetched, and None.
+        code: Whether it imports what the task names, which its user has to allow.
+    """
+
+    write: str
+    suffix: str = ""
+    state: bool = False
+    code: bool = False
+
+
+@dataclass(frozen=True)
+class Kind:
+    """What is known of a kind of models.
+
+    Attributes:
+        trainers: Classes that train it, called as `trainer(data, holdout, reading=…)`. The first is taken whose library
+            is installed.
+        adapter: Called as `adapter(trainer, private)` with the organisation's trainer and its private folder; returns
+            what trains in its place. Nothing where that trainer does so itself.
+        describe: Called with a `ModelRequest`; returns the `ModelDescription`. Nothing where task files name files.
+        architecture: Called as `architecture(text)` with the file that a task file names; returns the text for the
+            ledger, or refuses one that no trainer would build. Nothing where any text will do.
+        fields: The fields under `model` in a task file besides `kind`, each with a line of help.
+        task: Fields of a task that the kind fixes; people leave them out.
+        everybody: Whether all trainers take part in each round.
+        holds_out: Whether records are held out for scoring. Otherwise it learns from all.
+        metrics: Whether its trainers measure what `metrics.py` knows.
+        optimizers: Names of the optimizers that its trainers know. Nothing where people's own loops may know others.
+        losses: Names of the losses that they know, where task files name one. Nothing where any may do.
+        continues: Whether another task may go on from its newest model.
+        outputs: Called as `outputs(task, model, terms, table)`; returns what the model says of the table's records, an
+            array `[n]` by name. Nothing where it says nothing of single records.
+        needs: Called as `needs(task)`; returns the columns without which it says nothing of a record. Nothing where it
+            needs all that the schema does not flag.
+        reads: Called as `reads(task)`; returns the columns that it reads of a new record. Nothing where it reads all.
+        keras: Called as `keras(model_spec, model)`; returns a `tf.keras.Model` that says the same.
+        exports: Forms in which models are taken out, by name.
+        results: Called as `results(task, model)`; returns the tables that `fabric-fl results` shows.
+        module: Called as `module(task, model)` with the task's record; returns the model in its own library.
+        arrays: Called as `arrays(task, model, x)`; returns the model's outputs for an array of features.
+        counts: How everybody's data is told before a task: 1 says 0 where an organisation has few, 2 counts in threes.
+    """
+
+    trainers: tuple[str, ...] = ()
+    adapter: str = ""
+    describe: str = ""
+    architecture: str = ""
+    fields: Mapping[str, str] = field(default_factory=dict)
+    task: Mapping[str, Any] = field(default_factory=dict)
+    everybody: bool = False
+    holds_out: bool = True
+    metrics: bool = False
+    optimizers: str = ""
+    losses: str = ""
+    continues: bool = True
+    outputs: str = ""
+    needs: str = ""
+    reads: str = ""
+    keras: str = ""
+    exports: Mapping[str, Export] = field(default_factory=dict)
+    results: str = ""
+    counts: int = 1
+    module: str = ""
+    arrays: str = ""
+
+    @property
+    def answers(self) -> bool:
+        """Return whether it answers a question by a table. No loss says then how good it is, and nothing is guessed."""
+        return bool(self.results) and not self.holds_out
+
+    def fixed(self, trainers: int) -> dict[str, Any]:
+        """Return the fields that the kind fixes in a task of so many trainers."""
+        return {**({"k": trainers, "min_updates": trainers} if self.everybody else {}), **self.task}
+
+
+SUMS: Mapping[str, Any] = {
+    "training": {"optimizer": "sgd", "learning_rate": "1", "epochs": 1, "batch_size": 1},
+    "server": {"step": "fedavg", "learning_rate": "1"},
+    "max_examples": 1,
+    "aggregation": {"rule": "none"},
+}
+"""What a task fixes whose rounds only add up: all updates weigh the same, and the next model is their mean."""
+
+_HIDDEN = {"hidden": "the number of hidden units, or 0 for none; by default 16, and 0 with `privacy`"}
+_KERAS = Export("fabric_fl.learning.models.export:save_keras", ".keras")
+_FILE = {"file": Export("fabric_fl.learning.models.model_file:save_model", ".flmodel")}
+"""For `SavedModel.load`, whatever says something of single records."""
+
+_STUDY = Kind(
+    trainers=("fabric_fl.learning.numpy_trainer:NumpyTrainer",),  # has the table
+    adapter="fabric_fl.analyses.jobs.trainer:SumsTrainer",
+    describe="fabric_fl.analyses.jobs.model_kind:describe_study",
+    task={
+        **SUMS,
+        "quantisation": {"f": 13, "bound": 1 << 30},  # so that digits are exact, see analyses/sums.py
+        "masking": {"groups": 1},
+        "scoring": {"rule": "none"},
+    },
+    everybody=True,
+    holds_out=False,
+    continues=False,
+    results="fabric_fl.analyses.jobs.model_kind:study_results",
+    counts=2,
+)
+"""What all studies have in common: they are always masked, because sums tell more than the weights of a network."""
+
+_ITERATED: Mapping[str, Any] = {
+    "scoring": {"rule": "standing"},  # so that `step` is opened
+    "stop": {"metric": "step", "direction": "min", "target": 10, "patience": None, "min_delta": 0},
+}
+"""A study that ends when no coefficient moves by more than a hundred-thousandth of its standard error."""
+
+_MORE: Mapping[str, Mapping[str, Any]] = {
+    "trees": {
+        "holds_out": True,
+        "counts": 1,
+        "exports": _FILE | {"xgboost": Export("fabric_fl.analyses.jobs.model_kind:save_xgboost", ".json")},
+    }
+}
+"""What does not follow from a study's class."""
+
+
+def _of_study(study: type[Study]) -> Kind:
+    """Return what is known of a study."""
+    from fabric_fl.analyses.computation import Study as AnyStudy
+
+    known = replace(_STUDY, fields=study.options, task={**_STUDY.task, **(_ITERATED if study.iterates else {})})
+    if study.outputs is AnyStudy.outputs:  # it says nothing of single records
+        return known
+    return replace(
+        known,
+        exports=_FILE,
+        outputs="fabric_fl.analyses.jobs.model_kind:study_outputs",
+        needs="fabric_fl.analyses.jobs.model_kind:study_needs",
+        reads="fabric_fl.analyses.jobs.model_kind:study_reads",
+    )
+
+
+class _Kinds(MutableMapping[str, Kind]):
+    """The table. What is known of a study is read off its class when somebody first asks for it."""
+
+    def __init__(self, others: Mapping[str, Kind], studies: Iterable[str]) -> None:
+        self._known: dict[str, Kind | None] = {**others, **dict.fromkeys(studies)}
+
+    def __getitem__(self, name: str) -> Kind:
+        known = self._known[name]
+        if known is None:
+            known = self._known[name] = replace(_of_study(study_class(name)), **_MORE.get(name, {}))
+        return known
+
+    def __setitem__(self, name: str, kind: Kind) -> None:
+        self._known[name] = kind
+
+    def __delitem__(self, name: str) -> None:
+        del self._known[name]
+
+    def __contains__(self, name: object) -> bool:
+        return name in self._known
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._known)
+
+    def __len__(self) -> int:
+        return len(self._known)
+
+
+_OTHERS: Mapping[str, Kind] = {
+    "keras": Kind(
+        trainers=("fabric_fl.learning.tff.trainer:TFFTrainer", "fabric_fl.learning.keras.trainer:KerasTrainer"),
+        describe="fabric_fl.learning.models.defaults:describe_requested",
+        architecture="fabric_fl.learning.keras.convert:for_a_task",
+        fields=_HIDDEN,
+        metrics=True,
+        optimizers="fabric_fl.learning.tff.model:OPTIMIZERS",
+        losses="fabric_fl.learning.tff.model:LOSSES",
+        outputs="fabric_fl.learning.models.prediction:keras_outputs",
+        keras="fabric_fl.learning.models.export:network_of_keras",
+        module="fabric_fl.learning.models.export:keras_module",
+        arrays="fabric_fl.learning.models.prediction:keras_arrays",
+        exports=_FILE
+        | {"keras": _KERAS, "tff": Export("fabric_fl.learning.models.tff_checkpoint:save_program_state", state=True)},
+    ),
+    "numpy-mlp": Kind(
+        trainers=("fabric_fl.learning.numpy_trainer:NumpyTrainer",),
+        describe="fabric_fl.learning.models.defaults:describe_requested",
+        fields=_HIDDEN,
+        metrics=True,
+        optimizers="fabric_fl.learning.numpy_trainer:OPTIMIZERS",
+        losses="fabric_fl.learning.numpy_trainer:LOSSES",
+        outputs="fabric_fl.learning.models.prediction:mlp_outputs",
+        keras="fabric_fl.learning.models.export:network_of_mlp",
+        arrays="fabric_fl.learning.numpy_trainer:probabilities",
+        exports=_FILE | {"keras": _KERAS},
+    ),
+    "torch": Kind(
+        trainers=("fabric_fl.learning.torch.trainer:TorchTrainer",),
+        describe="fabric_fl.learning.torch.model:describe_requested",
+        fields={
+            "factory": "the function that builds the module, `package.module:name`; each organisation must allow it",
+            "args": "the factory's arguments: numbers and words",
+            "input": "the shape of one example; not needed with `data`",
+            "loss": "the name of a Keras loss, such as `sparse_categorical_crossentropy_from_logits`, or `own`",
+            "trained": "patterns of the names of trained parameters; by default all",
+            "classes": "names of the classes, in the order of their numbers: `[normal, pneumonia]`",
+            "lora": "adapters instead of whole layers: `{r: 8, target_modules: [q_proj]}`",
+        },
+        metrics=True,
+        outputs="fabric_fl.learning.models.prediction:torch_outputs",
+        module="fabric_fl.learning.torch.model:committed_module",
+        arrays="fabric_fl.learning.torch.model:answers_of",
+        exports=_FILE
+        | {
+            "torch": Export("fabric_fl.learning.torch.export:save_state", ".safetensors", code=True),
+            "onnx": Export("fabric_fl.learning.torch.export:save_onnx", ".onnx", code=True),
+        },
+    ),
+    "counts": Kind(
+        trainers=("fabric_fl.learning.numpy_trainer:NumpyTrainer",),  # has the table, and needs no TensorFlow
+        adapter="fabric_fl.tabular.counts_task:CountsTrainer",
+        task={
+            **SUMS,
+            "rounds": 1,
+            "quantisation": {"f": 10, "bound": 1 << 30},  # so that an update can tell of 2^20 rows in one place
+            "scoring": {"rule": "none"},
+            "budget": 0,
+        },
+        everybody=True,
+        continues=False,
+    ),
+    "worth": Kind(
+        trainers=("fabric_fl.learning.numpy_trainer:NumpyTrainer",),
+        adapter="fabric_fl.tabular.benefit.task:WorthTrainer",
+        task={**_STUDY.task, "rounds": 1, "budget": 0},
+        everybody=True,
+        holds_out=False,
+        continues=False,
+        results="fabric_fl.tabular.benefit.task:worth_results",
+    ),
+}
+"""Kinds that are no studies."""
+
+KINDS: MutableMapping[str, Kind] = _Kinds(_OTHERS, STUDIES)
+
+_CROSSED = replace(
+    _STUDY,
+    adapter="fabric_fl.analyses.jobs.linked_trainer:CrossingTrainer",
+    describe="fabric_fl.analyses.jobs.linked_trainer:describe_crossing",
+    fields={
+        "columns": "the columns of `data` to use; by default all",
+        "reference": "by column, the level with which the others are compared",
+    },
+    task={
+        **_STUDY.task,
+        "crossing": {"v": 1},
+        "rounds": 1,
+        "stop": None,
+        "budget": 0,
+    },
+    results="fabric_fl.analyses.jobs.linked_trainer:crossing_results",
+)
+CROSSED: Mapping[str, Kind] = {"crossed-linear": _CROSSED, "crossed-logistic": _CROSSED}
+"""What `linear` and `logistic` become where a task's columns are of different organisations."""
+
+_MISSING = {
+    "trainers": (
+        "no trainer is known for it",
+        "Take part from a program, with the trainer that the task's creator names: Participant.connect(…, "
+        "trainer=…). There, me.compare and me.evaluate measure a model.",
+    ),
+    "outputs": (
+        "it does not predict anything for single records",
+        "Fetch the model: `fabric-fl models fetch TASK --out FILE` writes its weights.",
+    ),
+    "keras": (
+        "it is not a network that Keras can build",
+        "Take the weights as they are: `fabric-fl models fetch TASK --out FILE` writes them as safetensors.",
+    ),
+    "results": ("it has no tables of results", "`fabric-fl round list TASK` shows the metrics of its models."),
+}
+
+
+def kind_of(name: str) -> Kind:
+    """Return what is known of a kind: nothing of one that is not listed and that no installed package adds."""
+    if name in KINDS:
+        return KINDS[name]
+    if name in CROSSED:
+        return CROSSED[name]
+    try:
+        added = added_kind(name)
+    except AddedKindError as error:  # `require_kind` refuses what needs it; a page of all tasks goes on without it
+        logger.warning("%s", error.message)
+        return Kind()
+    if added is None:
+        return Kind()
+    if isinstance(added.made, Kind):
+        return added.made
+    study = as_study(added.made)
+    return Kind() if study is None else _of_study(study)
+
+
+def require_kind(name: str, architecture: str = "") -> None:
+    """Refuse a kind that another package adds, unless it is installed here and can be used.
+
+    Args:
+        name: The kind of a task's model.
+        architecture: As the task's record has it, which names the package.
+
+    Raises:
+        AddedKindError: Its message names the package.
+    """
+    if name in KINDS or name in CROSSED:
+        return
+    added = require_package(name, architecture)
+    if added is not None and not isinstance(added.made, Kind) and as_study(added.made) is None:
+        raise AddedKindError(
+            f"the package {added.package} adds the kind {name}, which is neither a Study nor a Kind",
+            remedy="Tell the package's author: docs/own-studies.md shows what the entry point must name.",
+        )
+
+
+def imported(text: str) -> Any:
+    """Import what ``module:name`` names."""
+    module, _, name = text.partition(":")
+    return getattr(import_module(module), name)
+
+
+def part_of(kind: str, part: str, architecture: str = "") -> Any:
+    """Import what the table names for a kind, such as its `outputs`.
+
+    Args:
+        kind: Of a task's model.
+        part: An attribute of `Kind`.
+        architecture: As the task's record has it: it names the package that adds a kind.
+
+    Raises:
+        ModelError: The kind has none (FL-MODEL-KIND).
+        AddedKindError: Another package adds the kind, and is not installed here.
+    """
+    if text := getattr(kind_of(kind), part):
+        return imported(text)
+    require_kind(kind, architecture)
+    raise _lacks(kind, part)
+
+
+def require_optimizer(kind: str, optimizer: str, *, noise: bool = False) -> None:
+    """Refuse, before a task is created, an optimizer with which nobody could train this kind.
+
+    Args:
+        kind: The model's.
+        optimizer: Its name in the task.
+        noise: Whether noise hides single records, which fewer optimizers know.
+
+    Raises:
+        ModelError: Its message names those that there are (FL-MODEL-OPTION).
+    """
+    known = kind_of(kind)
+    text = "fabric_fl.learning.privacy.dp_sgd:OPTIMIZERS" if noise and known.trainers else known.optimizers
+    _require_one_of(text, optimizer, f"a model of the kind {kind}{' with noise' if noise else ''} trains with", noise)
+
+
+def require_loss(kind: str, loss: str) -> None:
+    """Refuse, before a task is created, a loss that no trainer of this kind computes.
+
+    Raises:
+        ModelError: Its message names those that there are (FL-MODEL-OPTION).
+    """
+    _require_one_of(kind_of(kind).losses, loss, f"a model of the kind {kind} has the loss")
+
+
+def _require_one_of(text: str, name: str, begins: str, everywhere: bool = False) -> None:
+    """Refuse what is not in a list of the table; say which other kinds have it, unless it is so everywhere."""
+    known: tuple[str, ...] = imported(text) if text else (name,)
+    if name in known:
+        return
+    tables = {} if everywhere else {other: (entry.optimizers, entry.losses) for other, entry in KINDS.items()}
+    others = [other for other, lists in tables.items() if any(name in imported(own) for own in lists if own)]
+    raise ModelError(
+        f"{begins} {' or '.join(known)}, not {name}",
+        code="FL-MODEL-OPTION",
+        remedy=f"Choose {'one of these' if len(known) > 1 else known[0]}"
+        + (f", or the kind {' or '.join(others)}, which knows {name}." if others else "."),
+    )
+
+
+def require_trainer(name: str) -> Kind:
+    """Return what is known of a kind that a command can train.
+
+    Raises:
+        ModelError: No trainer is known (FL-MODEL-KIND).
+    """
+    known = kind_of(name)
+    if not known.trainers:
+        raise _lacks(name, "trainers")
+    return known
+
+
+def make_trainer(kind: str, data: Any, holdout: Any = None, **options: Any) -> Trainer:
+    """Make the trainer for a kind of models from an organisation's data.
+
+    Args:
+        kind: The model's.
+        data: As the trainer takes it.
+        holdout: Likewise; left out where the kind learns from all records.
+        options: What else the trainer takes, such as `reading`.
+
+    Raises:
+        DataError: The data are not fit to train on.
+        ModelError: No trainer is known (FL-MODEL-KIND).
+        LearningUnavailableError: The trainer does not run here.
+    """
+    known = require_trainer(kind)
+
+    def made(text: str) -> Trainer:
+        trainer: Trainer = imported(text)(data, holdout if known.holds_out else None, **options)
+        return trainer
+
+    *preferred, last = known.trainers
+    for text in preferred:
+        with suppress(LearningUnavailableError):
+            return made(text)
+    return made(last)
+
+
+def trainer_in(kind: str, trainer: Trainer, private: Path) -> Trainer:
+    """Return what trains for an organisation in a task: its own trainer, or what the kind puts in its place."""
+    adapter = kind_of(kind).adapter
+    if not adapter:
+        return trainer
+    adapted: Trainer = imported(adapter)(trainer, private)
+    return adapted
+
+
+def export_forms() -> dict[str, Export]:
+    """Return all forms in which some kind of models is taken out, by name."""
+    listed = [*(kind.exports for kind in _OTHERS.values()), *(more["exports"] for more in _MORE.values())]
+    return {name: form for exports in listed for name, form in exports.items()}  # without loading a study
+
+
+def export_of(kind: str, form: str) -> Export:
+    """Return how a kind of models is taken out in a form.
+
+    Raises:
+        ModelError: It is not (FL-MODEL-KIND).
+    """
+    exports = kind_of(kind).exports
+    if form not in exports:
+        known = f"`--as {'` or `--as '.join(exports)}` exports it, and " if exports else ""
+        raise ModelError(
+            f"the task's model is of the kind {kind!r}, which is not exported as {form}",
+            code="FL-MODEL-KIND",
+            remedy=f"Take it in another form: {known}`fabric-fl models fetch TASK --out FILE` writes its weights as "
+            "safetensors.",
+        )
+    return exports[form]
+
+
+def _lacks(kind: str, part: str) -> ModelError:
+    what, remedy = _MISSING[part]
+    return ModelError(f"the task's model is of the kind {kind!r}: {what}", code="FL-MODEL-KIND", remedy=remedy)

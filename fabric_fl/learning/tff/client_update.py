@@ -1,0 +1,241 @@
+"""A client's update: TFF's local training loop, for whoever runs it to put into a graph of its own.
+
+Model, optimizer and order of operations are those of `tff.learning.templates.build_model_delta_client_work`, so that
+the same TensorFlow gives the same bits.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from functools import partial
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.tff.io_spec import Streamed
+from fabric_fl.learning.tff.model import as_tff_model, make_loss, make_optimizer
+from fabric_fl.learning.tff.runtime import as_written, loop, tensorflow
+from fabric_fl.learning.trainer import TrainingTask
+from fl_chaincode.specification import SCAFFOLD
+
+# Within a loop's body TensorFlow rewrites a division by a square root into a product with its reciprocal, which rounds
+# otherwise; within a data set's function, where TFF's loop stands, it does not. Adagrad alone divides like that.
+_DIVIDE_BY_A_ROOT = frozenset({"adagrad"})
+
+
+class Batches(NamedTuple):
+    """Which examples make up each batch: those from `starts` to `ends` of `order`, int64 all.
+
+    Attributes:
+        order: Indices of examples, batch after batch `[m]`.
+        starts: Of each batch `[b]`.
+        ends: Of each batch, exclusive `[b]`.
+    """
+
+    order: Any
+    starts: Any
+    ends: Any
+
+    @classmethod
+    def of(cls, batches: Sequence[np.ndarray[Any, np.dtype[np.int64]]]) -> Batches:
+        lengths = np.array([len(batch) for batch in batches], np.int64)
+        ends = np.cumsum(lengths)
+        return cls(np.concatenate(batches).astype(np.int64), ends - lengths, ends)
+
+
+class Reader:
+    """Give the training loop its batches where the examples are too many for the memory.
+
+    Args:
+        spec: Of the data, as `Interface.spec` has it.
+    """
+
+    def __init__(self, spec: Sequence[Any]) -> None:
+        self._spec = spec
+        self.source: Streamed | None = None
+        self.error: Exception | None = None
+
+    def batch(self, chosen: Any) -> tuple[Any, ...]:
+        """Return the examples with these numbers, as tensors of a graph."""
+        tf = tensorflow()
+        parts = tf.numpy_function(self._read, [chosen], [part.dtype for part in self._spec])
+        for part, spec in zip(parts, self._spec, strict=True):
+            part.set_shape(spec.shape)
+        return tuple(parts)
+
+    def _read(self, chosen: Array) -> list[Array]:
+        assert self.source is not None
+        try:
+            return list(self.source.read(chosen))
+        except Exception as error:
+            self.error = error  # TensorFlow tells another one
+            raise
+
+
+class ClientUpdate:
+    """The training loop over one Keras model; made where its graph is built, called while it is.
+
+    Args:
+        keras_model: The model, whose variables the loop changes.
+        task: Its loss and its optimizer.
+        like_tff: What TFF calls the model's input spec, for the same bits as its client work: its model then stands in
+            functions of their own, which TensorFlow computes otherwise than what it sees as a whole. None is faster,
+            and plain SGD changes the weights where they stand; see `descend`.
+    """
+
+    def __init__(self, keras_model: Any, task: TrainingTask, like_tff: Any = None) -> None:
+        self.variables = list(keras_model.weights)
+        self.trained = tuple(keras_model.trainable_variables)
+        self.generators = list(_generators(keras_model))
+        self._model = keras_model
+        self._loss = make_loss(task.loss)
+        self._optimizer = make_optimizer(task.optimizer, task.learning_rate, task.settings)
+        self._tff_model = None if like_tff is None else as_tff_model(keras_model, task.loss, like_tff)
+        for name in () if like_tff is None else ("forward_pass", "predict_on_batch"):
+            method = getattr(type(self._tff_model), name).python_function
+            setattr(self._tff_model, name, as_written(partial(method, self._tff_model)))
+        self._in_place = like_tff is None and task.optimizer == "sgd"
+        self._mu = task.mu
+        # SCAFFOLD's correction of each trained weight, which the caller assigns before a round
+        self.corrections = [
+            tensorflow().Variable(tensorflow().zeros(v.shape)) for v in self.trained if task.algorithm == SCAFFOLD
+        ]
+        self._reduce = task.optimizer in _DIVIDE_BY_A_ROOT
+
+    def forward(self, examples: Sequence[Any], *, training: bool) -> tuple[Any, Any]:
+        """Mean loss, with the layers' own losses, and predictions, as `tff.learning.models.from_keras_model` has them.
+
+        Args:
+            examples: Features, labels and, if they count unequally, weights, `[n, …]` each.
+            training: Whether layers such as dropout are to act.
+        """
+        x, y, *weights = examples
+        predictions = self._model(x, training=training)
+        loss = self._loss(y_true=y, y_pred=predictions, sample_weight=weights[0] if weights else None)
+        return tensorflow().add_n([loss, *self._model.losses]), predictions
+
+    def __call__(
+        self, initial: Sequence[Any], data: Sequence[Any] | Reader, batches: Batches, drawn: Any, options: Any
+    ) -> list[Any]:
+        """Return initial minus final weights, in the model's order; of weights that are not trained, zeros.
+
+        Args:
+            initial: Weights, float32.
+            data: All examples, as `forward` takes them; or who reads them.
+            batches: As tensors.
+            drawn: The state that each of the model's random generators starts from, int64 `[g, 3]`; not read if it has
+                none.
+            options: The optimizer's hyper-parameters, as tensors: constants would be folded, which rounds otherwise.
+        """
+        tf = tensorflow()
+        for variable, array in zip(self.variables, initial, strict=True):
+            variable.assign(array)
+        for index, generator in enumerate(self.generators):
+            generator.reset(drawn[index])
+        trained = self.trained
+        state = self._optimizer.initialize(tuple(tf.TensorSpec(v.shape, v.dtype) for v in trained))
+        state = self._optimizer.set_hparams(state, options)
+
+        def batch(start: Any, end: Any) -> tuple[Any, ...]:
+            chosen = batches.order[start:end]
+            if isinstance(data, Reader):
+                return data.batch(chosen)
+            return tuple(tf.gather(part, chosen) for part in data)
+
+        def step(state: Any, examples: tuple[Any, ...]) -> Any:
+            with tf.GradientTape() as tape:
+                if self._tff_model is not None and len(examples) == 2:  # it knows no weights of examples
+                    loss = self._tff_model.forward_pass(examples, training=True).loss
+                else:
+                    loss, _ = self.forward(examples, training=True)
+            gradients = tuple(tape.gradient(loss, trained))
+            if self._mu or self.corrections:
+                gradients = self._corrected(gradients, initial)
+            if self._in_place:
+                descend(trained, gradients, state["learning_rate"])
+                return state
+            state, updated = self._optimizer.next(state, trained, gradients)
+            for variable, value in zip(trained, updated, strict=True):
+                variable.assign(value)
+            return state
+
+        if self._reduce:
+            every = tf.data.Dataset.from_tensor_slices((batches.starts, batches.ends)).map(batch)
+            every.reduce((tf.constant(0, tf.int64), state), lambda s, example: (s[0] + 1, step(s[1], example)))
+        else:
+            loop(
+                tf.size(batches.starts),
+                lambda index, state: step(state, batch(batches.starts[index], batches.ends[index])),
+                state,
+            )
+        learnt = {id(variable) for variable in trained}
+        return [
+            array - variable if id(variable) in learnt else tf.zeros_like(array)
+            for variable, array in zip(self.variables, initial, strict=True)
+        ]
+
+    def _corrected(self, gradients: Sequence[Any], initial: Sequence[Any]) -> tuple[Any, ...]:
+        """Return the gradients with FedProx's pull towards the initial weights, or less SCAFFOLD's correction."""
+        tf = tensorflow()
+        dense = [
+            tf.zeros_like(variable) if gradient is None else tf.convert_to_tensor(gradient)
+            for variable, gradient in zip(self.trained, gradients, strict=True)
+        ]
+        if self.corrections:
+            return tuple(gradient - correction for gradient, correction in zip(dense, self.corrections, strict=True))
+        first = {id(variable): array for variable, array in zip(self.variables, initial, strict=True)}
+        return tuple(
+            gradient + self._mu * (variable - first[id(variable)])
+            for variable, gradient in zip(self.trained, dense, strict=True)
+        )
+
+
+def descend(variables: Sequence[Any], gradients: Sequence[Any], learning_rate: Any) -> None:
+    """Subtract `learning_rate * gradient` from each variable, as TFF's SGD does, in one pass over the memory.
+
+    The same bits as by two operations where TensorFlow's build has no fused multiply-add, as the one that is imported
+    here and unlike the one of TFF's executor. Nearly all of a large model's training is memory traffic: a variable that
+    somebody still holds as it was read would be copied before it is changed, so every gradient is waited for.
+    """
+    tf = tensorflow()
+    known = [None if gradient is None else tf.convert_to_tensor(gradient) for gradient in gradients]
+    with tf.control_dependencies([delta for delta in known if delta is not None]):
+        for variable, delta in zip(variables, known, strict=True):
+            if delta is not None:
+                tf.raw_ops.ResourceApplyGradientDescent(var=variable.handle, alpha=learning_rate, delta=delta)
+
+
+def hyper_parameters(task: TrainingTask) -> dict[str, np.float32]:
+    """Return the optimizer's parameters, as TFF carries them from round to round: float32 each, by their names."""
+    optimizer = make_optimizer(task.optimizer, task.learning_rate, task.settings)
+    state = optimizer.initialize(tensorflow().TensorSpec((), np.float32))
+    return {name: np.float32(value) for name, value in optimizer.get_hparams(state).items()}
+
+
+def drawn_states(seed: int, client: int, count: int) -> Array:
+    """Where each of `count` random generators (dropout, noise) starts, int64 `[count, 3]`."""
+    states = np.zeros((count, 3), np.int64)
+    for index in range(count):
+        key = np.random.SeedSequence((seed, client, index)).generate_state(1, np.uint64)
+        states[index, 2] = int(key[0]) >> 1
+    return states
+
+
+def make_repeatable(keras_model: Any) -> None:
+    """Have a new model draw its random numbers where `ClientUpdate` can set them back.
+
+    Keras has a switch for it, which would hold for every model that this process makes.
+    """
+    for layer in keras_model._flatten_layers():
+        source = getattr(layer, "_random_generator", None)
+        if source is not None and source._built:
+            source._rng_type, source._built = source.RNG_STATEFUL, False
+            source._maybe_init()
+
+
+def _generators(keras_model: Any) -> Iterator[Any]:
+    for layer in keras_model._flatten_layers():
+        generator = getattr(getattr(layer, "_random_generator", None), "_generator", None)
+        if generator is not None:
+            yield generator

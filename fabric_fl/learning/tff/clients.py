@@ -1,0 +1,224 @@
+"""An organisation's local clients, each with its examples."""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from copy import copy
+from itertools import chain
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.datasets.examples import Examples, require_number
+from fabric_fl.learning.datasets.holdout import Share, hashes_of
+from fabric_fl.learning.errors import DataError
+from fabric_fl.learning.tff.datasets import Dataset, is_dataset
+from fabric_fl.learning.tff.runtime import tensorflow
+
+logger = logging.getLogger(__name__)
+
+ONLY = "client"
+
+
+class Clients:
+    """Local clients (wards, branches, machines) by their names, each with its examples.
+
+    Args:
+        data: A pair (features, labels) of arrays, or with weights a triple; or a `tf.data.Dataset` of such, batched or
+            not; or a mapping of names to either, a list of datasets, or TFF's `ClientData`.
+        class_weight: How much the examples of a class count, by its number.
+
+    Raises:
+        DataError: It is none of these, or not finite, or empty, or endless.
+    """
+
+    def __init__(self, data: Any, class_weight: Mapping[int, float] | None = None) -> None:
+        named = {str(name): item for name, item in _by_client(data).items()}
+        if not named:
+            raise DataError("there are no clients", code="FL-DATA-EMPTY")
+        self._names = sorted(named)
+        self._class_weight = class_weight
+        # A dataset is read when the model is known: whether it is batched shows only beside the model's input.
+        self._datasets: dict[str, Dataset] = {}
+        self._read: dict[str, Examples] = {}
+        for name in self._names:
+            with about(name):
+                if is_dataset(named[name]):
+                    self._datasets[name] = Dataset(named[name])
+                else:
+                    self._read[name] = Examples.of(named[name])
+        self._share: Share | None = None
+        self._is_held_out = False
+        self._seed: int | None = None
+        self._reading: tuple[int, int | None, Path | None] = (0, None, None)  # as `Dataset.read` takes it
+
+    @property
+    def count(self) -> int:
+        """How many examples all clients have; of datasets, those that were read."""
+        return sum(map(len, self._read.values()))
+
+    def parts(self) -> Iterator[tuple[Array, Array]]:
+        """Yield features and labels of all examples that were read, client after client."""
+        return chain.from_iterable(self._read[name].parts() for name in self._names)
+
+    def only(self, chosen: np.ndarray[Any, np.dtype[np.bool_]]) -> Clients:
+        """Return some of the examples that were read, and the clients that have any."""
+        if any(dataset.can_vary for dataset in self._datasets.values()):
+            logger.warning("some records are excluded from this task, so the dataset is read only once")
+        ends = np.cumsum([len(self._read[name]) for name in self._names])[:-1]
+        kept = zip(self._names, np.split(chosen, ends), strict=True)
+        return Clients({name: self._read[name].only(part) for name, part in kept if part.any()}, self._class_weight)
+
+    def split(self, share: Share) -> tuple[Clients, Clients]:
+        """Return the examples to train on, and the share of them that is held out."""
+        return self._side(share, is_held_out=False), self._side(share, is_held_out=True)
+
+    def fit(
+        self, input_shape: tuple[int | None, ...], max_examples: int | None, private: Path | None = None
+    ) -> dict[str, Examples]:
+        """Return every client's examples, for a model that takes features of this shape.
+
+        Args:
+            input_shape: The model's.
+            max_examples: Most examples that the task allows; None for any number.
+            private: Folder in which a dataset is written; None for the temporary directory.
+
+        Raises:
+            DataError: They have another shape, or there are none, or more than the task allows.
+        """
+        self._reading = (len(input_shape), max_examples, private)
+        for name in [name for name in self._names if name not in self._read]:
+            with about(name):
+                examples = self._datasets[name].read(client_seed(0, name), *self._reading)
+                if self._share is not None and not self._is_held_out:
+                    self._require_same_examples(name, examples)
+            self._take(name, examples)
+        if not self._names:
+            assert self._share is not None
+            raise self._share.leaves_nothing(is_held_out=self._is_held_out)
+        clients = {name: self._read[name] for name in self._names}
+        if self._class_weight or any(examples.weights is not None for examples in clients.values()):
+            clients = {name: examples.weighted(self._class_weight or {}) for name, examples in clients.items()}
+        for name, examples in clients.items():
+            with about(name):
+                examples.require_features(input_shape)
+        if max_examples is not None:
+            require_number(sum(len(examples) for examples in clients.values()), max_examples)
+        return clients
+
+    def read_again(self, seed: int) -> bool:
+        """Read the datasets that can vary again for a round, after `fit`; return whether any was read."""
+        varying = [name for name in self._names if name in self._datasets and self._datasets[name].can_vary]
+        if seed == self._seed or not varying:
+            return False
+        self._seed = seed
+        for name in varying:
+            if (examples := self._next_reading(name, seed)) is not None:
+                self._take(name, examples)
+        return True
+
+    def warn_of_batches(self, size: int) -> None:
+        """Warn if datasets have batches of another size than the task, after `fit`."""
+        own = {dataset.batch_size for dataset in self._datasets.values()} - {None, size}
+        if own:
+            logger.warning(
+                "the dataset has batches of %s, but the task trains in batches of %d: its creator sets "
+                "`training.batch_size`",
+                *(" or ".join(sorted(map(str, own))), size),
+            )
+
+    def _side(self, share: Share, *, is_held_out: bool) -> Clients:
+        side = copy(self)
+        side._share, side._is_held_out, side._names, side._read = share, is_held_out, list(self._names), {}
+        side._class_weight = None if is_held_out else self._class_weight
+        for name, examples in self._read.items():
+            side._take(name, examples)
+        return side
+
+    def _take(self, name: str, examples: Examples) -> None:
+        """Keep a client's examples of this side of the share. A client without any takes no part on this side."""
+        kept = examples if self._share is None else examples.split(self._share)[self._is_held_out]
+        if kept is None:
+            self._names.remove(name)
+        else:
+            self._read[name] = kept
+
+    def _next_reading(self, name: str, seed: int) -> Examples | None:
+        """Return a dataset's examples once more; None if it can be read only once."""
+        dataset = self._datasets[name]
+        try:
+            with about(name):
+                return dataset.read(client_seed(seed, name), *self._reading)
+        except DataError as error:
+            if error.code != "FL-DATA-EMPTY":
+                raise
+        logger.warning("the dataset can be read only once, so every round trains on the same examples")
+        dataset.can_vary = False
+        return None
+
+    def _require_same_examples(self, name: str, first: Examples) -> None:
+        """Reject a share of a dataset whose examples change: altered copies of held-out ones would be trained on."""
+        if not self._datasets[name].can_vary:
+            return
+        second = self._next_reading(name, 1)
+        if second is None or sorted(hashes_of(second.parts())) != sorted(hashes_of(first.parts())):
+            raise DataError(
+                "the dataset gives other examples each time that it is read, so no share of it can be held out",
+                code="FL-DATA-HOLDOUT",
+                remedy="Split the records before you sample or augment them, and pass the held-out part as `holdout`.",
+            )
+
+
+def is_client_data(data: Any) -> bool:
+    """Return whether it is a `tff.simulation.datasets.ClientData`."""
+    return hasattr(data, "client_ids") and hasattr(data, "create_tf_dataset_for_client")
+
+
+def _by_client(data: Any) -> Mapping[Any, Any]:
+    if is_client_data(data):
+        return {name: data.create_tf_dataset_for_client(name) for name in data.client_ids}
+    if isinstance(data, list | tuple) and data and all(map(is_dataset, data)):
+        return {f"{number:0{len(str(len(data)))}}": item for number, item in enumerate(data)}
+    return data if isinstance(data, Mapping) else {ONLY: data}
+
+
+def client_seed(seed: int, name: str) -> int:
+    """Return a local client's seed, so that clients draw independently of each other."""
+    return int.from_bytes(hashlib.sha256(f"{seed}|{name}".encode()).digest()[:8], "big")
+
+
+@contextmanager
+def about(name: str) -> Iterator[None]:
+    """Name the client in an error about its data, if there are several."""
+    try:
+        yield
+    except DataError as error:
+        if name == ONLY:
+            raise
+        raise DataError(f"client {name}: {error.message}", code=error.code, remedy=error.remedy) from error
+
+
+def client_dataset(x: Any, y: Any, batches: list[np.ndarray[Any, np.dtype[np.int64]]]) -> Any:
+    """Return a `tf.data.Dataset` that yields these batches, in this order.
+
+    Args:
+        x: Features `[n, …]`, a tensor.
+        y: Labels `[n, …]`, a tensor.
+        batches: Indices of each batch's examples.
+    """
+    tf = tensorflow()
+    order = np.concatenate(batches)
+    ends = np.cumsum([len(batch) for batch in batches])
+    starts = ends - [len(batch) for batch in batches]
+
+    def batch(start: Any, end: Any) -> tuple[Any, Any]:
+        indices = order_tensor[start:end]
+        return tf.gather(x, indices), tf.gather(y, indices)
+
+    order_tensor = tf.constant(order)
+    return tf.data.Dataset.from_tensor_slices((starts, ends)).map(batch)

@@ -1,0 +1,115 @@
+"""TFF's executor, for whichever thread trains, in a process that ends with ours.
+
+TFF starts that process itself, too. But then it outlives a program that is killed, is looked for at a company's proxy,
+and is known to one thread alone: that which imported TFF.
+"""
+
+from __future__ import annotations
+
+import atexit
+import socket
+import subprocess
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import grpc
+
+from fabric_fl.learning.errors import LearningError
+from fabric_fl.learning.tff.runtime import WORKER, end_workers, federated, libraries
+from hlf.osutil import child_process
+
+_OPTIONS = [
+    ("grpc.enable_http_proxy", 0),
+    ("grpc.initial_reconnect_backoff_ms", 50),  # it listens some tenths of a second after its start
+    ("grpc.max_reconnect_backoff_ms", 200),
+    ("grpc.max_receive_message_length", -1),
+    ("grpc.max_send_message_length", -1),
+]
+
+_lock = threading.Lock()
+_worker: subprocess.Popen[bytes] | None = None
+_stub: Any = None
+_context: Any = None
+_running = 0
+
+
+@contextmanager
+def execution() -> Iterator[None]:
+    """Have TFF's computations run in this process's worker, in the thread that enters the context."""
+    global _context, _running  # noqa: PLW0603 -- one worker a process: each takes 93 MB
+    framework, environment = federated("core.framework"), federated("core.environments.tensorflow")
+    with _lock:
+        if _context is None:
+            atexit.register(_end)
+            _context = framework.SyncExecutionContext(
+                framework.ResourceManagingExecutorFactory(_executor),
+                federated("core.backends.native").desugar_and_transform_to_native,
+                transform_args=environment.transform_args,
+                transform_result=environment.transform_result,
+            )
+        _running += 1
+    try:
+        with framework.get_context_stack().install(_context):
+            yield
+    finally:
+        with _lock:
+            _running -= 1
+
+
+def end() -> None:
+    """End the worker, unless another thread computes in it. The next computation starts another one."""
+    with _lock:
+        if not _running:
+            _end()
+            end_workers()
+
+
+def _executor(cardinalities: Any) -> Any:
+    """Return what TFF asks for before the first computation, and again after each that failed."""
+    global _stub  # noqa: PLW0603
+    framework, clients = federated("core.framework"), federated("core.impl.types.placements").CLIENTS
+    with _lock:
+        if _worker is None or _worker.poll() is not None:
+            _end()
+            _stub = framework.RemoteExecutorGrpcStub(_start())
+        executor = framework.RemoteExecutor(_stub)
+    executor.set_cardinalities({clients: 0, **cardinalities})
+    return executor
+
+
+def _start() -> grpc.Channel:
+    """Start the worker and return a channel to it.
+
+    Raises:
+        LearningError: It ended before it answered.
+    """
+    global _worker  # noqa: PLW0603
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    program = Path(libraries().tff.__file__).parent / "data" / WORKER
+    command = [str(program), f"--port={port}", "--max_concurrent_computation_calls=-1"]
+    _worker = child_process.start(command)
+    channel = grpc.insecure_channel(f"127.0.0.1:{port}", _OPTIONS)
+    ready = grpc.channel_ready_future(channel)
+    while True:
+        try:
+            ready.result(timeout=1)
+        except grpc.FutureTimeoutError:
+            if (code := _worker.poll()) is not None:
+                raise LearningError(
+                    f"TensorFlow Federated's executor, {program}, ended with code {code} before it answered",
+                    code="FL-LEARN-EXECUTOR",
+                    remedy="Standard error has what it wrote. TFFTrainer(…, path='in-process') trains without it.",
+                ) from None
+        else:
+            return channel
+
+
+def _end() -> None:
+    global _worker  # noqa: PLW0603
+    if _worker is not None:
+        child_process.end(_worker)
+        _worker = None

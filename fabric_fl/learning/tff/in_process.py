@@ -1,0 +1,216 @@
+"""Local training in this process: TFF's loop, compiled once by the TensorFlow that is imported here.
+
+That is another build than the one within TFF's executor (which uses fused multiply-add), so that `tanh`, `exp`, `log`
+and `rsqrt` differ from its own in the last bits.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from functools import cached_property
+from typing import Any, NamedTuple, Protocol
+
+import numpy as np
+
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.malloc_tuning import KeptMemory
+from fabric_fl.learning.tff.client_update import (
+    Batches,
+    ClientUpdate,
+    Reader,
+    drawn_states,
+    hyper_parameters,
+    make_repeatable,
+)
+from fabric_fl.learning.tff.io_spec import Interface, Streamed, mask_of
+from fabric_fl.learning.tff.runtime import compiled, tensorflow
+from fabric_fl.learning.trainer import TrainingTask
+
+
+class Client(NamedTuple):
+    """One local client's data, as `ClientUpdate.forward` takes them, and its batches in this round."""
+
+    data: tuple[Any, ...] | Streamed
+    batches: Sequence[np.ndarray[Any, np.dtype[np.int64]]]
+
+
+class Work(Protocol):
+    """Train clients, each from the same weights."""
+
+    def compile(self) -> None:
+        """Do what the first training would wait for."""
+
+    def begin(self, task: TrainingTask) -> None:
+        """Take what changes from round to round: the learning rate, and SCAFFOLD's correction."""
+
+    def train(self, weights: Sequence[Array], clients: Sequence[Client], seed: int) -> list[list[Array]]:
+        """Return initial minus final weights of each client, in the model's order, float32."""
+
+    def close(self) -> None:
+        """Give back what it holds."""
+
+
+class InProcess:
+    """Train and evaluate here.
+
+    Attributes:
+        draws: Whether a layer draws random numbers in training (dropout, noise).
+
+    Args:
+        task: What to compile for.
+        keras_model: New; its variables hold whatever was trained or evaluated last.
+        interface: What it takes and gives.
+        weighted: Whether examples have weights.
+        streamed: Whether batches are read when they are needed.
+    """
+
+    def __init__(
+        self, task: TrainingTask, keras_model: Any, interface: Interface, *, weighted: bool, streamed: bool = False
+    ) -> None:
+        tf = tensorflow()
+        make_repeatable(keras_model)
+        self._memory = KeptMemory()
+        self._model = keras_model
+        self._weights = keras_model.weights
+        self._update = ClientUpdate(keras_model, task)
+        self.draws = bool(self._update.generators)
+        self._options = {name: tf.constant(value) for name, value in hyper_parameters(task).items()}
+        self._interface = interface
+        self._weighted = weighted
+        self._reader = Reader(interface.spec(weighted=weighted)) if streamed else None
+
+    # Each takes seconds to trace, and few processes need all three: who only evaluates never trains.
+
+    @cached_property
+    def _train(self) -> Any:
+        tf, reader = tensorflow(), self._reader
+        indices = tf.TensorSpec((None,), tf.int64)
+
+        def update(initial: Any, data: Any, *others: Any) -> Any:
+            return self._update(initial, data if reader is None else reader, *others)
+
+        return compiled(
+            update,
+            [tf.TensorSpec(variable.shape, variable.dtype) for variable in self._weights],
+            self._interface.spec(weighted=self._weighted) if reader is None else (),
+            Batches(indices, indices, indices),
+            tf.TensorSpec((len(self._update.generators), 3), tf.int64),
+            {name: tf.TensorSpec((), tf.float32) for name in self._options},
+        )
+
+    @cached_property
+    def _forward(self) -> Any:
+        return compiled(self._forward_batch, *self._interface.spec())
+
+    @cached_property
+    def _slope(self) -> Any:
+        return compiled(self._slope_of_batch, *self._interface.spec())
+
+    def compile(self) -> None:
+        """Trace the training loop."""
+        _ = self._train
+
+    def begin(self, task: TrainingTask) -> None:
+        self._options["learning_rate"] = tensorflow().constant(np.float32(task.learning_rate))
+        given = (
+            {} if task.correction is None else dict(zip(map(id, self._weights), task.correction.arrays(), strict=True))
+        )
+        for variable, correction in zip(self._update.trained, self._update.corrections, strict=False):
+            correction.assign(given[id(variable)] if given else np.zeros(variable.shape, np.float32))
+
+    def train(self, weights: Sequence[Array], clients: Sequence[Client], seed: int) -> list[list[Array]]:
+        tf = tensorflow()
+        self._memory.hold()
+        deltas = []
+        for index, client in enumerate(clients):
+            self._model.reset_states()
+            with self._reading(client):
+                delta = self._train(
+                    [tf.constant(array) for array in weights],
+                    () if isinstance(client.data, Streamed) else client.data,
+                    Batches(*map(tf.constant, Batches.of(client.batches))),
+                    tf.constant(drawn_states(seed, index, len(self._update.generators))),
+                    self._options,
+                )
+            deltas.append([np.asarray(memoryview(array)) for array in delta])  # where they lie, which numpy() copies
+        return deltas
+
+    @contextmanager
+    def _reading(self, client: Client) -> Iterator[None]:
+        """Have the loop read this client's examples, and raise what reading raised."""
+        if self._reader is None:
+            yield
+            return
+        assert isinstance(client.data, Streamed)
+        self._reader.source, self._reader.error = client.data, None
+        try:
+            yield
+        except tensorflow().errors.OpError:
+            if self._reader.error is None:
+                raise
+            raise self._reader.error from None
+        finally:
+            self._reader.source = None  # TensorFlow keeps the reader with what it has compiled
+
+    def close(self) -> None:
+        """Give back the memory that was kept for training."""
+        self._memory.release()
+
+    def evaluate(
+        self, weights: Sequence[Array], x: Array, y: Array, batch_size: int = 1024
+    ) -> tuple[float, Array, Array]:
+        """Return a model's mean loss on examples `[n, …]`, its predictions, and their labels.
+
+        If the model masks steps of a sequence, predictions and labels have one row for each step that is not masked.
+        """
+        self._assign(weights)
+        total, predictions, masks = 0.0, [], []
+        for count, batch in _batches(x, y, batch_size):
+            loss, predicted, *mask = self._forward(*batch)
+            total += float(loss) * count
+            predictions.append(predicted.numpy())
+            masks += [part.numpy() for part in mask]
+        counted = np.concatenate(masks) if masks else ...
+        return total / len(x), np.concatenate(predictions)[counted], y[counted]
+
+    def gradient(self, weights: Sequence[Array], x: Array, y: Array, batch_size: int = 1024) -> list[Array]:
+        """Gradient of that mean loss by each weight, float32; zeros for weights that are not trained."""
+        self._assign(weights)
+        totals: list[Array] = []
+        for count, batch in _batches(x, y, batch_size):
+            # where they lie, as in training
+            gradients: list[Array] = [np.asarray(memoryview(part)) for part in self._slope(*batch)]
+            if count < len(x):
+                gradients = [np.float32(count / len(x)) * part for part in gradients]
+            totals = [total + part for total, part in zip(totals, gradients, strict=True)] if totals else gradients
+        return totals
+
+    def _assign(self, weights: Sequence[Array]) -> None:
+        tf = tensorflow()
+        for variable, array in zip(self._weights, weights, strict=True):
+            # Keras's assign does more, which takes as long again
+            tf.raw_ops.AssignVariableOp(resource=variable.handle, value=tf.constant(array))
+
+    def _forward_batch(self, x: Any, y: Any) -> tuple[Any, ...]:
+        """Return loss and predictions, and the predictions' mask if they have one."""
+        loss, predictions = self._update.forward((x, y), training=False)
+        mask = mask_of(predictions)
+        return (loss, predictions) if mask is None else (loss, predictions, mask)
+
+    def _slope_of_batch(self, x: Any, y: Any) -> list[Any]:
+        tf = tensorflow()
+        trained = self._update.trained
+        with tf.GradientTape() as tape:
+            loss, *_ = self._forward_batch(x, y)
+        gradients = tape.gradient(loss, trained, unconnected_gradients=tf.UnconnectedGradients.ZERO)
+        known = {id(variable): tf.convert_to_tensor(slope) for variable, slope in zip(trained, gradients, strict=True)}
+        return [known.get(id(variable), tf.zeros(variable.shape)) for variable in self._weights]
+
+
+def _batches(x: Array, y: Array, size: int) -> Iterator[tuple[int, tuple[Any, Any]]]:
+    """Yield how many examples each batch has, and its features and labels as tensors."""
+    tf = tensorflow()
+    for start in range(0, len(x), size):
+        features = x[start : start + size]
+        yield len(features), (tf.constant(features), tf.constant(y[start : start + size]))

@@ -1,0 +1,156 @@
+"""What a model takes and gives, and an organisation's examples brought into that form."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.datasets.examples import Examples
+from fabric_fl.learning.datasets.lazy_array import part_size
+from fabric_fl.learning.errors import DataError
+from fabric_fl.learning.tff.runtime import tensorflow
+
+Shape = tuple[int | None, ...]
+
+
+@dataclass(frozen=True)
+class Interface:
+    """Shapes of one example, without the batch.
+
+    Attributes:
+        classes: How many classes the labels tell apart; None where they are numbers.
+    """
+
+    input_shape: Shape
+    input_dtype: np.dtype[Any]
+    label_shape: Shape
+    label_dtype: np.dtype[Any]
+    classes: int | None
+
+    @classmethod
+    def of(cls, keras_model: Any, loss: str) -> Interface:
+        """Read it off a Keras model and the loss that goes with it."""
+        inputs, outputs = keras_model.inputs[0], keras_model.outputs[0]
+        output_shape: Shape = tuple(outputs.shape[1:])
+        sparse, crossentropy = loss.startswith("sparse_"), "crossentropy" in loss
+        classes = 2 if loss.startswith("binary_") else output_shape[-1]
+        return cls(
+            input_shape=tuple(inputs.shape[1:]),
+            input_dtype=np.dtype(getattr(inputs.dtype, "as_numpy_dtype", inputs.dtype)),  # text in Keras 3
+            label_shape=output_shape[:-1] if sparse else output_shape,
+            label_dtype=np.dtype(np.int32 if sparse else np.float32),
+            classes=classes if crossentropy else None,
+        )
+
+    @property
+    def sparse(self) -> bool:
+        return self.label_dtype.kind == "i"
+
+    def spec(self, *, weighted: bool = False) -> Any:
+        """Return the pair of `tf.TensorSpec` that TFF calls a model's input spec; with weights, one more."""
+        tf = tensorflow()
+        return (
+            tf.TensorSpec((None, *self.input_shape), self.input_dtype),
+            tf.TensorSpec((None, *self.label_shape), self.label_dtype),
+            *([tf.TensorSpec((None,), np.float32)] if weighted else []),
+        )
+
+    def prepare(self, examples: Examples) -> tuple[Array, ...]:
+        """Features and labels in the model's types and shapes; the weights behind them, if there are any.
+
+        Raises:
+            DataError: They cannot be brought into it without changing what they say.
+        """
+        examples.require_features(self.input_shape)
+        x = _cast(np.asarray(examples.x), self.input_dtype, "features")
+        labels = np.asarray(examples.y)
+        shape = labels.shape[1:]
+        if not _matches(shape, self.label_shape):
+            # A column of labels and a plain row of them are the same thing.
+            if shape == (*self.label_shape, 1):
+                labels = labels[..., 0]
+            elif (*shape, 1) == self.label_shape:
+                labels = labels[..., np.newaxis]
+            else:
+                message = (
+                    f"each example has labels of the shape {list(shape)}, the model takes {list(self.label_shape)}"
+                )
+                raise DataError(message, code="FL-DATA-SHAPE")
+        y = _cast(labels, self.label_dtype, "labels")
+        if self.classes is not None:
+            highest = self.classes - 1 if self.sparse else 1
+            low, high = y.min(), y.max()
+            if low < 0 or high > highest:
+                raise DataError(f"the labels run from {low} to {high}, not from 0 to {highest}", code="FL-DATA-LABELS")
+        return (x, y) if examples.weights is None else (x, y, _cast(examples.weights, np.dtype(np.float32), "weights"))
+
+
+class Streamed:
+    """Examples of which a batch is brought into the model's form when it is needed.
+
+    Args:
+        examples: They may be larger than the memory.
+        interface: What the model takes.
+
+    Raises:
+        DataError: Some do not fit the model.
+    """
+
+    def __init__(self, examples: Examples, interface: Interface) -> None:
+        self._examples, self._interface = examples, interface
+        size = part_size(examples.x)
+        for start in range(0, len(examples), size):
+            interface.prepare(examples.take(slice(start, start + size)))
+
+    def __len__(self) -> int:
+        return len(self._examples)
+
+    def read(self, places: npt.NDArray[np.int64] | slice) -> tuple[Array, ...]:
+        """Return these examples as `Interface.prepare` does."""
+        return self._interface.prepare(self._examples.take(places))
+
+    @property
+    def features(self) -> StreamedFeatures:
+        """Return the features as an array of which slices can be taken."""
+        return StreamedFeatures(self)
+
+    def labels(self) -> Array:
+        """Return all labels."""
+        size = part_size(self._examples.x)
+        return np.concatenate([self.read(slice(start, start + size))[1] for start in range(0, len(self), size)])
+
+
+class StreamedFeatures:
+    """The features of examples that are too many for the memory, for whoever reads them a slice at a time."""
+
+    def __init__(self, streamed: Streamed) -> None:
+        self._streamed = streamed
+
+    def __len__(self) -> int:
+        return len(self._streamed)
+
+    def __getitem__(self, chosen: slice) -> Array:
+        return self._streamed.read(chosen)[0]
+
+
+def mask_of(outputs: Any) -> Any:
+    """Return which steps of a Keras model's outputs count, `[n, steps]`; None if it masks none."""
+    return getattr(outputs, "_keras_mask", None)
+
+
+def _matches(shape: tuple[int, ...], wanted: Shape) -> bool:
+    return len(shape) == len(wanted) and all(w in (None, s) for s, w in zip(shape, wanted, strict=True))
+
+
+def _cast(values: Array, dtype: np.dtype[Any], name: str) -> npt.NDArray[Any]:
+    with np.errstate(over="ignore", invalid="ignore"):
+        cast = values.astype(dtype)
+    if dtype.kind == "f" and not np.isfinite(cast).all():
+        raise DataError(f"the {name} hold values beyond float32", code="FL-DATA-NOT-FINITE")
+    if dtype.kind == "i" and np.any(cast != values):
+        raise DataError(f"the {name} hold fractions, the model takes whole numbers", code="FL-DATA-LABELS")
+    return cast

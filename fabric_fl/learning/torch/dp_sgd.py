@@ -1,0 +1,88 @@
+"""Training PyTorch modules with noise, as `noise.py` has it: the gradient of each example is shortened by itself."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.privacy.dp_sgd import Noise, Weights, require_sgd, trained_with_noise
+from fabric_fl.learning.torch.data import TorchData, moved
+from fabric_fl.learning.torch.losses import LOSSES
+from fabric_fl.learning.torch.model import TaskModule, outputs_of
+from fabric_fl.learning.torch.runtime import pytorch
+from fabric_fl.learning.trainer import TrainingTask
+
+
+def require_without_statistics(task: TrainingTask, module: TaskModule) -> None:
+    """Refuse what no noise is added to.
+
+    Raises:
+        ModelError: Running statistics travel, or the optimizer is not sgd, whose momentum belongs to the server step.
+    """
+    require_sgd(task.optimizer)
+    if module.has_statistics:
+        raise ModelError(
+            "the module sends running statistics of its batches, which no noise hides",
+            code="FL-MODEL-OPTION",
+            remedy="The task's creator must choose GroupNorm or LayerNorm, or freeze these layers with `trained`.",
+        )
+
+
+def learn_with_noise(task: TrainingTask, module: TaskModule, data: TorchData, device: Any) -> None:
+    """Train a module in place, so that nobody can tell from it whether a single example was there."""
+    assert task.privacy is not None
+    require_without_statistics(task, module)
+    module.net.eval()  # nothing in it is drawn, or depends on other examples
+    noise, parameters = Noise.of(task.privacy), [part for _, part in module.parts()]
+
+    def clipped(weights: Weights, parts: list[npt.NDArray[np.int64]]) -> Weights:
+        _put(parameters, weights)
+        total = [np.zeros_like(array) for array in weights]
+        for batch in data.batches(parts):
+            of_batch = clipped_gradients(module, task.loss, moved(batch, device), noise)
+            total = [before + part for before, part in zip(total, of_batch, strict=True)]
+        return total
+
+    trained = trained_with_noise(
+        [array.astype(np.float64) for array in module.weights()],
+        len(data),
+        noise,
+        epochs=task.epochs,
+        rate=float(task.learning_rate),
+        at_once=task.batch_size,
+        clipped=clipped,
+    )
+    _put(parameters, trained)
+
+
+def clipped_gradients(module: TaskModule, loss: str, batch: Any, noise: Noise) -> Weights:
+    """Add up the gradients of single examples, each shortened to the noise's `clip` over all tensors together."""
+    torch = pytorch()
+    features, labels = batch
+    features = module.taken(features)
+    with torch.no_grad():
+        targets = LOSSES[loss].targets(outputs_of(module.net(features)), labels)
+    learnt = {name: part.detach() for name, part in module.net.named_parameters() if part.requires_grad}
+
+    def of_one(parameters: Any, example: Any, target: Any) -> Any:
+        outputs = outputs_of(torch.func.functional_call(module.net, parameters, (example[None],)))
+        return LOSSES[loss].mean(outputs.float(), target[None])
+
+    of_examples = torch.func.vmap(torch.func.grad(of_one), in_dims=(None, 0, 0))(learnt, features, targets)
+    rows = [of_examples[name].flatten(1).to("cpu").double() for name in learnt]
+    squares = sum(row.square().sum(dim=1) for row in rows)
+    shares = torch.from_numpy(noise.shares(squares.numpy()))
+    gradients: Weights = []
+    for name, row in zip(learnt, rows, strict=True):
+        usable = torch.where(shares[:, None] > 0, row, 0.0)  # also where a gradient is not a number
+        gradients.append((shares @ usable).reshape(learnt[name].shape).numpy())
+    return gradients
+
+
+def _put(parameters: list[Any], weights: Weights) -> None:
+    with pytorch().no_grad():
+        for parameter, array in zip(parameters, weights, strict=True):
+            parameter.copy_(pytorch().from_numpy(array))

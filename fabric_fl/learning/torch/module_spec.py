@@ -1,0 +1,243 @@
+"""How everybody comes by the same PyTorch module: the architecture of the kind `torch`, as JSON.
+
+A task names a factory, which is code of somebody's package. Nothing of it is imported unless the organisation has
+allowed exactly that name: permissions never come from a task. Or the organisation brings a module of its own. Either
+way the module is compared with what the creator had: names, shapes, frozen weights, and what it says of fixed inputs.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Collection, Mapping
+from dataclasses import asdict, dataclass, field
+from importlib import import_module
+from importlib.metadata import PackageNotFoundError, packages_distributions, version
+from typing import Any, Self
+
+import numpy as np
+
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.fingerprint import APART, Probe
+from fabric_fl.learning.import_allowlist import allowed
+
+KIND = "torch"
+OWN = "own"
+"""The loss of a task whose trainers all compute their own."""
+
+FACTORY = r"[A-Za-z_]\w*(\.[A-Za-z_]\w*)*:[A-Za-z_]\w*"
+"""One name in a module: a method such as `from_pretrained`, which may run code from a hub, is not one."""
+
+_WORD = re.compile(r"[A-Za-z0-9_-]{1,64}")
+_LAYERS = re.compile(r"[A-Za-z0-9_.-]{1,200}")
+_LORA: Mapping[str, tuple[type, ...]] = {
+    "r": (int,),
+    "target_modules": (list, tuple, str),
+    "lora_alpha": (int, float),
+    "lora_dropout": (int, float),
+    "use_rslora": (bool,),
+}
+_ADAPTERS = (
+    "Write them as in `lora: {r: 8, target_modules: [q_proj]}`. For PEFT's `modules_to_save`, name these layers in "
+    '`trained`, as in `trained: ["classifier.*"]`.'
+)
+
+
+@dataclass(frozen=True)
+class Recipe:
+    """The architecture of a task's module.
+
+    Attributes:
+        factory: `module:name` of what makes the module; "" where everybody brings one.
+        args: Its arguments.
+        trained: Patterns of the names of trained parameters; empty for all.
+        lora: Options of the adapters; None where there are none.
+        versions: Of the packages with which the creator made the module.
+        frozen: SHA-256 over what is not trained.
+        probe: What the module says.
+        classes: Their names, in the order of their numbers; empty where the task has none.
+    """
+
+    factory: str
+    args: Mapping[str, Any] = field(default_factory=dict)
+    trained: tuple[str, ...] = ()
+    lora: Mapping[str, Any] | None = None
+    versions: Mapping[str, str] = field(default_factory=dict)
+    frozen: str = ""
+    probe: Probe = field(default_factory=lambda: Probe(()))
+    classes: tuple[str, ...] = ()
+
+    def to_text(self) -> str:
+        """Return the JSON text that stands in the task."""
+        fields = asdict(self)
+        if not self.classes:
+            del fields["classes"]  # earlier versions do not know it
+        return json.dumps(fields, sort_keys=True, separators=(",", ":"))
+
+    @classmethod
+    def from_text(cls, text: str) -> Self:
+        """Read the JSON text of a task, which somebody else wrote.
+
+        Raises:
+            ModelError: It is not such a text (FL-MODEL-SHAPE), or its arguments name places (FL-MODEL-UNSAFE).
+        """
+        try:
+            fields = json.loads(text)
+            probe = fields.pop("probe")
+            probe = Probe(_sizes(probe["shape"]), probe["high"], tuple(map(float, probe["answers"])))
+            versions = {name: number for name, number in fields["versions"].items() if _is_version(name, number)}
+            trained, classes = (tuple(map(str, fields.get(name, ()))) for name in ("trained", "classes"))
+            read = {"trained": trained, "classes": classes, "versions": versions, "probe": probe}
+            recipe = cls(**fields | read)
+        except (ValueError, TypeError, KeyError, AttributeError, RecursionError) as error:
+            raise ModelError(
+                f"the architecture does not describe a PyTorch module: {error}", code="FL-MODEL-SHAPE"
+            ) from error
+        recipe.check()
+        return recipe
+
+    def check(self) -> None:
+        """Refuse what could name a file, an address or code.
+
+        Raises:
+            ModelError: It does.
+        """
+        if not isinstance(self.factory, str) or (self.factory and re.fullmatch(FACTORY, self.factory) is None):
+            raise ModelError(
+                f"the model's factory {str(self.factory)[:80]!r} is not one name in a module",
+                code="FL-MODEL-UNSAFE",
+            )
+        if not isinstance(self.args, Mapping):
+            raise ModelError("the factory's arguments have no names", code="FL-MODEL-UNSAFE")
+        _require_plain(self.args)
+        if self.lora is not None:
+            _require_adapters(self.lora)
+
+    def require_allowed(self, allow: Collection[str] = ()) -> None:
+        """Refuse a factory that the organisation has not allowed, without importing it.
+
+        Args:
+            allow: Whole names of factories that may be imported, besides those that `allowing` names.
+
+        Raises:
+            ModelError: It is not allowed (FL-MODEL-UNSAFE), or there is none.
+        """
+        self.check()
+        if not self.factory:
+            raise ModelError(
+                "in this task, each organisation provides its own module",
+                code="FL-MODEL-OPTION",
+                remedy="Take part from a program: TorchTrainer(…, model=…).",
+            )
+        if self.factory not in allowed(allow):
+            raise ModelError(
+                f"the task's model is made by {self.factory}, code that is not allowed here, so it was not imported",
+                code="FL-MODEL-UNSAFE",
+                remedy="Ask the task's creator what it is and which package has it. Allow it only if you trust that "
+                "code with your data (docs/models.md says how), or pass your own module.",
+            )
+
+    def make(self, allow: Collection[str] = ()) -> Any:
+        """Import the factory, if the organisation has allowed it, and call it.
+
+        Args:
+            allow: As `require_allowed` takes it.
+
+        Raises:
+            ModelError: It is not allowed (FL-MODEL-UNSAFE), or it makes no module.
+        """
+        self.require_allowed(allow)
+        module, _, name = self.factory.partition(":")
+        try:
+            return getattr(import_module(module), name)(**self.args)
+        except ModuleNotFoundError as error:
+            raise ModelError(
+                f"the package of {self.factory} is not installed here: {error}",
+                code="FL-MODEL-SHAPE",
+                remedy="Install that package, or name its folder in PYTHONPATH.",
+            ) from error
+        except Exception as error:  # whatever the factory raises
+            raise ModelError(
+                f"{self.factory} did not build a module: {type(error).__name__}: {error}",
+                code="FL-MODEL-SHAPE",
+                remedy=f"Check the arguments and the package's version. The creator had {_told(self.versions)}.",
+            ) from error
+
+
+def versions_of(factory: str) -> dict[str, str]:
+    """Return the version of PyTorch, and of the package that has a factory, by their names."""
+    names = {"torch", *packages_distributions().get(factory.partition(":")[0].partition(".")[0], ())}
+    versions = {}
+    for name in sorted(names):
+        try:
+            versions[name] = version(name)
+        except PackageNotFoundError:
+            continue
+    return versions
+
+
+def require_alike(recipe: Recipe, frozen: str, outputs: Array) -> None:
+    """Refuse a module that is not the creator's, though its names and shapes are.
+
+    Raises:
+        ModelError: Its frozen weights or what it says differ (FL-MODEL-SHAPE).
+    """
+    remedy = f"Use the creator's module and pretrained weights. They were made with {_told(recipe.versions)}."
+    if frozen != recipe.frozen:
+        raise ModelError("the module's frozen weights are not those of the task", code="FL-MODEL-SHAPE", remedy=remedy)
+    distance = recipe.probe.distance(outputs)
+    if distance > APART:
+        message = f"the module has the task's weights, but its outputs differ by {100 * distance:.2g}%"
+        raise ModelError(message, code="FL-MODEL-SHAPE", remedy=remedy)
+
+
+def _sizes(shape: Any) -> tuple[int, ...]:
+    if not isinstance(shape, list) or not all(type(size) is int and 1 <= size <= 1 << 20 for size in shape):
+        raise ValueError(f"its input has the shape {str(shape)[:80]}")
+    if np.prod(shape, dtype=np.float64) > 1 << 28:
+        raise ValueError(f"its input is too large: {shape}")
+    return tuple(shape)
+
+
+def _require_plain(value: Any) -> None:
+    """Refuse arguments with text in which a path or an address could stand: some factories load what lies there."""
+    if isinstance(value, Mapping):
+        for name, inner in value.items():
+            _require_plain(str(name))
+            _require_plain(inner)
+    elif isinstance(value, list | tuple):
+        for inner in value:
+            _require_plain(inner)
+    elif isinstance(value, str) and _WORD.fullmatch(value) is None:
+        raise ModelError(
+            f"an argument of the model's factory could be a path or a URL: {value[:80]!r}",
+            code="FL-MODEL-UNSAFE",
+            remedy="Arguments are numbers, and words of letters, digits, _ and -. "
+            "For other arguments, write a factory in a package that all organisations install.",
+        )
+
+
+def _require_adapters(lora: Any) -> None:
+    if not isinstance(lora, Mapping) or not {"r", "target_modules"} <= set(lora) <= set(_LORA):
+        raise ModelError(
+            "adapters take r and target_modules, and may take lora_alpha, lora_dropout and use_rslora",
+            code="FL-MODEL-OPTION",
+            remedy=_ADAPTERS,
+        )
+    for name, value in lora.items():
+        if type(value) not in _LORA[name] or (isinstance(value, str) and value != "all-linear"):
+            raise ModelError(
+                f"the adapters' {name} is not valid: {str(value)[:80]!r}", code="FL-MODEL-OPTION", remedy=_ADAPTERS
+            )
+    layers = () if isinstance(lora["target_modules"], str) else lora["target_modules"]
+    if not all(isinstance(layer, str) and _LAYERS.fullmatch(layer) for layer in layers):
+        raise ModelError("target_modules are names of layers, such as q_proj", code="FL-MODEL-OPTION", remedy=_ADAPTERS)
+
+
+def _is_version(name: Any, number: Any) -> bool:
+    return all(isinstance(text, str) and re.fullmatch(r"[A-Za-z0-9_.+-]{1,40}", text) for text in (name, number))
+
+
+def _told(versions: Mapping[str, str]) -> str:
+    return ", ".join(f"{name} {number}" for name, number in versions.items()) or "versions that the task does not name"

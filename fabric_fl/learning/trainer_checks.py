@@ -1,0 +1,203 @@
+"""What a trainer's methods return, looked at right after the call: its author sees the error, and not the others.
+
+What every released version could use is taken as it is.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.aggregation import ModelBlob, Tensors
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.delta import fitted
+from fabric_fl.learning.errors import DataError, LearningError, TrainerError
+from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult
+
+logger = logging.getLogger(__name__)
+
+_SHARES = ("accuracy", "auc", "f1", "precision", "recall")
+_ROUNDING = 1e-5
+_RESULT = "it must return TrainResult(initial minus final weights, number of examples)"
+_METRICS = "it must return numbers by name, such as {'loss': 0.31, 'accuracy': 0.9}"
+
+
+def trained(trainer: Trainer, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
+    """Train, and return an update with the model's names and shapes.
+
+    Raises:
+        TrainerError: The trainer returned something else.
+        DataError: It has trained on more examples than the task allows.
+        LearningError: What the trainer itself refuses.
+    """
+    method = _method(trainer, "train")
+    result: Any = trainer.train(task, model, seed)
+    if not hasattr(result, "delta") or not hasattr(result, "num_examples"):
+        raise TrainerError(f"{method} returned {_shown(result)}; {_RESULT}")
+    if not isinstance(result, TrainResult):
+        result = TrainResult(result.delta, result.num_examples)
+    count = whole(result.num_examples, f"{method} returned a result with num_examples")
+    if count > task.max_examples:
+        raise DataError(
+            f"{method} has trained on {count} examples, and {task.id or 'the task'} allows {task.max_examples}",
+            code="FL-DATA-TOO-MANY",
+        )
+    answer: TrainResult = replace(result, delta=fitted(result.delta, model.tensors, method), num_examples=count)
+    return answer
+
+
+def require_change(trainer: Trainer, task: TrainingTask, result: TrainResult) -> None:
+    """Reject a first update that changes no weight, and warn of a later one: a loop may keep its best epoch.
+
+    Raises:
+        TrainerError: The first update is all zeros.
+    """
+    if any(array.any() for array in result.delta.arrays()):
+        return
+    message = f"{_method(trainer, 'train')} has changed no weight in round {task.round}"
+    if task.round > 1:
+        logger.warning("%s: the update only slows the common model down", message)
+        return
+    raise TrainerError(
+        message,
+        remedy="Train the model that you are given, and not a copy or another instance; a PyTorch `fit` may also "
+        "return the trained module. Nothing was sent.",
+    )
+
+
+def whole(count: Any, told: str) -> int:
+    """Return a number of examples.
+
+    Raises:
+        TrainerError: It is not a number, or below 1. The message begins with `told`.
+    """
+    try:
+        number = int(count)
+    except (TypeError, ValueError, OverflowError):
+        number = 0
+    if number < 1 or isinstance(count, str):
+        raise TrainerError(f"{told} {_shown(count)}; expected the number of examples, 1 or more")
+    return number
+
+
+class Metrics(dict[str, float]):
+    """What a trainer measured. If `loss` is missing, the error names the method that should return it."""
+
+    def __init__(self, metrics: Mapping[str, float], method: str) -> None:
+        super().__init__(metrics)
+        self._method = method
+
+    def __missing__(self, name: str) -> float:
+        raise TrainerError(f"{self._method} returned no {name}, by which models are compared; {_METRICS}")
+
+
+def measured(trainer: Trainer, task: TrainingTask, model: ModelBlob) -> Metrics:
+    """Measure a model on the holdout, for others to read.
+
+    Raises:
+        TrainerError: The trainer returned something else than numbers by name.
+        LearningError: What the trainer itself refuses.
+    """
+    method = _method(trainer, "evaluate")
+    metrics: Any = trainer.evaluate(task, model)
+    if not hasattr(metrics, "items"):
+        raise TrainerError(f"{method} returned {_shown(metrics)}; {_METRICS}")
+    for name, value in metrics.items():
+        if not _is_number(value):
+            raise TrainerError(f"{method} returned {_shown(value)} for {name}; {_METRICS}")
+    if "crossentropy" in task.loss and float(metrics.get("loss", 0)) < -_ROUNDING:
+        raise TrainerError(
+            f"{method} returned the loss {float(metrics['loss']):.3g}, but a crossentropy cannot be below 0",
+            remedy=f"If the model gives logits, the task needs the loss {task.loss.removesuffix('_from_logits')}"
+            "_from_logits. Otherwise correct the labels or the method. Nothing was sent.",
+        )
+    return Metrics(metrics, method)
+
+
+def rehearse(trainer: Trainer, task: TrainingTask, model: ModelBlob, *, compares: bool) -> None:
+    """Look at what a trainer of somebody's own will say of models, before anybody waits for it.
+
+    Args:
+        trainer: The organisation's. Those of this package are known to do well, and may take long.
+        task: What it has to know of the task.
+        model: The task's newest.
+        compares: Whether the task needs the loss to compare models.
+
+    Raises:
+        LearningError: What it returns cannot be used, or the holdout is unfit.
+    """
+    if type(trainer).__module__.startswith("fabric_fl."):
+        return
+    method = _method(trainer, "evaluate")
+    if not hasattr(trainer, "evaluate"):
+        raise TrainerError(f"there is no {method}(task, model), with which this organisation validates; {_METRICS}")
+    try:
+        metrics = measured(trainer, task, model)
+    except LearningError as error:
+        if error.code == "FL-DATA-HOLDOUT":  # who has none measures nothing
+            return
+        raise
+    except Exception as error:  # noqa: BLE001 - it may need what only training sets up
+        logger.warning("%s fails before the first round, and is called again after it: %r", method, error)
+        return
+    if compares:
+        metrics["loss"]
+    elif "loss" not in metrics:
+        logger.warning("%s returns no loss, so the quality of the models cannot be shown", method)
+    for name, value in metrics.items():
+        if name.partition(".")[0] in _SHARES and not 0 <= value <= 1:
+            logger.warning(
+                "%s returns %s %g, which others read as a share: return it between 0 and 1", method, name, value
+            )
+
+
+def slope(trainer: Trainer, gradient: Any, weights: Tensors) -> Tensors:
+    """Return what `holdout_gradient` has returned, as tensors.
+
+    Raises:
+        TrainerError: These are not numbers for each weight.
+    """
+    method = _method(trainer, "holdout_gradient")
+    if isinstance(gradient, Tensors) and gradient.size == weights.size:
+        return gradient
+    if gradient is None:
+        raise TrainerError(f"{method} returned None; it must return an array for each of the model's")
+    return fitted(TrainResult(gradient, 1).delta, weights, method)
+
+
+def held_out(trainer: Trainer, answers: Any) -> tuple[Array, Array]:
+    """Return what `holdout_answers` has returned, as two arrays.
+
+    Raises:
+        TrainerError: These are not answers and labels of as many examples.
+    """
+    told = f"{_method(trainer, 'holdout_answers')} returned"
+    wanted = "it must return the model's prediction for each held-out example, and the labels"
+    if not isinstance(answers, tuple | list) or len(answers) != 2:
+        raise TrainerError(f"{told} {_shown(answers)}; {wanted}")
+    said, labels = map(np.asarray, answers)
+    if not said.ndim or not labels.ndim or len(said) != len(labels):
+        raise TrainerError(f"{told} arrays of the shapes {said.shape} and {labels.shape}; {wanted}")
+    return said, labels
+
+
+def _method(trainer: Trainer, name: str) -> str:
+    return f"{type(trainer).__name__}.{name}"
+
+
+def _is_number(value: Any) -> bool:
+    try:
+        float(value)
+    except (TypeError, ValueError):
+        return False
+    return not isinstance(value, str)
+
+
+def _shown(value: Any) -> str:
+    """Return a short value as it is, and the type of any other."""
+    text = repr(value)
+    return text if len(text) <= 30 and "\n" not in text else f"a {type(value).__name__}"

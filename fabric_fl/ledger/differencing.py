@@ -1,0 +1,306 @@
+"""Whose update several masked tasks show together: a sum of four less a sum of three is the fourth one's part.
+
+Each masked task shows the sums of its groups, in which each member weighs as many examples as it joined with. Where
+the same members take part with the same data, sums of several tasks can be added and subtracted, until the update of a
+single member is left, or that of two, of which each then reads the other's. So whoever creates or joins a masked task
+first asks whom it would show. Which tasks can be put together at all, `maskedtasks.py` says.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from operator import add
+
+from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger.client import FLLedger
+from fabric_fl.ledger.display_names import called, listed
+from fl_chaincode.records import CANCELLED, MASKING, Declaration, Head, Task
+
+Weights = Mapping[tuple[str, str], int]
+"""How much members weigh, by task and member. Who has not joined yet will weigh what it weighs elsewhere."""
+_Group = tuple[tuple[str, int], ...]
+"""Whose updates a sum holds, and how many times."""
+_THREE = 3
+_MERSENNE = (521, 1279, 4423, 11213, 44497, 110503, 216091)  # 2^n - 1 is a prime
+
+
+@dataclass(frozen=True)
+class Shown:
+    """A member whose update follows from the sums of several tasks.
+
+    Attributes:
+        member: Whose update it is.
+        to: The one member who can work it out, because its own update is all that is missing; None for everybody.
+        tasks: Whose sums it follows from, the task that was asked about first.
+        nearly: Whether only something like it follows, because these tasks train from different models.
+    """
+
+    member: str
+    to: str | None
+    tasks: tuple[str, ...]
+    nearly: bool = False
+
+    def __str__(self) -> str:
+        who = "everybody" if self.to is None else called(self.to)
+        about = "an approximation of the update of " if self.nearly else "the update of "
+        return f"{who} could work out {about}{called(self.member)} from the sums of {listed(self.tasks)}"
+
+
+class ShownError(FabricFLError):
+    """A masked task would show somebody's update together with other tasks."""
+
+    code = "FL-MASK-SHOWN"
+
+
+def masked_tasks(ledger: FLLedger) -> list[Task]:
+    """Return the masked tasks on the ledger but for those that were cancelled before their first round."""
+    waited = [head.task for head in ledger.records(Head, {"status": CANCELLED}) if (head.round, head.j) == (1, 0)]
+    unopened = [task for task in waited if not ledger.round(task, 1).selected]
+    return [
+        task
+        for task in ledger.tasks()
+        if task.masking is not None and task.crossing is None and task.id not in unopened
+    ]
+
+
+def same_data(ledger: FLLedger) -> Mapping[str, str]:
+    """Return for each purpose the first one for which somebody has declared the same data."""
+    first: dict[str, str] = {}
+    known: dict[tuple[str, str], str] = {}
+
+    def root(purpose: str) -> str:
+        while first.setdefault(purpose, purpose) != purpose:
+            purpose = first[purpose]
+        return purpose
+
+    for declaration in ledger.records(Declaration):
+        other = known.setdefault((declaration.participant, declaration.digest), declaration.purpose)
+        first[root(declaration.purpose)] = root(other)
+    return {purpose: root(purpose) for purpose in first}
+
+
+def shown_beside(
+    task: Task, others: Iterable[Task], same: Mapping[str, str] | None = None, weights: Weights | None = None
+) -> tuple[Shown, ...]:
+    """Return whose updates a masked task shows together with others, by member; nobody's where its updates are plain.
+
+    Tasks that name different purposes are not put together, unless somebody has declared the same data for both.
+
+    Args:
+        task: The one that is asked about.
+        others: Masked tasks.
+        same: What `same_data` returns; without it each purpose has data of its own.
+        weights: With which members have joined; without them each one weighs the same in all tasks.
+    """
+    if task.crossing is not None:  # it opens no sum of updates
+        return ()
+    known = same or {}
+    task, *beside = (
+        replace(each, purpose=known.get(each.purpose or "", each.purpose))
+        for each in (task, *(other for other in others if other.id != task.id and other.masking is not None))
+    )
+    purposes: set[str | None] = {other.purpose for other in beside} - {None}
+    if task.purpose is not None or not purposes:
+        purposes = {task.purpose}
+    cases: dict[str, Shown] = {}
+    for purpose in sorted(purposes, key=str):
+        together = [other for other in beside if other.purpose in (None, purpose)]
+        for case in _shown(task, together, weights or {}):
+            if case.member not in cases or case.to is None:
+                cases[case.member] = case
+    return tuple(cases[member] for member in sorted(cases))
+
+
+def answers_for(task: Task, shown: Sequence[Shown], member: str) -> tuple[Shown, ...]:
+    """Return for whom a member of the task answers: itself, and those who are not asked because they take no part."""
+    return tuple(case for case in shown if case.member == member or case.member not in task.trainers)
+
+
+def passing(
+    task: Task,
+    others: Sequence[Task],
+    shown: Sequence[Shown],
+    same: Mapping[str, str] | None = None,
+    weights: Weights | None = None,
+) -> str:
+    """Return in a sentence which trainers would show nobody, where a task shows somebody."""
+    involved = {name for case in shown for name in case.tasks}
+    for other in reversed(others):
+        if other.id not in involved or other.masking is None:
+            continue
+        again = replace(task, trainers=other.trainers, masking=replace(other.masking, v=MASKING))
+        if not shown_beside(again, others, same, weights):
+            others_again = f"the trainers of {other.id} ({listed(other.trainers)}) again"
+            return (
+                f"This would reveal no update: {others_again}, or three more or three fewer of them at once, in one "
+                "group."
+            )
+    return "Choose other trainers, or name a separate `purpose` if the data are different."
+
+
+def _shown(task: Task, others: Sequence[Task], weights: Weights) -> Iterator[Shown]:
+    """Yield whom the sums of these tasks show, where those of `task` are needed for it or could stand in for others."""
+    tasks = (task, *others)
+    sums = dict(zip((task.id for task in tasks), _weighed(tasks, weights), strict=True))
+    named: dict[_Group, str] = {}
+    for name, groups in sums.items():
+        for group in groups:
+            named.setdefault(group, name)
+    known = _Sums(sorted({member for group in named for member, _ in group}), named)
+    own = {known.joined(group) for group in sums[task.id]}
+    for member, to, needed in known.single():
+        if own & {known.joined(group) for group in needed}:
+            yield Shown(member, to, tuple(dict.fromkeys([task.id, *(named[group] for group in needed)])))
+
+
+def readable_by_two(task: Task, others: Sequence[Task], weights: Weights) -> Iterator[tuple[str, ...]]:
+    """Yield each three of whom any two together can read the third one's update only because of several tasks."""
+    groups = [group for each in _weighed((task, *others), weights) for group in each]
+    members = sorted({member for group in groups for member, _ in group})
+    told = {tuple(sorted(member for member, _ in group)) for group in groups}
+    for helper in members:
+        for member, to, _ in _Sums(members, [*groups, ((helper, 1),)]).single():
+            three = tuple(sorted({member, helper, to or helper}))
+            if len(three) == _THREE and three not in told:
+                told.add(three)
+                yield three
+
+
+def _weighed(tasks: Sequence[Task], weights: Weights) -> Iterator[list[_Group]]:
+    """Yield the sums of each task, with small numbers where members keep their weights.
+
+    Whose update follows from which sums stays the same if a sum is divided by a number, or a member by one in all sums.
+    """
+    joined: dict[str, Counter[int]] = {}
+    for task in tasks:
+        for member in task.trainers:
+            if (task.id, member) in weights:
+                joined.setdefault(member, Counter())[weights[task.id, member]] += 1
+    usual = {member: counts.most_common(1)[0][0] for member, counts in joined.items()}
+    each = [
+        {
+            member: weights.get((task.id, member), min(usual.get(member, 1), task.max_examples))
+            for member in task.trainers
+        }
+        for task in tasks
+    ]
+    members = {member for task in tasks for member in task.trainers}
+    shared = {member: math.gcd(*(weight.get(member, 0) for weight in each)) for member in members}
+    for task, weight in zip(tasks, each, strict=True):
+        whole = [[(member, weight[member] // shared[member]) for member in group] for group in task.groups]
+        common = [math.gcd(*(times for _, times in group)) for group in whole]
+        yield [tuple((member, times // by) for member, times in group) for group, by in zip(whole, common, strict=True)]
+
+
+@dataclass
+class _Row:
+    """A vector over the members that is a sum of known groups: how much of each member, and how much of each group."""
+
+    members: list[int]
+    groups: list[int]
+
+
+class _Sums:
+    """All that follows from the sums of groups, by exact elimination.
+
+    It computes modulo a prime beyond every determinant of such numbers (Hadamard's bound), so that what is 0 here is 0,
+    and what is not is not.
+    """
+
+    def __init__(self, members: Sequence[str], groups: Iterable[_Group]) -> None:
+        self.members = members
+        self.places = {member: place for place, member in enumerate(members)}
+        groups = tuple(groups)
+        size, most = len(members) + 1, max((times for group in groups for _, times in group), default=1)
+        self.prime = next(2**n - 1 for n in _MERSENNE if 2**n > size ** (size // 2 + 1) * most**size)
+        self.rows: dict[int, _Row] = {}  # by the one place that each has alone
+        self.basis: list[_Group] = []  # groups of which none follows from the others
+        self.parts: dict[_Group, tuple[int, ...]] = {}  # by group, the places of those that it follows from
+        self.linked: list[int] = []  # by place in the basis, another one that can stand in for it
+        for group in groups:
+            self._add(group)
+
+    def _add(self, group: _Group) -> None:
+        """Take a group's sum into account."""
+        prime, size = self.prime, len(self.members)
+        mine = {self.places[member]: times for member, times in group}
+        known = [(self.rows[place], times) for place, times in mine.items() if place in self.rows]
+        left = _total([(row.members, times) for row, times in known], size)
+        made = _total([(row.groups, times) for row, times in known], size)
+        left = [-value % prime for value in left]
+        for place, times in mine.items():
+            left[place] = (left[place] + times) % prime
+        first = next((place for place, value in enumerate(left) if value), None)
+        if first is None:
+            self.parts[group] = tuple(place for place, value in enumerate(made) if value % prime)
+            self._link(self.parts[group])
+            return
+        made = [-value % prime for value in made]
+        made[len(self.basis)] = 1
+        inverse = pow(left[first], -1, prime)
+        new = _Row([value * inverse % prime for value in left], [value * inverse % prime for value in made])
+        for row in self.rows.values():
+            self._subtract(row, row.members[first], new)
+        self.rows[first] = new
+        self.parts[group] = (len(self.basis),)
+        self.linked.append(len(self.basis))
+        self.basis.append(group)
+
+    def joined(self, group: _Group) -> int:
+        """Return a number that two groups share if one can stand in for the other in some sum."""
+        return self._root(self.parts[group][0])
+
+    def single(self) -> Iterator[tuple[str, str | None, list[_Group]]]:
+        """Yield whose update follows from the sums, who else's is needed for it, and from which groups."""
+        free = [place for place in range(len(self.members)) if place not in self.rows]
+        alike: dict[tuple[int, ...], list[tuple[int, int]]] = {
+            tuple(int(place == other) for other in free): [(place, 0)] for place in free
+        }
+        for place, row in self.rows.items():
+            rest = [row.members[other] for other in free]
+            lead = next((value for value in rest if value), None)
+            if lead is None:
+                yield self.members[place], None, self._groups(row.groups)
+                continue
+            inverse = pow(lead, -1, self.prime)
+            alike.setdefault(tuple(value * inverse % self.prime for value in rest), []).append((place, lead))
+        for rows in alike.values():
+            for place, lead in rows:
+                for other, factor in rows:
+                    if other != place:
+                        yield self.members[place], self.members[other], self._difference(place, lead, other, factor)
+
+    def _difference(self, place: int, lead: int, other: int, factor: int) -> list[_Group]:
+        """Return the groups whose sums leave only these two members."""
+        if not lead or not factor:  # one of them is the only member beside the other's
+            return self._groups(self.rows[place if lead else other].groups)
+        row = _Row(list(self.rows[place].members), list(self.rows[place].groups))
+        self._subtract(row, lead * pow(factor, -1, self.prime), self.rows[other])
+        return self._groups(row.groups)
+
+    def _groups(self, amounts: Sequence[int]) -> list[_Group]:
+        return [group for group, amount in zip(self.basis, amounts, strict=False) if amount]
+
+    def _subtract(self, row: _Row, factor: int, other: _Row) -> None:
+        if factor:
+            row.members = [(a - factor * b) % self.prime for a, b in zip(row.members, other.members, strict=True)]
+            row.groups = [(a - factor * b) % self.prime for a, b in zip(row.groups, other.groups, strict=True)]
+
+    def _link(self, places: Sequence[int]) -> None:
+        for place in places[1:]:
+            self.linked[self._root(place)] = self._root(places[0])
+
+    def _root(self, place: int) -> int:
+        while self.linked[place] != place:
+            self.linked[place] = place = self.linked[self.linked[place]]
+        return place
+
+
+def _total(rows: Sequence[tuple[Sequence[int], int]], size: int) -> list[int]:
+    total = [0] * size
+    for row, times in rows:
+        total = list(map(add, total, row if times == 1 else [times * value for value in row]))
+    return total

@@ -1,0 +1,120 @@
+"""Words for people: the names of organisations that the ledger knows by their MSP ids, lists and small numbers.
+
+A sentence is made of parts, so that an organisation whose MSP id is `All` changes nothing in "All trainers take part"::
+
+    waits = "heart waits for " + called("Org2MSP") + " to join"
+    named(waits, {"Org2MSP": "Hospital 2"})  # heart waits for Hospital 2 (Org2MSP) to join
+"""
+
+# ruff: noqa: PLC0414 - the three functions of `_words` are imported from here, too
+from __future__ import annotations
+
+import datetime
+import unicodedata
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Self
+
+from fabric_fl._text import capitalised as capitalised
+from fabric_fl._text import in_words as in_words
+from fabric_fl._text import listed as listed
+
+
+class Sentence(str):
+    """A text that knows where organisations stand in it, by their MSP ids.
+
+    What is added to it by + or `joined` is a part of it; in an f-string it is a text like any other.
+    """
+
+    __slots__ = ("parts",)
+
+    parts: tuple[tuple[str, bool], ...]
+    """Each with whether it is an organisation."""
+
+    def __new__(cls, text: str, parts: Iterable[tuple[str, bool]] | None = None) -> Self:
+        made = super().__new__(cls, text)
+        made.parts = ((text, False),) if parts is None else tuple(parts)
+        return made
+
+    def __add__(self, other: str) -> Sentence:
+        return joined("", (self, other))
+
+    def __radd__(self, other: str) -> Sentence:
+        return joined("", (other, self))
+
+
+def joined(between: str, texts: Iterable[str]) -> Sentence:
+    """Return texts as one, with something between them."""
+    parts: list[tuple[str, bool]] = []
+    for text in texts:
+        if parts and between:
+            parts.append((between, False))
+        parts += text.parts if isinstance(text, Sentence) else [(text, False)]
+    return Sentence("".join(text for text, _ in parts), parts)
+
+
+def called(msp_id: str) -> Sentence:
+    """Return an organisation as a part of a sentence, which `named` calls by its name."""
+    return Sentence(msp_id, [(msp_id, True)])
+
+
+def organisations(msp_ids: Iterable[str], between: str = ", ") -> Sentence:
+    """Return organisations as a part of a sentence: "Org1MSP, Org2MSP"."""
+    return joined(between, map(called, msp_ids))
+
+
+def named(text: str, names: Mapping[str, str], *, ids: bool = True) -> str:
+    """Return a text with each organisation's name before its MSP id: "Hospital 2 (Org2MSP)".
+
+    Args:
+        text: A `Sentence`, or one MSP id. In any other text nobody is named.
+        names: By MSP id, as the participants have registered.
+        ids: Whether the MSP id follows in brackets; otherwise the name stands alone.
+    """
+    parts = text.parts if isinstance(text, Sentence) else [(text, text in names)]
+    return "".join(_both(part, names, ids=ids) if is_organisation else part for part, is_organisation in parts)
+
+
+def distinct(registered: Mapping[str, str]) -> dict[str, str]:
+    """Return the names to show, by MSP ID. The ID follows a name that could be mistaken for another member's.
+
+    Invisible marks are dropped, because one that changes the direction of writing reverses the text after it.
+    """
+    visible = {
+        msp_id: " ".join("".join(each for each in name if not is_direction_mark(each)).split())
+        for msp_id, name in registered.items()
+    }
+    times = Counter(map(_skeleton, visible.values()))
+
+    def shown(msp_id: str, name: str) -> str:
+        is_clear = times[_skeleton(name)] == 1 and not any(f"({other})" in name for other in visible)
+        return msp_id if not name else name if is_clear else f"{name} ({msp_id})"
+
+    return {msp_id: shown(msp_id, name) for msp_id, name in visible.items()}
+
+
+def is_direction_mark(character: str) -> bool:
+    """Return whether a character changes the direction in which the text after it is shown."""
+    return unicodedata.bidirectional(character) in ("LRE", "RLE", "LRO", "RLO", "PDF", "LRI", "RLI", "FSI", "PDI")
+
+
+def _skeleton(name: str) -> str:
+    """Return a name without case, accents, spaces, punctuation and invisible characters."""
+    return "".join(filter(str.isalnum, unicodedata.normalize("NFKD", name).casefold()))
+
+
+def _both(msp_id: str, names: Mapping[str, str], *, ids: bool) -> str:
+    name = names.get(msp_id)
+    return f"{name} ({msp_id})" if name and ids else name or msp_id
+
+
+def all_of(msp_ids: Sequence[str]) -> Sentence:
+    """Return organisations as people list them: "Org1MSP, Org2MSP and Org3MSP"."""
+    return joined(" and ", filter(None, (organisations(msp_ids[:-1]), called(msp_ids[-1]))))
+
+
+def date_in_words(text: str) -> str:
+    """Return a date such as 2027-02-02 as "2 February 2027"; the time that may follow stays."""
+    day, _, time = text.partition(" ")
+    date = datetime.date.fromisoformat(day)
+    return f"{date.day} {date:%B %Y}" + (f", {time}" if time else "")

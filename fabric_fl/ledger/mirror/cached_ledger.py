@@ -1,0 +1,125 @@
+"""A ledger for one job, which reads a task's status from the copy instead of asking the peer each time.
+
+The copy holds the blocks of the organisation's own peer, so nothing more is trusted than before. It answers only if it
+is as new as all that the job has heard of. Otherwise the peer is asked, as it is for every other call.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from typing import Any
+
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.creators import SignedCall
+from fabric_fl.ledger.mirror.contract import MirrorState
+from fabric_fl.ledger.mirror.database import Mirror
+from fabric_fl.ledger.mirror.follower import Follower, Following
+from fabric_fl.ledger.transport import PATIENCE
+from fl_chaincode import dispatch
+from fl_chaincode.caller import Caller
+from fl_chaincode.errors import FLError
+from hlf.gateway import GatewayError, Network
+from hlf.gateway.retry import PersistentContract
+
+_STATUS = "tasks:Status"
+_CATCH_UP_S = 0.2
+"""Seconds to wait for a block that the job has heard of and the copy lacks."""
+
+
+@contextmanager
+def followed_ledger(
+    network: Network, chaincode: str, caller: Caller, mirror: Mirror, signed: Callable[[str], SignedCall] | None = None
+) -> Iterator[FLLedger]:
+    """Keep the copy up to date, and lend a ledger that reads from it. One thread may use it at a time.
+
+    Args:
+        network: The channel.
+        chaincode: The contract's name.
+        caller: The organisation, whose actions a status lists.
+        mirror: The copy, which continues from its last block.
+        signed: As for `FLLedger`.
+    """
+    contract = _FollowedContract(network, chaincode, caller, mirror)
+    follower = Follower(network, chaincode, mirror, contract.note, is_quiet=True)
+    follower.start()
+    try:
+        yield FLLedger(contract, lambda: _Events(network.chaincode_events(chaincode), contract.hear), signed=signed)
+    finally:
+        follower.close()
+        contract.note(Following())
+
+
+class _FollowedContract:
+    def __init__(self, network: Network, chaincode: str, caller: Caller, mirror: Mirror) -> None:
+        self._network, self._caller, self._mirror = network, caller, mirror
+        self._peer = PersistentContract(network.contract(chaincode), PATIENCE)
+        self._changed = threading.Condition()
+        self._following = Following()
+        self._is_live = False  # Only a new block shows that the copy is of this ledger, and not from before a restore.
+        self._heard = 0  # The ledger's height by its events.
+        self._answered: int | None = None  # The height of the copy's last answer; None if the peer knows better.
+
+    def note(self, following: Following) -> None:
+        """Note how far the copy is."""
+        with self._changed:
+            before, self._following = self._following, following
+            has_advanced = not (before.problem or following.problem) and following.height == before.height + 1
+            self._is_live = has_advanced and not following.behind
+            self._changed.notify_all()
+
+    def hear(self, height: int) -> None:
+        """Note that the ledger has at least so many blocks."""
+        self._heard = height
+
+    def submit(self, name: str, /, *args: str) -> bytes:
+        try:
+            return self._peer.submit(name, *args)
+        except GatewayError:
+            self._answered = None
+            raise
+
+    def evaluate(self, name: str, /, *args: str) -> bytes:
+        if name == _STATUS:
+            # A rejection can come from records of a newer contract, which the peer's own contract can read.
+            with suppress(FLError, GatewayError, sqlite3.Error):
+                if (answer := self._from_copy(args)) is not None:
+                    return answer
+            self._answered = None
+        return self._peer.evaluate(name, *args)
+
+    def _from_copy(self, args: Sequence[str]) -> bytes | None:
+        if not self._is_live:
+            return None
+        needed = max(self._heard, self._peer.height)
+        if self._answered is None or needed <= self._answered:  # No news can also mean that a stream has broken.
+            copied, needed = self._following.height, self._network.height()
+            if copied > needed:  # The ledger was restored from a backup.
+                self._is_live = False
+        with self._changed:
+            if not self._changed.wait_for(lambda: self._following.height >= needed, _CATCH_UP_S):
+                self._is_live = False
+        if not self._is_live:
+            return None
+        with self._mirror.reading() as reading:
+            if reading.height < needed:  # Another process has begun the file anew.
+                return None
+            self._answered = needed
+            return dispatch(MirrorState(reading), self._caller, _STATUS, args).payload
+
+
+class _Events:
+    """The contract's events, each of which says how high the ledger is."""
+
+    def __init__(self, events: Any, hear: Callable[[int], None]) -> None:
+        self._events, self._hear = events, hear
+
+    def __iter__(self) -> Iterator[Any]:
+        for event in self._events:
+            self._hear(event.block_number + 1)
+            yield event
+
+    def close(self) -> None:
+        self._events.close()

@@ -1,0 +1,99 @@
+"""With which tables organisations took part in studies, and what sums over different tables still show.
+
+Each organisation numbers its tables: a later one has enough patients whom no earlier one had. Sums over different
+tables cannot be subtracted as if they were of the same people. So a living study may take in a new organisation,
+although three others took part before without it: what its sums tell, less theirs, is of the new one and of
+everybody's new patients.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from fabric_fl.ledger.differencing import Shown
+from fl_chaincode.records import Masking, Task
+
+_PRIME = 2**127 - 1
+_Table = tuple[str, str]
+"""An organisation, and which of its tables."""
+
+
+@dataclass(frozen=True)
+class Tables:
+    """The numbers of tables.
+
+    Attributes:
+        numbers: By task and member. Who has not joined a task yet will bring its newest table, and a new one to a study
+            that is repeated: that does not open before three have one.
+    """
+
+    numbers: Mapping[tuple[str, str], int]
+
+    @classmethod
+    def of(cls, records: Iterable[Masking]) -> Tables:
+        """Take them from the records with which members have joined."""
+        return cls({(record.task, record.participant): record.number for record in records})
+
+    def without(self, task: str) -> Tables:
+        """Return what was known before anybody joined a task."""
+        return Tables({key: number for key, number in self.numbers.items() if key[0] != task})
+
+    def still(self, cases: Iterable[Shown], tasks: Sequence[Task]) -> tuple[Shown, ...]:
+        """Return those members whom the sums of these tasks still show if their tables are told apart."""
+        sums = self._sums(tasks)
+        several = sorted({member for sum_ in sums for member, table in sum_ if table != "1"})
+        left = []
+        for case in cases:
+            readers = dict.fromkeys([None, case.to, *several]) if several else [case.to]
+            for to in readers:
+                if to != case.member and (not several or _reads(sums, case.member, {to} - {None})):
+                    left.append(replace(case, to=to))
+                    break
+        return tuple(left)
+
+    def readable(self, three: Collection[str], tasks: Sequence[Task]) -> bool:
+        """Return whether two of three organisations who act together can still read something of the third one."""
+        sums = self._sums(tasks)
+        return any(_reads(sums, member, set(three) - {member}) for member in three)
+
+    def _sums(self, tasks: Sequence[Task]) -> list[frozenset[_Table]]:
+        """Return whose tables each task adds up."""
+        newest: dict[str, int] = {}
+        names = {task.id for task in tasks}
+        for (name, member), number in self.numbers.items():
+            if name in names:
+                newest[member] = max(number, newest.get(member, 1))
+
+        def table(task: Task, member: str) -> str:
+            number = self.numbers.get((task.id, member))
+            if number is None and task.series is not None:
+                return f"new for {task.id}"
+            return str(number or newest.get(member, 1))
+
+        sums = (frozenset((member, table(task, member)) for member in group) for task in tasks for group in task.groups)
+        return list(dict.fromkeys(sums))
+
+
+def _reads(sums: Sequence[frozenset[_Table]], member: str, known: Collection[str | None]) -> bool:
+    """Return whether some sums, added and subtracted, tell of one member alone to who knows the tables of others."""
+    tables = sorted(frozenset[_Table]().union(*sums))
+    others = [table for table in tables if table[0] != member and table[0] not in known]
+    own = [table for table in tables if table[0] == member]
+    return _rank(sums, [*others, *own]) > _rank(sums, others)
+
+
+def _rank(sums: Sequence[frozenset[_Table]], tables: Sequence[_Table]) -> int:
+    """Return how many of the sums over these tables do not follow from the others."""
+    rows, rank = [[int(table in sum_) for table in tables] for sum_ in sums], 0
+    for place in range(len(tables)):
+        pivot = next((row for row in rows if row[place]), None)
+        if pivot is None:
+            continue
+        rows.remove(pivot)
+        rank += 1
+        inverse = pow(pivot[place], -1, _PRIME)
+        for row in rows:
+            if factor := row[place] * inverse % _PRIME:
+                row[:] = [(value - factor * other) % _PRIME for value, other in zip(row, pivot, strict=True)]
+    return rank

@@ -1,0 +1,140 @@
+"""All checks in an order in which the first problem explains the later ones."""
+
+from __future__ import annotations
+
+import datetime
+import os
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from fabric_fl.errors import FabricFLError
+from fabric_fl.network import readiness
+from fabric_fl.network.consortium import Address
+from fabric_fl.network.directory import Home
+from fabric_fl.network.doctor import certificates, disk, jobs, ledger, policy, programs, stores
+from fabric_fl.network.doctor.finding import Finding
+from fabric_fl.network.engine import CLIENT_PROGRAMS, FABRIC_PROGRAMS
+from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.topology import settle_ports
+from fabric_fl.network.plan import Plan, load
+from fabric_fl.network.runner import Runner, runner_of
+from hlf.osutil.ports import is_free
+from hlf.profile import ConnectionProfile, ParticipantFile
+
+
+@dataclass(frozen=True)
+class Check:
+    """What was looked at, and what is wrong with it."""
+
+    name: str
+    findings: tuple[Finding, ...]
+
+
+def examine(home: str | Path = ".network") -> Iterator[Check]:
+    """Yield check after check.
+
+    Raises:
+        NoNetworkError: There is no network in `home`.
+    """
+    place = Home.at(home)
+    plan = load(place)
+    consortium = plan.consortium
+    if plan.engine == "fabric":
+        needed = CLIENT_PROGRAMS if plan.runtime == "docker" else FABRIC_PROGRAMS
+        yield _check("Fabric's programs", lambda: programs.missing(os.environ, needed, place))
+        yield _check("one version of Fabric", lambda: programs.versions_apart(os.environ, place))
+    yield _check("disk", lambda: _disks(place, plan))
+    now = datetime.datetime.now(datetime.UTC)
+    yield _check("certificates", lambda: certificates.ending(place.root, now, place.command("network", "renew")))
+    yield _check("endorsement policy", lambda: policy.unmeetable(consortium))
+    if plan.runtime == "docker":
+        docker = _check("Docker", lambda: programs.silent_docker(os.environ))
+        yield docker
+        if docker.findings:
+            return
+    supervisor = runner_of(place)
+    if not supervisor.is_running():
+        yield _check("ports", lambda: taken(place, plan))
+        yield Check("processes", (Finding("the network is down", f"{place.command('network', 'up')} starts it."),))
+        return
+    yield _check("processes", lambda: stopped(place, supervisor))
+    yield _check("clocks", lambda: ledger.skewed(ledger.clocks(place, plan), datetime.datetime.now(datetime.UTC)))
+    if plan.engine == "fabric":
+        yield _check("orderers", lambda: ledger.without_quorum(ledger.orderers(place, plan), place))
+    heights = ledger.heights(place, plan)
+    yield _check("heights", lambda: ledger.behind(heights))
+    approvals = ledger.approvals(place, plan)
+    yield _check("approvals", lambda: ledger.unapproved(approvals, consortium.chaincode))
+    others = [
+        each for each in consortium.organisations if each not in plan.organisations and approvals.get(each.msp_id)
+    ]
+    yield _check("endorsement", lambda: ledger.silent(readiness.probe(place, plan), place, others, heights))
+    yield _check("blob stores", lambda: _stores(place, plan))
+    yield _check("jobs", lambda: jobs.problems(place, plan))
+
+
+def _disks(place: Home, plan: Plan) -> list[Finding]:
+    """Find disks that are full, or will be because nobody deletes blobs there."""
+    participants = _participants(place, plan)
+    folders = {file: Path(settings.store) for file, settings in participants.items() if "://" not in settings.store}
+    written = [place.root, *(settings.private for settings in participants.values()), *folders.values()]
+    kept = {file: folder for file, folder in folders.items() if participants[file].keep == "all"}
+    return [*disk.filling(written), *disk.never_cleared(kept)]
+
+
+def _stores(place: Home, plan: Plan) -> list[Finding]:
+    """Find members whose blobs cannot be read from here."""
+    participants = _participants(place, plan)
+    members = [organisation.msp_id for organisation in plan.consortium.organisations]
+    return [*stores.unnamed(participants, members, place), *stores.silent(participants, members, place)]
+
+
+def _participants(place: Home, plan: Plan) -> dict[Path, ParticipantFile]:
+    """Return what the participants of this machine's organisations are told, by file."""
+    participants = {}
+    for organisation in plan.organisations:
+        folder = place.organisation(organisation.name)
+        with suppress(FabricFLError):  # another check finds a missing profile
+            participants[folder / "participant.json"] = ConnectionProfile.load(folder).participant
+    return participants
+
+
+def taken(place: Home, plan: Plan) -> list[Finding]:
+    """Find ports of a stopped network that another process uses now."""
+    here = {organisation.name for organisation in plan.organisations}
+    addresses = {
+        field: address
+        for field, address in plan.consortium.addresses().items()
+        if not plan.here or field.partition(".")[0] in here
+    }
+    layout = Layout.of(place)
+    if plan.engine == "fabric" and layout.ports.exists():
+        ports = settle_ports(layout, plan.consortium).items()
+        addresses |= {name: Address("127.0.0.1", port) for name, port in ports}
+    return [
+        Finding(
+            f"port {address.port} ({field}) is taken by another process",
+            "End that process; a network keeps the ports that its first `up` found free.",
+        )
+        for field, address in addresses.items()
+        if not is_free(address.host, address.port)
+    ]
+
+
+def stopped(place: Home, supervisor: Runner) -> list[Finding]:
+    """Find programs that do not run although the network is up."""
+    return [
+        Finding(
+            f"{process.name} does not run: {process.state}, {process.detail}",
+            f"{place.command('network', 'logs', process.name)} shows why; "
+            f"{place.command('network', 'restart', process.name)} tries again.",
+        )
+        for process in supervisor.processes()
+        if process.state not in ("RUNNING", "STARTING")
+    ]
+
+
+def _check(name: str, find: Callable[[], list[Finding]]) -> Check:
+    return Check(name, tuple(find()))

@@ -1,0 +1,276 @@
+"""What organisations on different machines give each other before their channel is there; nothing in it is secret.
+
+An organisation's part says who it is: the root of its certificates, and the TLS certificates of its orderers, which
+stand in the channel's configuration. The founder's also holds the channel's first block, which nobody has to believe:
+every other founder renders the configuration from consortium.yaml and the parts, and accepts the block only if both are
+equal. A newcomer cannot do that, because the channel may have changed since, and checks the founders' certificates.
+"""
+
+from __future__ import annotations
+
+import base64
+import datetime
+import hashlib
+import json
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature
+from fabric_protos.common import common_pb2, configtx_pb2
+
+from fabric_fl.network.errors import ExchangeError
+from fabric_fl.network.fabric.configupdate import config_of
+from fabric_fl.network.fabric.enrolment import whole
+from fabric_fl.network.fabric.genesis import make_genesis
+from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.tools import Tools
+from fabric_fl.network.fabric.topology import Authority, Topology
+from fabric_fl.network.plan import Plan
+from hlf.channel.channelconfig import ChannelConfig, InvalidChannelConfig
+from hlf.mspdir import make_private, write_msp_dir
+from hlf.osutil.atomic_write import write_whole
+
+SCHEMA = 1
+
+
+def lacking(topology: Topology, layout: Layout) -> list[str]:
+    """Return the organisations whose part is not here, neither made nor received."""
+    return [authority.organisation for authority in topology.authorities if not _is_known(authority, topology, layout)]
+
+
+def founds(plan: Plan) -> bool:
+    """Tell whether the channel's first block is made here: by the first organisation of consortium.yaml."""
+    return not plan.here or plan.consortium.organisations[0].name in plan.here
+
+
+def pack(plan: Plan, topology: Topology, layout: Layout) -> bytes:
+    """Return what the others need of the organisations here, as a JSON document.
+
+    Raises:
+        ExchangeError: This machine's part is not made yet, or there is nobody to give it to.
+    """
+    if not plan.here:
+        raise ExchangeError(
+            "this network runs every organisation here",
+            remedy="`fabric-fl network up --org ORGANISATION` runs one on a separate machine.",
+        )
+    own = [authority for authority in topology.authorities if authority.organisation in plan.here]
+    missing = [authority.organisation for authority in own if not _is_known(authority, topology, layout)]
+    if missing:
+        raise ExchangeError(
+            f"{', '.join(missing)} has no certificates yet",
+            remedy=f"`fabric-fl network up --org {missing[0]}` creates them.",
+        )
+    genesis = base64.b64encode(layout.genesis.read_bytes()).decode() if layout.genesis.exists() else None
+    document = {
+        "schema": SCHEMA,
+        "consortium": _digest(plan),
+        "parts": [part_of(authority, topology, layout) for authority in own],
+        "genesis": genesis if founds(plan) else None,
+    }
+    return (json.dumps(document, indent=2, sort_keys=True) + "\n").encode()
+
+
+def unpack(content: bytes, plan: Plan, topology: Topology, layout: Layout, tools: Tools) -> list[str]:
+    """Take what another machine packed; return the organisations that it holds.
+
+    Raises:
+        ExchangeError: It does not fit this network, or something else is here under that name.
+    """
+    document = _read(content)
+    if document["consortium"] != _digest(plan):
+        raise ExchangeError(
+            "it was made with another consortium.yaml", remedy="All organisations start from the same file."
+        )
+    names = [str(part["organisation"]) for part in document["parts"]]
+    for name in names:
+        if name not in {authority.organisation for authority in topology.authorities}:
+            raise ExchangeError(f"it holds {name}, which is not in consortium.yaml")
+    for part in document["parts"]:
+        if part["organisation"] not in plan.here:
+            keep(part, topology, layout)
+    if document["genesis"] is not None:
+        keep_genesis(document["genesis"], plan, topology, layout, tools)
+    return names
+
+
+def fingerprint(content: bytes) -> str:
+    """Return what two people compare who have the same file."""
+    digest = hashlib.sha256(content).hexdigest()
+    return " ".join(digest[index : index + 4] for index in range(0, 64, 4))
+
+
+def _is_known(authority: Authority, topology: Topology, layout: Layout) -> bool:
+    orderers = topology.orderers_of(authority.organisation)
+    needed = [layout.ca_certificate(authority.name), *(_tls_certificate(each.name, layout) for each in orderers)]
+    return layout.msp(authority.organisation).exists() and all(path.exists() for path in needed)
+
+
+def _tls_certificate(orderer: str, layout: Layout) -> Path:
+    return layout.node(orderer) / "tls" / "server.crt"
+
+
+def part_of(authority: Authority, topology: Topology, layout: Layout) -> dict[str, Any]:
+    """Return what others need of an organisation: certificates, never a key."""
+    orderers = topology.orderers_of(authority.organisation)
+    return {
+        "organisation": authority.organisation,
+        "msp_id": authority.msp_id,
+        "root": layout.ca_certificate(authority.name).read_text(),
+        "orderers": {each.name: _tls_certificate(each.name, layout).read_text() for each in orderers},
+    }
+
+
+def _digest(plan: Plan) -> str:
+    """Return the digest of what all must agree on before there is a channel."""
+    agreed = plan.consortium.to_json()
+    agreed.pop("fabric", None)  # machines may be upgraded one after the other
+    return hashlib.sha256(json.dumps(agreed, sort_keys=True).encode()).hexdigest()
+
+
+def _read(content: bytes) -> dict[str, Any]:
+    try:
+        document = json.loads(content)
+        if document["schema"] != SCHEMA:
+            raise ExchangeError(f"it has schema {document['schema']}; this version reads {SCHEMA}")
+        if set(document) != {"schema", "consortium", "parts", "genesis"}:
+            raise ExchangeError("it has fields that this version does not know")
+        for part in document["parts"]:
+            if set(part) != {"organisation", "msp_id", "root", "orderers"}:
+                raise ExchangeError("a part of it has fields that this version does not know")
+            texts = [part["organisation"], part["msp_id"], part["root"], *part["orderers"].values()]
+            if not all(isinstance(text, str) for text in texts):
+                raise ExchangeError("`network share` has not written this file: a part holds more than text")
+        if document["genesis"] is not None:
+            document["genesis"] = base64.b64decode(document["genesis"], validate=True)
+    except (ValueError, KeyError, TypeError, AttributeError) as error:
+        raise ExchangeError(f"`network share` has not written this file: {error!r}") from error
+    return dict(document)
+
+
+def keep(part: Mapping[str, Any], topology: Topology, layout: Layout, *, is_current: bool = True) -> None:
+    """Write down what another organisation shares.
+
+    Args:
+        part: As `part_of` returns it.
+        topology: The network's nodes.
+        layout: Where their files are.
+        is_current: Whether the part comes from its owner. Another member passes on the copy that it once received, in
+            which the orderers' certificates may have expired: their owner renews them with the same key.
+
+    Raises:
+        ExchangeError: It is not valid, or another certificate is here under that name.
+    """
+    owner = topology.authority(part["organisation"])
+    root = _certificate(part["root"], f"{owner.organisation}'s root")
+    _check_current(root, f"{owner.organisation}'s root")
+    orderers = topology.orderers_of(owner.organisation)
+    if part["msp_id"] != owner.msp_id or set(part["orderers"]) != {each.name for each in orderers}:
+        raise ExchangeError(f"{owner.organisation} has another MSP id or other orderers than consortium.yaml says")
+    try:
+        authority = root.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
+    except x509.ExtensionNotFound:
+        authority = False
+    if not authority:
+        raise ExchangeError(f"{owner.organisation}'s root is not the certificate of an authority")
+    files = {layout.ca_certificate(owner.name): part["root"]}
+    for each in orderers:
+        certificate = _certificate(part["orderers"][each.name], each.name)
+        _check_issued(certificate, root, each.name)
+        if is_current:
+            _check_current(certificate, each.name)
+        files[_tls_certificate(each.name, layout)] = part["orderers"][each.name]
+    for path, text in files.items():
+        if path.exists() and path.read_text() != text:
+            raise ExchangeError(
+                f"another certificate of {owner.organisation} is here already: {path}",
+                remedy="Ask that organisation which one is correct. "
+                "Once the channel exists, only a change of its configuration can replace it.",
+            )
+    for path, text in files.items():
+        make_private(path.parent)
+        path.write_text(text)
+    pem = part["root"].encode()
+    whole(layout.msp(owner.organisation), lambda to: write_msp_dir(to, ca_certs=[pem], tls_ca_certs=[pem]))
+
+
+def _certificate(text: str, whose: str) -> x509.Certificate:
+    try:
+        return x509.load_pem_x509_certificate(text.encode())
+    except ValueError as error:
+        raise ExchangeError(f"{whose} is not a certificate") from error
+
+
+def _check_current(certificate: x509.Certificate, whose: str) -> None:
+    if certificate.not_valid_after_utc < datetime.datetime.now(datetime.UTC):
+        raise ExchangeError(f"{whose} expired on {certificate.not_valid_after_utc:%Y-%m-%d}")
+
+
+def _check_issued(certificate: x509.Certificate, root: x509.Certificate, whose: str) -> None:
+    try:
+        certificate.verify_directly_issued_by(root)
+    except (ValueError, TypeError, InvalidSignature) as error:
+        raise ExchangeError(f"the TLS certificate of {whose} is not issued by its organisation") from error
+
+
+def keep_genesis(block: bytes, plan: Plan, topology: Topology, layout: Layout, tools: Tools) -> None:
+    """Store the channel's first block, if it agrees with consortium.yaml and the parts.
+
+    Raises:
+        ExchangeError: It does not.
+    """
+    if layout.genesis.exists():
+        if layout.genesis.read_bytes() != block:
+            raise ExchangeError(
+                "a different first block has already been imported",
+                remedy="A channel has only one. Ask the founder which one is correct.",
+            )
+        return
+    if missing := lacking(topology, layout):
+        raise ExchangeError(
+            f"the first block cannot be checked before the files of {', '.join(missing)} are imported",
+            remedy="Import those, then this file again.",
+        )
+    founded = config_of(block)
+    members = founded.channel_group.groups["Application"].groups
+    # A machine that runs only orderers has no member here, and is a founder, too.
+    if not plan.organisations or any(organisation.msp_id in members for organisation in plan.organisations):
+        _check_agreed(founded, plan, topology, layout, tools)
+    else:
+        _check_founders(block, plan, topology, layout)
+    write_whole(layout.genesis, block)
+
+
+def _check_agreed(founded: configtx_pb2.Config, plan: Plan, topology: Topology, layout: Layout, tools: Tools) -> None:
+    """Check, for a founder, that the first block holds exactly the agreed configuration."""
+    rendered = layout.root / "rendered.block"
+    make_genesis(tools, plan.consortium, topology, layout, rendered)
+    if founded != config_of(rendered.read_bytes()):
+        raise ExchangeError(
+            "the first block holds another configuration than consortium.yaml and the parts here give",
+            remedy="Do not join: compare consortium.yaml, the fingerprints of all parts and the versions of Fabric.",
+        )
+    rendered.unlink()
+
+
+def _check_founders(block: bytes, plan: Plan, topology: Topology, layout: Layout) -> None:
+    """Check, for a newcomer, the channel's name and the root certificates of the founders that are still members.
+
+    Everything else may have changed since: members, orderers, policies and Fabric's capabilities.
+    """
+    remedy = "Do not join yet: ask the sender for a new file, and compare its fingerprint or the six words."
+    try:
+        founded = ChannelConfig.from_block(common_pb2.Block.FromString(block))
+    except InvalidChannelConfig as error:
+        raise ExchangeError(f"the first block cannot be read: {error}", remedy=remedy) from error
+    remaining = [authority for authority in topology.authorities if authority.msp_id in founded.msps.msps]
+    if not remaining or founded.channel_id != plan.consortium.channel:
+        raise ExchangeError("the first block belongs to another channel than consortium.yaml describes", remedy=remedy)
+    for authority in remaining:
+        root = x509.load_pem_x509_certificate(layout.ca_certificate(authority.name).read_bytes())
+        if founded.msps[authority.msp_id].root_certs != (root,):
+            raise ExchangeError(
+                f"the first block has another root certificate of {authority.organisation}", remedy=remedy
+            )

@@ -1,0 +1,182 @@
+"""Changing who belongs to a channel of Fabric: each member computes the change itself, and signs what it computed.
+
+The signatures are those that `peer channel signconfigtx` makes. They lie on the ledger until the channel's policy is
+satisfied; then any member's administrator sends them to an orderer.
+"""
+
+from __future__ import annotations
+
+import base64
+import binascii
+import dataclasses
+import itertools
+import shutil
+import tempfile
+import time
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from fabric_protos.common import common_pb2, configtx_pb2
+from google.protobuf.message import DecodeError
+
+from fabric_fl.network.consortium import Organisation
+from fabric_fl.network.fabric import bootstrap_bundle, configupdate
+from fabric_fl.network.fabric.channel import admin_environment, through
+from fabric_fl.network.fabric.genesis import make_genesis
+from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.open_network import open_network
+from fabric_fl.network.fabric.tools import until_it_works
+from fabric_fl.network.fabric.topology import Topology, settled
+from hlf.channel.channelconfig import ChannelConfig
+from hlf.channel.configvalidator import ConfigUpdateRefused, apply_update
+from hlf.channel.signaturecache import SignatureCache
+from hlf.identity import Identity, InvalidIdentity, SigningIdentity
+from hlf.protoutil import signature_header
+
+_SECONDS = 60.0
+
+
+class ChannelMembers:
+    """Who belongs to the channel, for the administrator of a member.
+
+    Args:
+        home: The directory of the member's network.
+
+    Raises:
+        NoNetworkError: There is no network in `home`.
+        EngineError: It is not one of Fabric's, or Fabric's programs are not found.
+    """
+
+    def __init__(self, home: Path) -> None:
+        self._network = open_network(home, "peer", "configtxgen")
+        self._channel = self._network.plan.consortium.channel
+
+    def now(self) -> ChannelConfig:
+        """Return the channel's present configuration, as the member's own peer has it."""
+        with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
+            path = Path(folder) / "config.block"
+            arguments = ("channel", "fetch", "config", path, "-c", self._channel)
+            self._network.tools.run("peer", *arguments, environment=self._environment)
+            return ChannelConfig.from_block(common_pb2.Block.FromString(path.read_bytes()))
+
+    def admission(self, now: ChannelConfig, newcomer: Organisation, root: str) -> bytes:
+        """Return the change that makes a newcomer a member, as Fabric's configtxgen describes it.
+
+        Args:
+            now: The channel's present configuration.
+            newcomer: As it is to stand in consortium.yaml.
+            root: The root of its certificates, in PEM.
+
+        Raises:
+            ExchangeError: That is not the certificate of an authority.
+        """
+        network = self._network
+        consortium = network.plan.consortium
+        grown = dataclasses.replace(consortium, organisations=(*consortium.organisations, newcomer))
+        # in a copy: what is asked for and refused must leave nothing behind
+        with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
+            layout = Layout(Path(folder))
+            _copy_public(network.layout, layout, network.topology)
+            topology = settled(grown, layout)
+            bootstrap_bundle.keep(part_of_newcomer(newcomer, root), topology, layout)
+            path = layout.root / "described.block"
+            make_genesis(network.tools, grown, topology, layout, path)
+            described = configupdate.config_of(path.read_bytes())
+        return self._difference(now, configupdate.admit(newcomer.msp_id, described))
+
+    def dismissal(self, now: ChannelConfig, msp_id: str) -> bytes:
+        """Return the change that ends a membership.
+
+        Raises:
+            NetworkError: It is no member, or runs orderers.
+        """
+        return self._difference(now, configupdate.dismiss(msp_id))
+
+    def _difference(self, now: ChannelConfig, change: configupdate.Change) -> bytes:
+        return configupdate.difference(self._channel, now.config, configupdate.changed(now.config, change))
+
+    def send(self, now: ChannelConfig, change: bytes, signatures: Mapping[str, str]) -> bool:
+        """Send a change to the orderers, if the channel's policy is satisfied; return whether it was."""
+        signed = completed(now, change, signatures)
+        if signed is None:
+            return False
+        orderers = itertools.cycle(self._network.topology.orderers)
+        with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
+            path = Path(folder) / "change.tx"
+            path.write_bytes(configupdate.transaction(self._channel, signed))
+
+            def submit() -> str:
+                if self.now().config.sequence > now.config.sequence:  # another member was faster
+                    return ""
+                arguments = through(next(orderers), self._network.topology, self._network.layout)
+                update = ("channel", "update", "-f", path, "-c", self._channel)
+                return self._network.tools.run("peer", *update, *arguments, environment=self._environment)
+
+            until_it_works(submit, time.monotonic() + _SECONDS, lambda: "")
+        return True
+
+    @property
+    def _environment(self) -> dict[str, str]:
+        own = self._network.plan.organisations[0].name
+        return admin_environment(self._network.home, self._network.topology.peers_of(own)[0])
+
+
+def completed(
+    now: ChannelConfig, change: bytes, signatures: Mapping[str, str]
+) -> configtx_pb2.ConfigUpdateEnvelope | None:
+    """Return a change with its signatures; None while the channel's policies ask for more.
+
+    Args:
+        now: The channel's present configuration.
+        change: What was signed.
+        signatures: As `sign` gives them. Those of another change are left out.
+    """
+    signed = configtx_pb2.ConfigUpdateEnvelope(config_update=change)
+    signed.signatures.extend(
+        signature for text in signatures.values() if (signature := _valid(text, change)) is not None
+    )
+    try:
+        apply_update(now, signed, SignatureCache(now.msps))
+    except ConfigUpdateRefused:
+        return None
+    return signed
+
+
+def sign(change: bytes, administrator: SigningIdentity) -> str:
+    """Return an administrator's signature under a change, with its certificate, as text."""
+    header = signature_header(administrator.serialize()).SerializeToString()
+    signature = configtx_pb2.ConfigSignature(
+        signature_header=header, signature=administrator.sign(header + change)
+    ).SerializeToString()
+    return base64.b64encode(signature).decode()
+
+
+def is_signed(text: str, change: bytes) -> bool:
+    """Tell whether a signature belongs to a change: the channel may have changed since it was made."""
+    return _valid(text, change) is not None
+
+
+def _valid(text: str, change: bytes) -> configtx_pb2.ConfigSignature | None:
+    try:
+        signature = configtx_pb2.ConfigSignature.FromString(base64.b64decode(text, validate=True))
+        creator = common_pb2.SignatureHeader.FromString(signature.signature_header).creator
+        good = Identity.deserialize(creator).verify(signature.signature_header + change, signature.signature)
+    except (binascii.Error, DecodeError, InvalidIdentity):
+        return None
+    return signature if good else None
+
+
+def part_of_newcomer(newcomer: Organisation, root: str) -> dict[str, Any]:
+    """Return what `exchange.keep` takes of an organisation without orderers."""
+    return {"organisation": newcomer.name, "msp_id": newcomer.msp_id, "root": root, "orderers": {}}
+
+
+def _copy_public(layout: Layout, to: Layout, topology: Topology) -> None:
+    """Copy what configtxgen reads of a network: certificates alone."""
+    for authority in topology.authorities:
+        shutil.copytree(layout.msp(authority.organisation), to.msp(authority.organisation))
+    for orderer in topology.orderers:
+        certificate = Path("tls", "server.crt")
+        (to.node(orderer.name) / "tls").mkdir(parents=True)
+        shutil.copyfile(layout.node(orderer.name) / certificate, to.node(orderer.name) / certificate)

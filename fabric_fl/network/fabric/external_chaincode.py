@@ -1,0 +1,56 @@
+"""Deploying a chaincode of somebody else's on a network that runs."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping
+from pathlib import Path
+
+from fabric_fl.network.fabric import connections
+from fabric_fl.network.fabric.deployment import Deployment
+from fabric_fl.network.fabric.open_network import open_network
+from fabric_fl.network.fabric.package import package
+from fabric_fl.network.runner import runner_of
+
+
+def chaincode_id(name: str) -> str:
+    """Return the CHAINCODE_ID with which a process of that chaincode must register."""
+    return package(name).id
+
+
+def deploy(
+    name: str,
+    addresses: Mapping[str, str],
+    *,
+    home: str | Path = ".network",
+    policy: str | None = None,
+    timeout_s: float = 60.0,
+) -> int:
+    """Install, approve and commit a chaincode as a service; return the sequence of its definition.
+
+    Args:
+        name: The chaincode's name.
+        addresses: ``host:port`` of its process by organisation; it may start later. Organisations that are not named
+            neither install nor approve it: their gateways ask the others' peers.
+        home: The network's directory.
+        policy: Its endorsement policy in Fabric's words; None for the channel's default.
+        timeout_s: How long everything together may take.
+
+    Raises:
+        NoNetworkError: There is no network in `home`.
+        EngineError: It is not one of Fabric's, or Fabric's programs are not found.
+        NotReadyError: A step did not succeed in time.
+    """
+    network = open_network(home, "peer")
+    for organisation, address in addresses.items():
+        connections.write_external(name, organisation, address, network.layout)
+    deployment = Deployment(
+        network.tools,
+        network.plan.consortium.channel,
+        network.topology,
+        network.home,
+        time.monotonic() + timeout_s,
+        runner_of(network.home).what_cannot_start,
+        network.topology.part(addresses.keys()),
+    )
+    return deployment.deploy(package(name), policy)

@@ -1,0 +1,1 @@
+"""Invite, admit and dismiss the organisations of a network."""

@@ -1,0 +1,249 @@
+"""The two files by which an organisation joins: a member's invitation, and the newcomer's request.
+
+The request names the invitation by its digest. So the six words, which a slow function makes of the request, are equal
+on two screens only where both people have the same invitation and the same request: whoever changes a file on its way
+would have to find another one with the same 66 bits.
+"""
+
+from __future__ import annotations
+
+import base64
+import binascii
+import dataclasses
+import datetime
+import hashlib
+import json
+import re
+import secrets
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any, Self
+from urllib.parse import urlsplit
+
+from fabric_fl.network.consortium import Address, Organisation
+from fabric_fl.network.errors import InvitationError
+from hlf.identity import Identity, InvalidIdentity, SigningIdentity
+from hlf.osutil.http_client import is_here
+
+SCHEMA = 1
+LARGEST = 64 * 1024
+"""Bytes of a request's file at most."""
+ATTACHMENT = 4096
+"""Characters of a request on the ledger at most."""
+_WORDS, _BITS = 6, 11
+_WORK = 2**15  # 32 MiB and a tenth of a second for each attempt
+_CHANGED = "this file is incomplete, or has been changed"
+_INVITATION, _REQUEST = "invitation", "request"
+
+
+@dataclass(frozen=True)
+class Invitation:
+    """What a newcomer needs to know of a network.
+
+    Attributes:
+        guest: Who is invited.
+        host: The member who invites, by its name on the ledger.
+        contact: Whom to call there.
+        ends: The last day on which it is good.
+        engine: fabric or devnet.
+        consortium: The text of a consortium.yaml with all members.
+        parts: What they share of themselves, see `fabric.exchange`; empty on devnet.
+        genesis: The channel's first block, in base64; "" on devnet.
+        home: The directory of a devnet, which lies on this machine; "" otherwise.
+        model: A model to try, in base64: the content of a `SavedModel`; "" where there is none.
+        page: Where the newcomer's program sends the request; "" where people send the file.
+        nonce: Makes each invitation another one.
+        msp_id: The MSP id of who has signed it.
+        certificate: That of the administrator who has signed it, in PEM.
+        signature: In base64.
+    """
+
+    guest: str
+    host: str
+    contact: str
+    ends: datetime.date
+    engine: str
+    consortium: str
+    parts: tuple[Mapping[str, Any], ...] = ()
+    genesis: str = ""
+    home: str = ""
+    model: str = ""
+    page: str = ""
+    nonce: str = dataclasses.field(default_factory=lambda: secrets.token_hex(16))
+    msp_id: str = ""
+    certificate: str = ""
+    signature: str = ""
+
+    def signed(self, signer: SigningIdentity) -> Self:
+        """Return the invitation with a member's signature."""
+        named = dataclasses.replace(
+            self, msp_id=signer.identity.msp_id, certificate=signer.identity.certificate_pem.decode()
+        )
+        return dataclasses.replace(named, signature=base64.b64encode(signer.sign(named._signed_bytes())).decode())
+
+    @property
+    def digest(self) -> str:
+        """What the request names it by; nobody knows it who has not had the file."""
+        return hashlib.sha256(self.to_bytes()).hexdigest()
+
+    def to_bytes(self) -> bytes:
+        record = {"schema": SCHEMA, "kind": _INVITATION, **vars(self), "ends": self.ends.isoformat()}
+        return _packed(record).encode()
+
+    @classmethod
+    def from_bytes(cls, content: bytes) -> Self:
+        """Read the file.
+
+        Raises:
+            InvitationError: It is another file, or was changed.
+        """
+        record = _read(content, _INVITATION)
+        try:
+            invitation = cls(
+                **{**record, "parts": tuple(record["parts"]), "ends": datetime.date.fromisoformat(record["ends"])}
+            )
+            identity = Identity(invitation.msp_id, invitation.certificate.encode())
+            valid = identity.verify(invitation._signed_bytes(), base64.b64decode(invitation.signature, validate=True))
+        except (TypeError, KeyError, ValueError, AttributeError, InvalidIdentity, binascii.Error) as error:
+            raise InvitationError(_CHANGED) from error
+        if not valid:
+            raise InvitationError(_CHANGED)
+        return invitation
+
+    def check_good(self, today: datetime.date) -> None:
+        """Refuse an invitation that has ended.
+
+        Raises:
+            InvitationError: It has.
+        """
+        if today > self.ends:
+            raise InvitationError(
+                f"this invitation expired on {self.ends:%A, %d %B %Y}", remedy=f"Ask {self.host} for a new one."
+            )
+
+    def _signed_bytes(self) -> bytes:
+        return dataclasses.replace(self, signature="").to_bytes()
+
+
+@dataclass(frozen=True)
+class Request:
+    """What a newcomer says of itself.
+
+    Attributes:
+        invitation: The digest of the invitation that it answers.
+        name: What people call the organisation.
+        contact: Whom to call there; "" where nobody is named.
+        entry: Its entry for consortium.yaml.
+        root: The root of its certificates, in PEM; "" on devnet, which makes them.
+    """
+
+    invitation: str
+    name: str
+    contact: str
+    entry: Organisation
+    root: str = ""
+
+    @property
+    def text(self) -> str:
+        """The content of the file, which also stands on the ledger."""
+        entry = {
+            "name": self.entry.name,
+            "msp_id": self.entry.msp_id,
+            "peers": [str(peer) for peer in self.entry.peers],
+            "ca": str(self.entry.ca),
+            "chaincode": str(self.entry.chaincode),
+            "blobs": self.entry.blobs,
+        }
+        texts = {name: getattr(self, name) for name in ("invitation", "name", "contact", "root")}
+        return _packed({"schema": SCHEMA, "kind": _REQUEST, **texts, "entry": entry})
+
+    @property
+    def motion(self) -> str:
+        """The request_id of the motion to admit the newcomer: one for each invitation, which so is good once."""
+        return f"admit-{self.invitation[:32]}"
+
+    @cached_property
+    def words(self) -> tuple[str, ...]:
+        """Six words, which two people read to each other."""
+        return six_words(self.text)
+
+    @classmethod
+    def from_text(cls, content: str | bytes) -> Self:
+        """Read a request; what its entry says is judged with the consortium, see `memberlist`.
+
+        Raises:
+            InvitationError: It is another file, or was changed.
+        """
+        record = _read(content.encode() if isinstance(content, str) else content, _REQUEST)
+        try:
+            entry = record["entry"]
+            organisation = Organisation(
+                name=_text(entry["name"]),
+                msp_id=_text(entry["msp_id"]),
+                peers=tuple(map(_address, entry["peers"])),
+                ca=_address(entry["ca"]),
+                chaincode=_address(entry["chaincode"]),
+                blobs=None if entry["blobs"] is None else _text(entry["blobs"]),
+            )
+            texts = {name: _text(record[name]) for name in ("invitation", "name", "contact", "root")}
+            request = cls(entry=organisation, **texts)
+        except (TypeError, KeyError, ValueError, AttributeError) as error:
+            raise InvitationError(_CHANGED) from error
+        if not re.fullmatch("[0-9a-f]{64}", request.invitation):  # it becomes part of a path
+            raise InvitationError(_CHANGED)
+        if not request.name.strip() or not request.name.isprintable() or len(request.text) > ATTACHMENT:
+            raise InvitationError(_CHANGED)
+        return request
+
+
+def may_be_sent_to(page: str, engine: str) -> bool:
+    """Whether a newcomer's program may send its request to a page: over TLS, or to a devnet on the same machine."""
+    parts = urlsplit(page)
+    return parts.scheme == "https" or (engine == "devnet" and is_here(parts.hostname or ""))
+
+
+def six_words(text: str) -> tuple[str, ...]:
+    """Return six words of a list of 2,048 that stand for a text; a slow function chooses them."""
+    from mnemonic import Mnemonic
+
+    digest = hashlib.scrypt(
+        text.encode(), salt=b"fabric-fl/join/v1", n=_WORK, r=8, p=1, maxmem=2**26, dklen=(_WORDS * _BITS + 7) // 8
+    )
+    number, listed = int.from_bytes(digest), Mnemonic("english").wordlist
+    return tuple(listed[(number >> _BITS * place) % 2**_BITS] for place in range(_WORDS))
+
+
+def _packed(record: Mapping[str, Any]) -> str:
+    return json.dumps(record, sort_keys=True, separators=(",", ":"), ensure_ascii=False)
+
+
+def _read(content: bytes, kind: str) -> dict[str, Any]:
+    """Return the fields of one of the two files.
+
+    Raises:
+        InvitationError: It is none, or the other one.
+    """
+    try:
+        record = json.loads(content)
+        schema, is_kind = record.pop("schema"), record.pop("kind")
+    except (ValueError, KeyError, AttributeError, TypeError, RecursionError) as error:
+        raise InvitationError(_CHANGED) from error
+    if is_kind != kind:
+        raise InvitationError(f"this file is no {kind}; it is {is_kind!r:.40}", remedy=f"Name the file of the {kind}.")
+    if schema != SCHEMA:
+        raise InvitationError(
+            f"a newer version of fabric-fl made this {kind}", remedy="Install the version that its sender has."
+        )
+    return dict(record)
+
+
+def _text(value: Any) -> str:
+    if not isinstance(value, str):
+        raise TypeError(value)
+    return value
+
+
+def _address(text: Any) -> Address:
+    host, _, port = _text(text).rpartition(":")
+    return Address(host, int(port))

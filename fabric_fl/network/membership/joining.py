@@ -1,0 +1,235 @@
+"""What a newcomer does with an invitation: prepare its own part, ask, and begin as soon as the others have agreed."""
+
+from __future__ import annotations
+
+import base64
+import re
+import tempfile
+import time
+import unicodedata
+import urllib.request
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+from fabric_fl.network import lifecycle
+from fabric_fl.network.consortium import Address, Organisation
+from fabric_fl.network.consortiumfile import read_consortium
+from fabric_fl.network.directory import Home, shown
+from fabric_fl.network.errors import InvitationError, NoNetworkError, NotReadyError, OthersAwaitedError
+from fabric_fl.network.fabric import bootstrap_bundle, clients
+from fabric_fl.network.fabric.channel import admin_environment, through
+from fabric_fl.network.fabric.open_network import ExistingNetwork, open_network
+from fabric_fl.network.fabric.tools import ToolError
+from fabric_fl.network.membership.consortium_writer import with_member
+from fabric_fl.network.membership.invitation import Invitation, Request, may_be_sent_to
+from fabric_fl.network.plan import load
+from hlf.osutil import http_client
+from hlf.osutil.atomic_write import write_whole
+from hlf.osutil.ports import free_ports
+
+_PORTS = {"peers": 7051, "ca": 7054, "chaincode": 7052}
+"""Fabric's customary ones."""
+_LONGEST = 40
+_SEND_S = 20.0
+_LOCAL = "localhost"
+_NO_MEMBER = "FORBIDDEN"
+"""What an orderer says to whom it does not let read."""
+
+
+def short_name(name: str) -> str:
+    """Return a name for files and addresses: st-lukas for "St. Lukas"."""
+    plain = unicodedata.normalize("NFKD", name).encode("ascii", "ignore").decode().lower()
+    return re.sub("[^a-z0-9]+", "-", plain).strip("-")[:_LONGEST].strip("-")
+
+
+def msp_id_of(short: str) -> str:
+    """Return the MSP id that goes with a short name: StLukasMSP for st-lukas."""
+    return "".join(part.capitalize() for part in short.split("-")) + "MSP"
+
+
+class Newcomer:
+    """An organisation that has an invitation.
+
+    Args:
+        invitation: What a member has sent.
+        home: The directory for the newcomer's own part of the network; devnet needs none.
+        consortium: Where the newcomer's consortium.yaml is to stand.
+        tell: Is given lines for people.
+    """
+
+    def __init__(
+        self,
+        invitation: Invitation,
+        home: str | Path = ".network",
+        consortium: Path = Path("network/consortium.yaml"),
+        tell: Callable[[str], None] = lambda _: None,
+    ) -> None:
+        self._invitation = invitation
+        self._on_fabric = invitation.engine == "fabric"
+        self._home = Home.at(home if self._on_fabric else invitation.home)
+        self._file = consortium
+        self._tell = tell
+
+    @property
+    def needs_address(self) -> bool:
+        """Whether the newcomer must say by which name the others reach its machine."""
+        members = read_consortium(self._invitation.consortium).organisations
+        return self._on_fabric and any(member.peers[0].host != _LOCAL for member in members)
+
+    def prepare(self, name: str, contact: str = "", host: str = _LOCAL, blobs: str | None = None) -> Request:
+        """Have the newcomer's own keys and certificates made, and return what it asks the members.
+
+        Args:
+            name: What people call the organisation.
+            contact: Whom the members may call.
+            host: The name of its machine, by which the others reach it.
+            blobs: The URL under which they read its blobs; devnet needs none.
+
+        Raises:
+            ConsortiumError: The name is taken, or something does not fit.
+            EngineError: Fabric's programs are not found.
+            InvitationError: Something is missing.
+        """
+        short = short_name(name)
+        if not short:
+            raise InvitationError(f"{name!r} has no letter from a to z", remedy="Add --name with such a name.")
+        if self._on_fabric and not blobs:
+            raise InvitationError(
+                "the others must be able to read your blobs, which are your updates",
+                remedy="Add --blobs URL: of a bucket, or of a web server that serves "
+                f"{shown(self._home.organisation(short) / 'blobs')}.",
+            )
+        ports = dict(zip(_PORTS, free_ports(len(_PORTS)), strict=True)) if host == _LOCAL else _PORTS
+        places = {what: Address(host, port) for what, port in ports.items()}
+        entry = Organisation(
+            name=short,
+            msp_id=msp_id_of(short),
+            peers=(places["peers"],),
+            ca=places["ca"],
+            chaincode=places["chaincode"],
+            blobs=blobs,
+        )
+        text = with_member(self._invitation.consortium, entry)
+        root = self._own_part(text, entry) if self._on_fabric else ""
+        return Request(self._invitation.digest, name, contact, entry, root)
+
+    def _own_part(self, text: str, entry: Organisation) -> str:
+        """Start the newcomer's CA and have its certificates made; return their root."""
+        if self._file.exists() and read_consortium(self._file.read_text()) != read_consortium(text):
+            raise InvitationError(
+                f"{shown(self._file)} describes another network",
+                remedy="Join in a separate folder: `mkdir joined; cd joined`, and name the invitation from there.",
+            )
+        self._file.parent.mkdir(parents=True, exist_ok=True)
+        write_whole(self._file, text)
+        with suppress(OthersAwaitedError):  # as it should be: the others have not agreed yet
+            lifecycle.up(
+                read_consortium(text), home=self._home.root, engine="fabric", here=(entry.name,), tell=self._tell
+            )
+        network = open_network(self._home.root)
+        return network.layout.ca_certificate(network.topology.authority(entry.name).name).read_text()
+
+    def send(self, request: Request) -> bool:
+        """Send the request to the member's page; return False where people have to send the file."""
+        page = self._invitation.page
+        if not may_be_sent_to(page, self._invitation.engine):
+            return False
+        asked = urllib.request.Request(  # noqa: S310 -- its scheme was looked at
+            f"{page.rstrip('/')}/join/answers", request.text.encode(), {"Content-Type": "text/plain"}, method="POST"
+        )
+        try:
+            with http_client.open_url(asked, _SEND_S):
+                return True
+        except OSError as error:
+            reason = http_client.reason(error) or error
+            self._tell(f"{self._invitation.host}'s web interface did not accept the request: {reason}")
+            return False
+
+    def is_admitted(self, request: Request) -> bool:
+        """Whether the channel has the newcomer as a member.
+
+        Raises:
+            NotReadyError: No orderer of the members answers.
+        """
+        if not self._on_fabric:
+            return self._is_on_devnet(request)
+        network = open_network(self._home.root, "peer", "configtxgen")
+        self._take_parts(network, request.entry.name)
+        peer = network.topology.peers_of(request.entry.name)[0]
+        problem = None
+        with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
+            fetch = ("channel", "fetch", "newest", Path(folder) / "newest.block", "-c", network.plan.consortium.channel)
+            for orderer in network.topology.orderers:
+                arguments = through(orderer, network.topology, network.layout)
+                try:
+                    network.tools.run("peer", *fetch, *arguments, environment=admin_environment(self._home, peer))
+                except ToolError as error:
+                    if _NO_MEMBER in error.output:  # orderers let members alone read
+                        return False
+                    problem = error
+                else:
+                    return True
+        listed = ", ".join(str(orderer.address) for orderer in network.topology.orderers)
+        raise NotReadyError(
+            f"none of the members' orderers can be reached: {listed}",
+            remedy="Ask your IT department to allow connections from this machine to these addresses. "
+            f"{self._invitation.host} can say whether they run.",
+        ) from problem
+
+    def _is_on_devnet(self, request: Request) -> bool:
+        try:
+            known = load(self._home).consortium.msp_ids
+        except NoNetworkError as error:
+            raise InvitationError(
+                f"the network was in {self._home.root}, and is not there any more",
+                remedy=f"A devnet runs on one machine. Ask {self._invitation.host} where it is now.",
+            ) from error
+        return request.entry.msp_id in known and (self.profile(request) / "connection.json").exists()
+
+    def _take_parts(self, network: ExistingNetwork, own: str) -> None:
+        """Keep what the invitation says of the members; the first block only if it agrees with that."""
+        plan, topology, layout = network.plan, network.topology, network.layout
+        if not layout.genesis.exists():
+            for part in self._invitation.parts:
+                bootstrap_bundle.keep(part, topology, layout, is_current=False)
+            genesis = base64.b64decode(self._invitation.genesis)
+            bootstrap_bundle.keep_genesis(genesis, plan, topology, layout, network.tools)
+        clients.write_folders(plan.consortium, topology, network.home, [own])  # `peer` finds its configuration there
+
+    def begin(self, request: Request) -> Path:
+        """Start the newcomer's part on the channel, register it, and return its folder."""
+        from fabric_fl.ledger import FLLedger
+        from hlf.gateway import connect
+
+        if self._on_fabric:
+            lifecycle.up(
+                load(self._home).consortium,
+                home=self._home.root,
+                engine="fabric",
+                here=(request.entry.name,),
+                tell=self._tell,
+            )
+        profile = self.profile(request)
+        with connect(profile) as gateway:
+            consortium = load(self._home).consortium
+            ledger = FLLedger.on(gateway.network(consortium.channel), consortium.chaincode, patience=30)
+            ledger.register(request.name, contact=request.contact or None, admission=request.motion)
+        return profile
+
+    def profile(self, request: Request) -> Path:
+        """Return the newcomer's folder, with which it takes part."""
+        return self._home.organisation(request.entry.name)
+
+    def wait(self, request: Request, pause_s: float = 2.0) -> None:
+        """Return when the newcomer is a member, however long the others take."""
+        said = ""
+        while True:
+            try:
+                if self.is_admitted(request):
+                    return
+            except NotReadyError as error:  # they may be switched off for a while
+                if error.message != said:
+                    self._tell(f"{error.message}. {error.remedy}")
+                said = error.message
+            time.sleep(pause_s)

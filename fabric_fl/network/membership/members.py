@@ -1,0 +1,515 @@
+"""What a member does about who belongs to the network: invite, agree, dismiss, and follow what the others decided.
+
+The ledger collects votes and signatures. Who belongs to a channel of Fabric's is decided by the channel's own policy
+alone; on devnet, one process of which holds every key, by the votes.
+"""
+
+from __future__ import annotations
+
+import base64
+import dataclasses
+import datetime
+import time
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from fabric_fl.errors import FabricFLError
+from fabric_fl.network import lifecycle
+from fabric_fl.network.consortium import INVITATION_DAYS
+from fabric_fl.network.consortiumfile import load_consortium, read_consortium
+from fabric_fl.network.directory import Home, shown
+from fabric_fl.network.errors import InvitationError, NetworkError
+from fabric_fl.network.fabric import bootstrap_bundle
+from fabric_fl.network.fabric.config_signing import ChannelMembers, is_signed, part_of_newcomer, sign
+from fabric_fl.network.fabric.configupdate import runs_orderers, still_orders
+from fabric_fl.network.fabric.open_network import open_network
+from fabric_fl.network.fabric.topology import settled
+from fabric_fl.network.membership import address_check
+from fabric_fl.network.membership.consortium_writer import with_member, without_member, written
+from fabric_fl.network.membership.invitation import Invitation, Request, may_be_sent_to
+from fabric_fl.network.plan import load, load_asked
+from fl_chaincode.records import ACTIVE, ADMIT, DISMISS, ON_THE_CHANNEL, Motion
+from hlf.mspdir import make_private
+from hlf.osutil import portability
+from hlf.osutil.atomic_write import PRIVATE, write_whole
+from hlf.osutil.textfile import changed, read_text
+from hlf.profile import ConnectionProfile
+
+if TYPE_CHECKING:
+    from fabric_fl.ledger import FLLedger
+
+_INVITATIONS = "invitations"
+
+
+@dataclass(frozen=True)
+class Question:
+    """Whether somebody is to become a member, or to stop being one.
+
+    Attributes:
+        motion: As it stands on the ledger; None before the first vote.
+        request: Of who asks to join; None where somebody is to go.
+        subject: The MSP id.
+        needed: So many votes decide.
+    """
+
+    motion: Motion | None
+    request: Request | None
+    subject: str
+    needed: int
+
+    @property
+    def motion_id(self) -> str:
+        """The motion's request_id, also before there is one."""
+        return self.motion.request_id if self.motion else self.request.motion if self.request else ""
+
+    @property
+    def name(self) -> str:
+        """What people call the organisation."""
+        return self.request.name if self.request else self.subject
+
+    @cached_property
+    def words(self) -> tuple[str, ...]:
+        """The six words that the newcomer reads on its own screen; none where somebody is to go."""
+        return self.request.words if self.request else ()
+
+    @cached_property
+    def addresses(self) -> tuple[address_check.Called, ...]:
+        """Every address of the newcomer that one's own programs will call."""
+        return tuple(address_check.called(self.request.entry)) if self.request else ()
+
+
+class Members:
+    """The members of the network, for one of them.
+
+    Args:
+        profile: Its folder.
+        ledger: The contract, in its name.
+        home: The network's directory; None for where the profile lies.
+        tell: Is given lines for people.
+
+    Raises:
+        NoNetworkError: There is no network in `home`.
+    """
+
+    def __init__(
+        self,
+        profile: str | Path,
+        ledger: FLLedger,
+        home: str | Path | None = None,
+        tell: Callable[[str], None] = lambda _: None,
+    ) -> None:
+        self._profile = ConnectionProfile.load(profile)
+        self._home = Home.at(home or self._profile.folder.parent)
+        self._ledger = ledger
+        self._tell = tell
+        self._on_fabric = load(self._home).engine == "fabric"
+
+    @cached_property
+    def _channel(self) -> ChannelMembers:
+        return ChannelMembers(self._home.root)
+
+    def invite(
+        self, guest: str, contact: str = "", *, days: int = INVITATION_DAYS, model: bytes = b"", page: str = ""
+    ) -> Invitation:
+        """Return an invitation, good for one newcomer; a copy stays in the profile's folder.
+
+        Args:
+            guest: Who is invited.
+            contact: Whom the newcomer may call.
+            days: How long it is good.
+            model: One to try, as `SavedModel.to_bytes` gives it.
+            page: The address of one's own pages, to which the newcomer's program sends its request, if it can.
+        """
+        plan = load(self._home)
+        own = self._ledger.participant(self._profile.msp_id)
+        invitation = Invitation(
+            guest=guest,
+            host=own.name,
+            contact=contact or own.contact or "",
+            ends=datetime.datetime.now().astimezone().date() + datetime.timedelta(days=days),
+            engine=plan.engine,
+            consortium=written(plan.consortium),
+            home="" if self._on_fabric else str(self._home.root),
+            model=base64.b64encode(model).decode(),
+            page=page if may_be_sent_to(page, plan.engine) else "",
+        )
+        if self._on_fabric:
+            network = open_network(self._home.root)
+            invitation = dataclasses.replace(
+                invitation,
+                parts=tuple(
+                    bootstrap_bundle.part_of(authority, network.topology, network.layout)
+                    for authority in network.topology.authorities
+                ),
+                genesis=base64.b64encode(network.layout.genesis.read_bytes()).decode(),
+            )
+        invitation = invitation.signed(self._profile.admin)
+        make_private(self._invitation(invitation.digest).parent)
+        write_whole(self._invitation(invitation.digest), invitation.to_bytes(), mode=PRIVATE)
+        return invitation
+
+    def _invitation(self, digest: str) -> Path:
+        return self._profile.folder / _INVITATIONS / f"{digest}.fl"
+
+    def asked(self, content: str | bytes, *, by_stranger: bool = False) -> Question:
+        """Return what a request's file asks, if it answers an invitation of this member's or is on the ledger.
+
+        Args:
+            content: The file.
+            by_stranger: Whether it came without a log-in. Then the ledger is asked only if the invitation is here.
+
+        Raises:
+            InvitationError: It does not, or the invitation has ended.
+            ConsortiumError: Its entry does not fit into consortium.yaml.
+        """
+        request = Request.from_text(content)
+        kept = self._invitation(request.invitation)
+        for question in () if by_stranger and not kept.exists() else self.questions(decided=True):
+            if question.request is not None and question.request.invitation == request.invitation:
+                if question.request != request:
+                    raise _answered(question.name)
+                return question
+        if not kept.exists():
+            raise InvitationError(
+                "it answers an invitation that was not created here, or that was changed in transit",
+                remedy="Give this file to the member who made the invitation, or make a new one: `fabric-fl invite "
+                "NAME`.",
+            )
+        invitation = Invitation.from_bytes(kept.read_bytes())
+        invitation.check_good(datetime.datetime.now().astimezone().date())
+        answer = self._answer(request.invitation)
+        if answer.exists() and answer.read_text(encoding="utf-8") != request.text:
+            raise _answered(Request.from_text(answer.read_bytes()).name)
+        self._check(request)
+        write_whole(self._answer(request.invitation), request.text, mode=PRIVATE)
+        return self._unasked(request)
+
+    def _answer(self, digest: str) -> Path:
+        return self._invitation(digest).with_suffix(".request")
+
+    def _unasked(self, request: Request) -> Question:
+        return Question(None, request, request.entry.msp_id, self._ledger.consortium().majority)
+
+    def _check(self, request: Request) -> None:
+        """Refuse a newcomer whose entry does not fit, or whose name is that of a former member."""
+        with_member(written(load(self._home).consortium), request.entry)
+        address_check.called(request.entry)
+        if any(each.msp_id == request.entry.msp_id for each in self._ledger.participants()):
+            raise InvitationError(
+                f"{request.entry.msp_id} was a member before, and its name cannot be used again",
+                remedy="The newcomer joins again under another name: `fabric-fl join invitation.fl --name NAME`.",
+            )
+
+    def questions(self, *, decided: bool = False) -> list[Question]:
+        """Return who asks to join and who is to go, from the ledger; with `decided` also what was decided.
+
+        A motion that cannot be read is left out, and `question` says why.
+        """
+        needed = self._ledger.consortium().majority
+        motions = (each for each in self._motions() if decided or (each.votes and not each.carried))
+        return [question for motion in motions if isinstance(question := _read(motion, needed), Question)]
+
+    def _motions(self) -> list[Motion]:
+        return [motion for motion in self._ledger.motions() if motion.kind in ON_THE_CHANNEL]
+
+    def _unreadable(self) -> list[tuple[Motion, str]]:
+        """Return the motions that cannot be read, each with the reason."""
+        return [(motion, reason) for motion in self._motions() if isinstance(reason := _read(motion, 0), str)]
+
+    def unanswered(self, motions: Iterable[Motion] | None = None) -> list[Question]:
+        """Return the requests that answer this member's invitations, and on which no member has voted yet.
+
+        Args:
+            motions: All motions, if the caller has a copy of the ledger.
+        """
+        known = {motion.request_id for motion in (self._ledger.motions() if motions is None else motions)}
+        files = sorted(self._profile.folder.glob(f"{_INVITATIONS}/*.request"))
+        requests = [Request.from_text(file.read_bytes()) for file in files]
+        return [self._unasked(request) for request in requests if request.motion not in known]
+
+    def question(self, who: str) -> Question:
+        """Return the newest question about somebody, by its MSP id, its name or the motion.
+
+        Raises:
+            InvitationError: There is none.
+        """
+        questions = self.questions(decided=True)
+        about = [each for each in questions if each.motion and who in (each.subject, each.name, each.motion.request_id)]
+        if not about:
+            for question in self.unanswered():
+                if who in (question.motion_id, question.name, question.subject):
+                    return question
+            for motion, reason in self._unreadable():
+                if who in (motion.subject, motion.request_id):
+                    raise InvitationError(reason, remedy="Ask the member who proposed it. Other motions still work.")
+            raise InvitationError(
+                f"nobody has proposed to admit or to dismiss {who}",
+                remedy="`fabric-fl consortium motions` lists what was proposed.",
+            )
+        return min(about, key=lambda each: each.motion is not None and each.motion.carried)
+
+    def agree(self, question: Question, *, inside: bool = False) -> Motion:
+        """Vote for it, with the administrator's signature under the change of the channel that this machine computes.
+
+        Args:
+            question: What is asked.
+            inside: Somebody has confirmed addresses of the own network.
+
+        Raises:
+            InvitationError: The newcomer names such addresses, and nobody has.
+        """
+        request = question.request
+        if request is None:
+            return self.dismiss(question.subject)
+        if self._on_fabric and not inside and not self.has_agreed(question):
+            address_check.refuse_inside(request.entry)
+        if inside:  # a vote after the majority is not recorded on the ledger
+            make_private(self._confirmation(request).parent)
+            write_whole(self._confirmation(request), request.text, mode=PRIVATE)
+        signature = None
+        if self._on_fabric:
+            now = self._channel.now()
+            if request.entry.msp_id not in now.organizations:
+                change = self._channel.admission(now, request.entry, request.root)
+                signature = sign(change, self._profile.admin)
+        return self._ledger.vote_on_motion(
+            request.motion, ADMIT, request.entry.msp_id, attachment=request.text, signature=signature
+        )
+
+    def _confirmation(self, request: Request) -> Path:
+        return self._invitation(request.invitation).with_suffix(".confirmed")
+
+    def has_agreed(self, question: Question) -> bool:
+        """Whether this member has voted for it already."""
+        return question.motion is not None and self._profile.msp_id in question.motion.votes
+
+    def refuse(self, question: Question) -> Motion:
+        """Vote against it, and take back one's signature."""
+        if question.motion is None:
+            raise InvitationError(
+                f"nobody has agreed to admit {question.name} yet, so there is nothing to refuse",
+                remedy="Ignore the file: nothing happens unless a member agrees.",
+            )
+        return self._ledger.oppose_motion(question.motion.request_id)
+
+    def dismiss(self, msp_id: str) -> Motion:
+        """Vote that somebody is no longer a member; of oneself, that one leaves.
+
+        Raises:
+            InvitationError: Nobody is called that.
+        """
+        known = {participant.msp_id for participant in self._ledger.participants()}
+        if msp_id not in {*known, *self._ledger.consortium().organisations}:
+            raise InvitationError(f"{msp_id} is not a member", remedy="`fabric-fl consortium show` lists the members.")
+        signature = None
+        if self._on_fabric:
+            now = self._channel.now()
+            if msp_id in now.organizations:
+                signature = sign(self._channel.dismissal(now, msp_id), self._profile.admin)
+        request_id = self._ledger.request_for(DISMISS, msp_id)
+        return self._ledger.vote_on_motion(request_id, DISMISS, msp_id, signature=signature)
+
+    def runs_orderers(self) -> bool:
+        """Return whether this member runs orderers of the channel, which others must take over before it leaves."""
+        members = load(self._home).consortium.organisations
+        if not self._on_fabric or not any(each.orderers for each in members if each.msp_id == self._profile.msp_id):
+            return False
+        try:
+            return runs_orderers(self._channel.now().config, self._profile.msp_id)
+        except NetworkError:  # the channel cannot be asked now, so that what the file says counts
+            return True
+
+    def check_leaving(self) -> None:
+        """Refuse to leave while others depend on this member.
+
+        Raises:
+            NetworkError: It runs orderers.
+        """
+        if self.runs_orderers():
+            raise still_orders(self._profile.msp_id)
+
+    def leave(self) -> None:
+        """Vote that one is no longer a member oneself, before one withdraws: who has withdrawn has no vote.
+
+        Raises:
+            NetworkError: It runs orderers.
+        """
+        self.check_leaving()
+        if self._profile.msp_id in self._ledger.consortium().organisations:
+            self.dismiss(self._profile.msp_id)
+
+    def waiting(self, motion: Motion) -> str:
+        """Do what a motion needs now; return a sentence about what it still waits for, "" when it is done."""
+        missing = self._ledger.consortium().majority - len(motion.votes)
+        if not motion.carried:
+            against = f" Against it: {', '.join(motion.against)}." if motion.against else ""
+            return f"{len(motion.votes)} have agreed, {max(1, missing)} more must.{against}"
+        if self._on_fabric and (waits := self._changed(motion)):
+            return waits
+        with self._alone():
+            return self._let_go(motion.subject) if motion.kind == DISMISS else self._take_in(motion)
+
+    @contextmanager
+    def _alone(self) -> Iterator[None]:
+        """Let one command or page at a time change consortium.yaml."""
+        with (self._home.root / ".members").open("w") as file:
+            portability.lock(file, wait=True)
+            yield
+
+    def again(self, motion: Motion) -> Motion:
+        """Return a motion as it stands now."""
+        return self._ledger.motion(motion.request_id)
+
+    def follow(self) -> list[str]:
+        """Do what all that was decided needs now; return a sentence about each that waits."""
+        known = load(self._home).consortium.msp_ids
+        gone = {each.msp_id for each in self._ledger.participants() if each.status != ACTIVE}
+        decided = [each.motion for each in self.questions(decided=True) if each.motion and each.motion.carried]
+        open_ = [
+            motion
+            for motion in decided
+            if (motion.subject in known) == (motion.kind == DISMISS)
+            and (motion.kind == DISMISS or motion.subject not in gone)
+        ]
+        return [waits for motion in open_ if (waits := self.waiting(motion))]
+
+    def keep_following(
+        self, tell: Callable[[str], None], pause_s: float, *, bears_errors: bool = False
+    ) -> Iterator[list[str]]:
+        """Follow again and again; yield each time what still waits.
+
+        Args:
+            tell: Is given each sentence about that once, until it changes.
+            pause_s: Seconds between two times.
+            bears_errors: Go on after an error, which is told likewise.
+        """
+        said: list[str] = []
+        while True:
+            try:
+                waits = self.follow()
+            except FabricFLError as error:
+                if not bears_errors:
+                    raise
+                waits = [f"{error.message}. {error.remedy}"]
+            for sentence in waits:
+                if sentence not in said:
+                    tell(sentence)
+            said = waits
+            yield waits
+            time.sleep(pause_s)
+
+    def _changed(self, motion: Motion) -> str:
+        """Have the channel changed as soon as enough administrators have signed; return what that waits for."""
+        now = self._channel.now()
+        if (motion.subject in now.organizations) == (motion.kind == ADMIT):
+            return ""
+        if motion.kind == ADMIT:
+            request = Request.from_text(motion.attachment or "")
+            change = self._channel.admission(now, request.entry, request.root)
+        else:
+            change = self._channel.dismissal(now, motion.subject)
+        signatures = motion.signatures or {}
+        if self._channel.send(now, change, signatures):
+            return "The change was submitted to the channel's orderers."
+        late = [who for who, text in signatures.items() if not is_signed(text, change)]
+        if late:
+            return f"The channel has changed since {', '.join(late)} agreed, so they must agree again."
+        return "The channel's policy needs more signatures than there are votes: one more member must agree."
+
+    def _take_in(self, motion: Motion) -> str:
+        """Make the own network know a newcomer."""
+        request = Request.from_text(motion.attachment or "")
+        newcomer = request.entry
+        if newcomer.msp_id in load(self._home).consortium.msp_ids:
+            return ""
+        if self._on_fabric:
+            if not self._has_confirmed(motion, request):
+                try:
+                    address_check.refuse_inside(newcomer)
+                except InvitationError as error:
+                    command = f"fabric-fl consortium agree {newcomer.msp_id} --inside"
+                    return f"{error.message}. Your programs connect to them only after you confirm this: `{command}`."
+            if all(each.msp_id != newcomer.msp_id for each in self._ledger.participants()):
+                there = "run `fabric-fl join invitation.fl` there"
+                return f"{request.name} is a member. Its own machine must get ready: {there}."
+            network = open_network(self._home.root)
+            grown = dataclasses.replace(
+                network.plan.consortium, organisations=(*network.plan.consortium.organisations, newcomer)
+            )
+            topology = settled(grown, network.layout)
+            bootstrap_bundle.keep(part_of_newcomer(newcomer, request.root), topology, network.layout)
+        self._up(lambda text: with_member(text, newcomer))
+        return ""
+
+    def _has_confirmed(self, motion: Motion, request: Request) -> bool:
+        """Return whether this member has accepted a newcomer's addresses, or a private network among all members."""
+        me, file = self._profile.msp_id, self._confirmation(request)
+        if me in motion.votes or (file.exists() and file.read_text(encoding="utf-8") == request.text):
+            return True
+        return address_check.is_private(each for each in load(self._home).consortium.organisations if each.msp_id != me)
+
+    def _let_go(self, msp_id: str) -> str:
+        """Make the own network forget who has left."""
+        members = load(self._home).consortium.organisations
+        gone = [organisation for organisation in members if organisation.msp_id == msp_id]
+        if self._on_fabric and gone and msp_id != self._profile.msp_id:
+            self._up(lambda text: without_member(text, gone[0].name))
+        return ""
+
+    def _up(self, change: Callable[[str], str]) -> None:
+        """Change consortium.yaml, and have the network do what it says."""
+        asked = load_asked(self._home)
+        file = self._home.root.parent / "network" / "consortium.yaml"
+        if not file.exists():
+            text = change(written(asked.consortium))
+            file.parent.mkdir(exist_ok=True)
+            write_whole(file, text)
+        elif load_consortium(file) == asked.consortium:
+            text = change(read_text(file))
+            write_whole(file, changed(file.read_bytes(), change))
+        else:
+            text = change(written(asked.consortium))
+            self._tell(f"{shown(file)} is not this network's and stays as it is. Change the file that is.")
+        lifecycle.up(
+            read_consortium(text),
+            home=self._home.root,
+            engine=asked.engine,
+            memory=asked.memory,
+            chaincodes=asked.chaincodes,
+            here=asked.here,
+            tell=self._tell,
+        )
+
+
+def _read(motion: Motion, needed: int) -> Question | str:
+    """Return what a motion asks, or why it cannot be read. Any member may have written its attachment."""
+    if motion.kind == DISMISS:
+        return Question(motion, None, motion.subject, needed)
+    cannot = f"The motion {motion.request_id} to admit {motion.subject} cannot be used"
+    if not motion.attachment:
+        return f"{cannot}: it has no request from the newcomer"
+    try:
+        request = Request.from_text(motion.attachment)
+    except InvitationError as error:
+        return f"{cannot}, because its request cannot be read: {error.message}"
+    if request.entry.msp_id != motion.subject:
+        return f"{cannot}: its request is from another organisation"
+    return Question(motion, request, motion.subject, needed)
+
+
+def _answered(name: str) -> InvitationError:
+    return InvitationError(
+        f"{name} has already answered this invitation, which is valid for one newcomer",
+        remedy="Make another invitation: `fabric-fl invite NAME`.",
+    )
+
+
+def done(motion: Motion, name: str) -> str:
+    """Return in a sentence what a motion has brought about."""
+    if motion.kind == ADMIT:
+        return f"{name} is a member, and your part of the network is up to date."
+    return f"{name} is no longer a member. What it has done stays, and can be verified as before."

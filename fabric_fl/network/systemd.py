@@ -1,0 +1,82 @@
+"""The network as a service of systemd, which starts it with the machine.
+
+`python -m fabric_fl.network.systemd` is what the service runs, in the network's directory.
+"""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from pathlib import Path
+
+from fabric_fl.network.directory import Home
+from fabric_fl.network.errors import NetworkError, NoNetworkError
+from fabric_fl.network.lifecycle import down
+from fabric_fl.network.plan import load
+from fabric_fl.network.supervision import STOP_SECONDS, supervisord
+from hlf.osutil.atomic_write import write_whole
+from hlf.osutil.systemd import quoted, unit
+
+UNIT = "fabric-fl.service"
+_MODULE = "fabric_fl.network.systemd"
+
+
+def write_unit(home: str | Path = ".network") -> Path:
+    """Write the unit that starts a network with the machine, and return where it lies.
+
+    Raises:
+        NoNetworkError: No network was started in `home`.
+        NetworkError: It comes back without a unit, or cannot come back.
+    """
+    place = Home.at(home)
+    plan = load(place)
+    if plan.runtime == "docker":
+        raise NetworkError(
+            "Docker runs this network, and restarts it after a reboot automatically",
+            remedy="`systemctl is-enabled docker` says whether Docker starts with the machine.",
+        )
+    if plan.memory:
+        raise NetworkError(
+            "this network keeps its ledger in memory, so a reboot would erase it",
+            remedy="Start one without --memory.",
+        )
+    if not place.supervisor_config.exists():
+        raise NoNetworkError(
+            f"the network in {place.root} has not been started yet",
+            remedy=f"Start it with {place.command('network', 'up')}.",
+        )
+    path = place.root / UNIT
+    write_whole(path, render(place))
+    return path
+
+
+def render(home: Home) -> str:
+    """Return the unit's text.
+
+    Raises:
+        NetworkError: The directory's name cannot stand in a unit.
+    """
+    service = [
+        "# the supervisor ends its programs itself",
+        "KillMode=mixed",
+        f"TimeoutStopSec={6 * STOP_SECONDS}",
+    ]
+    if home.supervisor_socket.parent != home.root:  # where commands look for the socket, too
+        service.append(f"Environment={quoted(f'TMPDIR={tempfile.gettempdir()}')}")
+    try:
+        return unit("Network of fabric-fl", home.root, ("-m", _MODULE), *service)
+    except ValueError as error:
+        raise NetworkError(str(error), remedy="Rename the directory.") from error
+
+
+def run(home: Home) -> None:
+    """Become the supervisor of a network that was started before; one that still runs is ended first."""
+    load(home)
+    down(home.root)
+    command, environment = supervisord(home)
+    os.chdir(home.root)
+    os.execve(command[0], [*command, "--nodaemon"], environment)  # noqa: S606 -- it takes no shell
+
+
+if __name__ == "__main__":
+    run(Home.at("."))

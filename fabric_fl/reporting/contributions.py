@@ -1,0 +1,155 @@
+"""Each organisation's contribution to a task and its payment: the one source for commands, pages and the SDK."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from statistics import fmean
+from typing import TYPE_CHECKING
+
+from fabric_fl.learning.registry import kind_of
+from fabric_fl.reporting.masking_notice import graded_together
+from fabric_fl.reporting.round_scores import worth
+from fl_chaincode.incentives.standing_rule import AVERAGE, SCORERS
+from fl_chaincode.records import Settlement, Task
+from fl_chaincode.training.mask_groups import LEAST
+
+if TYPE_CHECKING:
+    from fabric_fl.ledger import FLLedger
+
+
+@dataclass(frozen=True)
+class Contribution:
+    """What an organisation's work has been worth so far, and what it was paid.
+
+    Attributes:
+        contribution: 1 is the average of all scored organisations. None if none of its updates has been scored.
+        payment: Tokens, for training and for checking together.
+    """
+
+    contribution: float | None
+    payment: int
+
+
+@dataclass(frozen=True)
+class Contributions:
+    """Contributions and payments in one task, by MSP ID: the trainers, then any validator that was paid.
+
+    Attributes:
+        totals: The contribution after the last settled round, and the sum of all payments.
+        rounds: By the number of each settled round, in order: the contribution after it, and that round's payment.
+        unscored: One sentence that says why no organisation has a contribution; None if one has.
+    """
+
+    totals: Mapping[str, Contribution]
+    rounds: Mapping[int, Mapping[str, Contribution]]
+    unscored: str | None
+
+    def curves(self) -> dict[str, dict[int, float]]:
+        """Return each scored organisation's contribution by round, from the first round that scored it."""
+        return {
+            msp_id: {
+                number: value
+                for number, members in self.rounds.items()
+                if (value := members[msp_id].contribution) is not None
+            }
+            for msp_id, total in self.totals.items()
+            if total.contribution is not None
+        }
+
+
+def read_contributions(ledger: FLLedger, task: str) -> Contributions:
+    """Return the contributions and payments of a task, by its ID.
+
+    Raises:
+        LedgerRefused: There is no such task.
+    """
+    settled = [scored.settlement for scored in ledger.scores(task).rounds if scored.settlement is not None]
+    return contributions(ledger.task(task), settled)
+
+
+def contributions(task: Task, settlements: Sequence[Settlement]) -> Contributions:
+    """Return the contributions and payments that follow from a task's settlements, which are in the rounds' order."""
+    members = tuple(dict.fromkeys((*task.trainers, *(payee for paid in settlements for payee in paid.payments))))
+    so_far = (_grades if task.scoring.is_cumulative else _mean_shares)(task, settlements)
+    rounds: dict[int, dict[str, Contribution]] = {}
+    latest: dict[str, float] = {}
+    for settlement, values in zip(settlements, so_far, strict=True):
+        latest = relative(values)
+        rounds[settlement.round] = {
+            msp_id: Contribution(latest.get(msp_id), settlement.payments.get(msp_id, 0)) for msp_id in members
+        }
+    totals = {
+        msp_id: Contribution(latest.get(msp_id), sum(paid[msp_id].payment for paid in rounds.values()))
+        for msp_id in members
+    }
+    return Contributions(totals, rounds, None if latest else _why_unscored(task, has_settled=bool(settlements)))
+
+
+def relative(values: Mapping[str, float]) -> dict[str, float]:
+    """Return values scaled so that they average 1; if all are 0, each is average."""
+    total = sum(values.values())
+    return {msp_id: value * len(values) / total if total else 1.0 for msp_id, value in values.items()}
+
+
+def creation_notices(task: Task) -> Iterator[str]:
+    """Yield what the creator of a task should know about its scores and payments."""
+    if task.scoring.rule == "leave-one-out":
+        yield (
+            "The rule leave-one-out pays for what the model loses without an update. Equal members look redundant to "
+            "it, so chance decides their payments. To pay by contribution, use `scoring: {rule: merit}`."
+        )
+    elif task.budget and task.scoring.is_cumulative and not graded_together(task) and _trains(task):
+        if task.privacy is not None:
+            remedy = "A task with noise must be masked in this way."
+        else:
+            remedy = (
+                "For contribution scores, remove `masking`; validators can then read each update. "
+                f"With {2 * LEAST} or more trainers, `masking: {{groups: 2}}` scores each group instead."
+            )
+        yield f"All trainers will be paid equally: updates are masked in one group, so none can be scored. {remedy}"
+
+
+def _grades(task: Task, settlements: Iterable[Settlement]) -> Iterator[Mapping[str, float]]:
+    """Yield after each round every scored organisation's newest grade."""
+    grades: dict[str, float] = {}
+    for settlement in settlements:
+        # Validators without held-out records count as scorers, and leave every score at 0 and every grade at average.
+        is_scored = any(settlement.scores.values()) or set((settlement.grades or {}).values()) - {AVERAGE}
+        for msp_id, work in worth(task, settlement).items():
+            if work.grade is not None and (msp_id in grades or (is_scored and work.mark is not None)):
+                grades[msp_id] = work.grade
+        yield grades
+
+
+def _mean_shares(_task: Task, settlements: Iterable[Settlement]) -> Iterator[Mapping[str, float]]:
+    """Yield after each round every organisation's mean share of a round's positive scores, which is what pays."""
+    shares: dict[str, list[float]] = {}
+    for settlement in settlements:
+        positive = {msp_id: max(0, score) for msp_id, score in settlement.scores.items()}
+        if any(positive.values()):
+            for msp_id, share in relative(positive).items():
+                shares.setdefault(msp_id, []).append(share)
+        yield {msp_id: fmean(values) for msp_id, values in shares.items()}
+
+
+def _trains(task: Task) -> bool:
+    """Return whether the task trains a model; an analysis adds up totals, which are always masked."""
+    return not kind_of(task.model.kind).results
+
+
+def _why_unscored(task: Task, *, has_settled: bool) -> str:
+    if not _trains(task):
+        return "An analysis has no contribution scores: each organisation's totals are masked."
+    if task.scoring.rule == "none":
+        return "This task has no contribution scores, because its scoring rule is none."
+    groups = graded_together(task)
+    if not groups:
+        return "There are no contribution scores: updates are masked in one group, so all trainers are paid equally."
+    if task.scoring.is_cumulative and all(len(set(task.validators) - set(group)) < SCORERS for group in groups):
+        return "There are no contribution scores: an update needs two other validators, and this task has too few."
+    if not has_settled:
+        return "There are no contribution scores yet, because no round has been settled."
+    if not task.scoring.is_cumulative:
+        return "There are no contribution scores: no validator with held-out records found that an update helped."
+    return "There are no contribution scores: too few validators have held-out records, or no score has counted."

@@ -1,0 +1,107 @@
+"""What people are told about a masked task: what is hidden from whom, and for whom it waits."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from fabric_fl.learning.registry import kind_of
+from fabric_fl.ledger.display_names import called, joined, organisations
+from fabric_fl.ledger.weights import outweighed
+from fl_chaincode.records import OPEN, Round, Task
+from fl_chaincode.training.mask_groups import LEAST
+
+
+def privacy(task: Task) -> str:
+    """Return in a sentence who can read the updates of a task."""
+    if task.crossing is not None:
+        from fabric_fl.analyses.text.linked_notice import kept_apart  # with numpy, for which other tasks do not wait
+
+        return kept_apart(task)
+    if task.masking is None:
+        return "updates are plain: " + organisations(task.validators) + " can read each of them, never the data"
+    pairs = "; in a group of three, any two together can read what the third one sends" if _of_three(task) else ""
+    groups = joined(" and over ", map(organisations, task.groups))
+    return (
+        "updates are masked: members read only sums over "
+        + groups
+        + "; so each member knows the sum of the others in its group, and single updates are not scored"
+        + pairs
+    )
+
+
+def _of_three(task: Task) -> bool:
+    return any(len(group) == LEAST for group in task.groups)
+
+
+def readers(task: Task, member: str) -> str:
+    """Return in a sentence, for one who is about to train, who will read its updates."""
+    return joined("; ", filter(None, readers_apart(task, member)))
+
+
+def readers_apart(task: Task, member: str) -> tuple[str, str]:
+    """Return, for one who is about to train, who will read its updates: anybody alone, and two together, or ""."""
+    if task.crossing is not None:
+        from fabric_fl.analyses.text.linked_notice import before_joining
+
+        return before_joining(task), ""
+    group = next((group for group in task.groups if member in group), None)
+    if group is None:
+        alone = "the validators " + organisations(task.validators) + " read each of your updates; your data stays here"
+        return alone, ""
+    told = "your updates are masked: members read only the sum of those of " + organisations(group)
+    return told, "any two of these together can read what the third one sends" if len(group) == LEAST else ""
+
+
+def opened_exactly(task: Task) -> str:
+    """Return in a sentence what validators of a masked task open without rounding it; "" where that is nothing."""
+    if task.masking is None or task.stop is None or not kind_of(task.model.kind).holds_out:
+        return ""
+    name = task.stop.metric
+    return f"validators open {name} exactly, because the stop rule compares it; it can reveal single held-out records"
+
+
+def graded_together(task: Task) -> tuple[tuple[str, ...], ...]:
+    """Return whose work is marked and graded as one: masked groups, where there are several to be compared."""
+    if task.masking is None:
+        return tuple((trainer,) for trainer in task.trainers)
+    return task.groups if task.masking.groups > 1 else ()
+
+
+def warnings(groups: tuple[Mapping[str, int], ...]) -> Iterator[str]:
+    """Yield what should be known of the weights of a task's groups."""
+    yield from (told for told in map(outweighed, groups) if told is not None)
+
+
+def awaited(round_: Round, submitted: tuple[str, ...]) -> str | None:
+    """Return for whom an open round waits. In a masked task, also say whose updates wait with them."""
+    missing = [participant for participant in round_.selected if participant not in submitted]
+    if round_.status != OPEN or not missing or not submitted:
+        return None
+    if round_.groups is None:
+        return "waits for " + organisations(sorted(missing))
+    parts = []
+    for group in round_.groups:
+        absent = [member for member in group if member in missing]
+        present = [member for member in group if member not in missing]
+        if absent:
+            together = ", without whom " + organisations(present) + " cannot be summed" if present else ""
+            parts.append("waits for " + organisations(absent) + together)
+    return joined("; ", parts)
+
+
+def difference(before: Task, after: Task) -> str:
+    """Return what two tasks on the same data show together, or when a study begins that is repeated."""
+    if after.series is not None:
+        return (
+            f"{after.id} begins once three organisations that took part before have enough new patients; others may "
+            "join, stay away, or use the same patients"
+        )
+    apart = sorted(set(before.trainers) ^ set(after.trainers))
+    if before.masking is None or not apart:
+        return f"{after.id} continues from the model of {before.id} with the same trainers"
+    if len(apart) == 1:
+        who = called(apart[0])
+        alone = f"{before.id} and {after.id} differ by " + who + " only: if the others use the same data, "
+        return alone + "the sums of both together reveal the update of " + who
+    differ = f"{before.id} and {after.id} differ by " + organisations(apart)
+    return differ + ": together their sums reveal the total of these updates"

@@ -1,0 +1,52 @@
+"""What a consortium votes on, as a question to each member, and what comes before some votes."""
+
+from __future__ import annotations
+
+from fabric_fl.ledger.display_names import called
+from fl_chaincode.records import ADD, ADMIT, CANCEL, DISMISS, REINSTATE, REMOVE, SUSPEND
+
+_ASKED = {
+    ADD: ("Shall ", " become a member, and vote with the others?"),
+    REMOVE: ("Shall ", " no longer be a member, and have no vote?"),
+    SUSPEND: ("Shall ", " be suspended, so that it cannot write to the ledger?"),
+    ADMIT: ("Shall ", " join the network?"),
+    DISMISS: ("Shall ", " leave the network permanently?"),
+    REINSTATE: ("Shall ", " take part again?"),
+}
+
+
+def question(kind: str, subject: str) -> str:
+    """Return what a motion asks, as a sentence that names organisations.
+
+    Args:
+        kind: Of the motion.
+        subject: An MSP id, or the id of a task that is to end.
+    """
+    if kind == CANCEL:
+        return f"Shall the task {subject} end?"
+    if kind not in _ASKED:  # of a newer contract
+        return f"{kind} {subject}?"
+    begins, ends = _ASKED[kind]
+    return begins + called(subject) + ends
+
+
+def standing(votes: int, majority: int) -> str:
+    """Return how much a motion still needs."""
+    missing = majority - votes
+    return "One more vote decides." if missing == 1 else f"{missing} more votes decide."
+
+
+def orderers_first(who: str) -> tuple[str, tuple[str, ...]]:
+    """Return why an organisation that runs orderers cannot simply leave the network, and its first steps."""
+    why = (
+        f"{who} runs orderers of this channel, which put all transactions into blocks. "
+        "Other members must take these over first"
+    )
+    steps = (
+        "Agree with the others on who runs an orderer in its place: the channel needs one, three or five.",
+        "A majority of the organisations that run orderers first adds the new one, and then removes the old one. "
+        "Fabric's documentation shows how: Reconfiguring a Raft ordering service.",
+        "Then `fabric-fl consortium leave`. Until then, an organisation can suspend itself: it no longer takes part, "
+        "and its orderer keeps running.",
+    )
+    return why, steps

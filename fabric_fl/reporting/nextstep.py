@@ -1,0 +1,347 @@
+"""What is to be done next in a consortium: by whom, why, and with which command.
+
+One function decides it for the command line and the pages. With a connection to the ledger::
+
+    steps = next_steps(session.ledger, session.msp_id)
+
+and on the coordinator's pages, from one moment of the copy::
+
+    steps = reports.steps(reading, caller)
+
+The first step is the most urgent one: a headline, or the one line that a command ends with. Where no step `must` be
+taken, everything is all right. Texts are sentences that name organisations by their MSP ids;
+`fabric_fl.ledger.display_names.named` puts the registered names before them.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+
+from fabric_fl._command_text import command_line
+from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.ledger.display_names import all_of, called, organisations
+from fabric_fl.ledger.refusals import last_refusals
+from fabric_fl.ledger.status import Action, TaskStatus
+from fabric_fl.ledger.waiting import Standstill, declined, stopped, waits, who_left
+from fabric_fl.reporting.actions import (
+    Button,
+    cancel_button,
+    duty_of,
+    invited,
+    run_command,
+    start_button,
+)
+from fabric_fl.reporting.series_names import disclosure, next_name, without_button, without_command
+from fabric_fl.tasks.taskgroup import COUNTS, Question, counted_task, name_of
+from fl_chaincode.records import (
+    ABORTED,
+    ACTIVE,
+    RUNNING,
+    WAITING,
+    Attestation,
+    Escrow,
+    Head,
+    Issue,
+    Participant,
+    Reveal,
+    Settlement,
+    Task,
+    Update,
+)
+from fl_chaincode.training.mask_groups import LEAST
+
+_TASKS = 20
+"""In how many running tasks to look for others that the task waits for."""
+
+_STALLED = 4
+"""When so many models are no better than as many before them, the task does not learn any more."""
+
+Runs = Callable[[str], bool | None]
+Quiet = Callable[[str], float | None]
+
+
+@dataclass(frozen=True)
+class Step:
+    """Something that people are to do, or may decide.
+
+    Attributes:
+        what: In words, as said to whoever does it: "start the participant for heart".
+        who: The MSP ids of the organisations whose people do it.
+        why: A sentence.
+        command: What does it, with capital letters where something is to be filled in; without `--profile`.
+        task: In which task; None where it is about none.
+        must: Whether something waits for it; otherwise it is a choice.
+        buttons: What does it on a page, each for another answer; none where more is to be said than yes or no.
+    """
+
+    what: str
+    who: tuple[str, ...]
+    why: str
+    command: str
+    task: str | None = None
+    must: bool = True
+    buttons: tuple[Button, ...] = ()
+
+
+def next_steps(
+    ledger: FLLedger,
+    msp_id: str,
+    *,
+    runs: Runs = lambda _task: None,
+    quiet_s: Quiet = lambda _task: None,
+) -> tuple[Step, ...]:
+    """Return what is to be done, as one organisation sees it: the most urgent first.
+
+    Its own come before those of others, and choices last.
+
+    Args:
+        ledger: In the name of that organisation; a copy will do.
+        msp_id: The organisation.
+        runs: Tells whether its participant runs for a task; None where that cannot be seen from here.
+        quiet_s: Tells for how many seconds nothing has happened in a task; None where that is not known. A process that
+            is due has the task's patience before its people are asked to start it.
+    """
+    participants = {participant.msp_id: participant for participant in ledger.participants()}
+    left = who_left(ledger)
+    if msp_id in left:
+        return ()
+    steps = [*_membership(ledger, msp_id, participants)]
+    actions = ledger.todo()
+    heads = {head.task: head for head in ledger.records(Head)}
+    running = [task for task, head in heads.items() if head.status == RUNNING][:_TASKS]
+    due = dict.fromkeys(action.task for action in actions if action.task and duty_of(action).who == "program")
+    declines: set[tuple[str, str]] = set()
+    for task in dict.fromkeys((*due, *running)):
+        status = ledger.status(task)
+        steps += _refused(ledger, status)
+        gone = _gone(ledger, status)
+        started = Question(ledger, task).counts is not None
+        refused = declined(ledger, status)
+        declines |= {(task, who) for who in refused}
+        away = left.union(refused)
+        if left and (stop := stopped(ledger, status)) is not None:
+            steps.append(_go_on(ledger, status.task, stop.organisations, f"{name_of(status.task)} " + stop.told + "."))
+            continue
+        steps += _processes(status, msp_id, runs, quiet_s, gone, away, started=started)
+        steps += _left(ledger, status, left, away)
+        if status.task.sponsor == msp_id and not status.finished and not status.cancel_wanted_by:
+            steps += _stalled(ledger, status)
+    steps += _counted(ledger, heads)
+    steps += _votes(ledger, actions, msp_id, left, declines)
+    if not steps and not heads:
+        command = command_line("task", "draft", "FILE.csv")
+        why = "There is no task yet. Draft one from a table of yours; nothing from the table is sent."
+        steps.append(Step("draft the first task", (msp_id,), why, command, must=False))
+    return tuple(sorted(steps, key=lambda step: (not step.must, msp_id not in step.who)))
+
+
+def _membership(ledger: FLLedger, me: str, participants: Mapping[str, Participant]) -> Iterator[Step]:
+    """Yield who is to register, and what ends a suspension."""
+    try:
+        members = ledger.consortium().organisations
+    except LedgerRefused:
+        members = ()
+        why = "The ledger does not list the members yet. One organisation records them, once."
+        yield Step("set up the consortium", (me,), why, command_line("consortium", "init"))
+    register = command_line("participant", "register", "NAME")
+    unregistered = tuple(member for member in dict.fromkeys((me, *members)) if member not in participants)
+    for missing in ((me,) if me in unregistered else (), tuple(member for member in unregistered if member != me)):
+        if missing:
+            why = (
+                "Not registered yet: "
+                + organisations(missing)
+                + ". Organisations must register before they can take part or vote."
+            )
+            what = "register your organisation's name"
+            yield Step(what, missing, why, register, buttons=(Button("Register", "register", {}, "/members"),))
+    if me in participants and participants[me].status != ACTIVE:
+        by = participants[me].suspended_by
+        if by == "organisation":
+            why = called(me) + " has suspended itself, and cannot write to the ledger."
+            reinstate = Button("End the suspension", "reinstate", {})
+            yield Step("end the suspension", (me,), why, command_line("participant", "reinstate"), buttons=(reinstate,))
+        else:
+            others = tuple(
+                member for member in members if member in participants and participants[member].status == ACTIVE
+            )
+            why = called(me) + f" is suspended by the {by}."
+            command = command_line("consortium", "vote", "reinstate", me)
+            yield Step("vote to reinstate " + called(me), others, why, command)
+
+
+def _gone(ledger: FLLedger, status: TaskStatus) -> tuple[str, ...]:
+    """Return who was waited for in vain in the round before: its end begins the wait anew."""
+    if status.finished or status.round.number == 1:
+        return ()
+    before = ledger.round(status.task.id, status.round.number - 1)
+    return before.missed if before.status == ABORTED else ()
+
+
+def _processes(
+    status: TaskStatus,
+    me: str,
+    runs: Runs,
+    quiet_s: Quiet,
+    gone: tuple[str, ...],
+    away: frozenset[str],
+    *,
+    started: bool,
+) -> Iterator[Step]:
+    """Yield whose participant is to be started: whoever has not joined, or is due for longer than the patience.
+
+    Where everybody has counted, the participants are started already and join by themselves: they have patience, too.
+    Nobody starts that of who has left, or has said that it does not take part.
+    """
+    task = status.task
+    name = name_of(task)
+    quiet = quiet_s(task.id)
+    overdue = quiet is not None and quiet > task.patience_s
+    what, command = f"start the participant for {name}", run_command(task.to_json(), me)
+    duties = [duty_of(action).what for action in status.actions]
+    running = runs(task.id)
+    late = overdue or not started or quiet is None
+    due = (me in status.absent and late) or overdue or me in gone
+    if duties and me not in away and running is not True and (due or running is False):
+        to = "join" if me in status.absent else duties[0]
+        here = Button("Take part here", "part", {}, f"/tasks/{name}/part")
+        yield Step(what, (me,), f"{name} waits for " + called(me) + f" to {to}.", command, name, buttons=(here,))
+    for wait in waits(status):
+        if isinstance(wait, Standstill):
+            continue
+        everybody = (wait.what == "join" and late) or overdue
+        others = tuple(
+            organisation
+            for organisation in wait.organisations
+            if organisation not in (me, *away) and (everybody or organisation in gone)
+        )
+        for theirs, who in _by_command(task, others).items():
+            yield Step(what, who, f"{name} " + str(type(wait)(wait.what, who)) + ".", theirs, name)
+
+
+def _by_command(task: Task, organisations: Iterable[str]) -> dict[str, tuple[str, ...]]:
+    """Return by the command that starts a participant whose it is: not everybody has data in every task."""
+    record = task.to_json()
+    commands: dict[str, tuple[str, ...]] = {}
+    for organisation in organisations:
+        command = run_command(record, organisation)
+        commands[command] = (*commands.get(command, ()), organisation)
+    return commands
+
+
+def _left(ledger: FLLedger, status: TaskStatus, gone: frozenset[str], away: frozenset[str]) -> Iterator[Step]:
+    """Yield, for the sponsor, how a task goes on that would wait for ever for who has left or does not take part."""
+    task, name = status.task, name_of(status.task)
+    left = tuple(who for wait in waits(status) for who in wait.organisations if who in away)
+    joins = status.round.status == WAITING
+    if not left or not (joins or away.intersection(ledger.awaited(task.id, status.round.number))):
+        return  # the round goes on without them by itself
+    why = f"{name} waits for " + all_of(left)
+    away_now = f", which {'does' if len(left) == 1 else 'do'} not take part."
+    why += ", and an organisation that has left cannot return." if gone.issuperset(left) else away_now
+    joined = len(task.trainers) - len(status.absent)
+    if joins and task.masking is None and joined >= task.min_updates:
+        if away.issuperset(status.absent):
+            button = start_button(task.id)
+            yield Step(
+                f"start {name} without " + all_of(left), (task.sponsor,), why, _start(task.id), name, buttons=(button,)
+            )
+        return  # otherwise it is a choice, whether to wait for the others
+    yield _go_on(ledger, task, left, why)
+
+
+def _go_on(ledger: FLLedger, task: Task, left: tuple[str, ...], why: str) -> Step:
+    """Return the creator's step that continues a task without some organisations, or else cancels it."""
+    name, following = name_of(task), next_name(ledger, task.id)
+    disclosed = disclosure(ledger, task, following, left)
+    command = without_command(task, following, left, accept=bool(disclosed))
+    # No button accepts a disclosure.
+    button = (None if disclosed else without_button(task, following, left)) or cancel_button(task.id)
+    if command is not None:
+        what = f"continue {name} without " + all_of(left)
+        why += " " + disclosed if disclosed else ""
+    elif task.masking is not None and len(set(task.trainers) - set(left)) < LEAST:
+        what = f"end {name}, and ask again with another organisation in place of " + all_of(left)
+        why += " A masked task needs at least three organisations."
+    else:
+        what = f"end {name}, and create another task without " + all_of(left)
+    command = command or command_line("task", "cancel", task.id)
+    return Step(what, (task.sponsor,), why, command, name, buttons=(button,))
+
+
+def _start(task: str) -> str:
+    return command_line("task", "start", task)
+
+
+def _refused(ledger: FLLedger, status: TaskStatus) -> Iterator[Step]:
+    """Yield the organisations whose last update was refused: only they can send a better one."""
+    if status.finished:
+        return
+    name = name_of(status.task)
+    for refusal in last_refusals(ledger, status):
+        what, command = f"correct the update for {name}", run_command(status.task.to_json())
+        yield Step(what, refusal.participants, f"{name}, " + str(refusal) + ".", command, name)
+
+
+def _stalled(ledger: FLLedger, status: TaskStatus) -> Iterator[Step]:
+    """Yield, for the sponsor of a task that learns no more, what its remaining rounds cost."""
+    task, head = status.task, status.head
+    losses: list[int] = []
+    for number in range(head.round, 0, -1):
+        if len(losses) == 2 * _STALLED or number < head.round - 3 * _STALLED:
+            break
+        with suppress(LedgerRefused):  # a round that is not settled, or ended without a model
+            metrics = ledger.record(Settlement.key_of(task.id, number))["metrics"]
+            losses += [metrics["loss"]] if "loss" in metrics else []
+    if len(losses) < 2 * _STALLED or min(losses[:_STALLED]) < min(losses[_STALLED:]):
+        return
+    left = ledger.record(Escrow.key_of(task.id))["amount"] if task.budget else 0
+    more = task.rounds - head.j
+    cost = f" for up to {left} tokens" if left else ""
+    why = f"Its last {_STALLED} models are no better than those before, and {more} more are to come{cost}."
+    command, button = command_line("task", "cancel", task.id), cancel_button(task.id)
+    yield Step(f"end {task.id}", (task.sponsor,), why, command, task.id, must=False, buttons=(button,))
+
+
+def _counted(ledger: FLLedger, heads: Mapping[str, Head]) -> Iterator[Step]:
+    """Yield the tasks for which everybody's data was counted, and which nobody has created since."""
+    for counting, head in heads.items():
+        name = counted_task(counting)
+        if name == counting or name in heads or not head.j:
+            continue
+        task = ledger.task(counting)
+        if task.model.kind == COUNTS:
+            why = f"The initial counts are complete, but {name} itself has not been created yet."
+            yield Step(f"create {name}", (task.sponsor,), why, command_line("task", "create", "FILE.yaml"), name)
+
+
+def _votes(
+    ledger: FLLedger, actions: tuple[Action, ...], me: str, left: frozenset[str], declines: set[tuple[str, str]]
+) -> Iterator[Step]:
+    """Yield the votes that others wait for, and those that are a choice."""
+    for action in invited(actions, me, left, declines):
+        duty = duty_of(action)
+        if duty.who == "person":
+            why, _, _ = duty.about.partition(". ")
+            must = action.function == "tokens:Issue"
+            yield Step(duty.what, (me,), f"{why}.", duty.command, duty.task, must=must, buttons=duty.buttons)
+    issues = [issue for issue in ledger.records(Issue) if not issue.issued and me in issue.votes]
+    if issues:
+        members = ledger.consortium().organisations
+        for issue in issues:
+            others = tuple(member for member in members if member not in (*issue.votes, *left))
+            about = {"request_id": issue.request_id, "to": issue.to, "amount": issue.amount}
+            duty = duty_of(Action(None, None, "tokens:Issue", "choice", about=about))
+            yield Step(duty.what, others, "A majority of the consortium issues tokens.", duty.command)
+
+
+def quiet_on(ledger: FLLedger, task: str) -> float:
+    """Return for how many seconds nobody has helped a task's present round on, by the clocks of those who did."""
+    status = ledger.status(task)
+    round_ = status.round
+    submitted = Update if round_.groups is None else Reveal
+    keys = [round_.key, *(submitted.key_of(task, round_.number, msp_id) for msp_id in status.submitted)]
+    keys += [Attestation.key_of(task, round_.number, msp_id) for msp_id in status.attestations]
+    return time.time() - max(next(ledger.history(key)).timestamp_ms for key in keys) / 1000

@@ -1,0 +1,180 @@
+"""Why an organisation was paid what it was paid, calculated again from the openings on the ledger."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import asdict, dataclass, replace
+from typing import Any
+
+from fabric_fl.ledger import FLLedger
+from fl_chaincode.incentives import merit_rule, rewards
+from fl_chaincode.incentives.settlement import checking_share, complete_openings, member_grades, scored_units
+from fl_chaincode.incentives.standing_rule import Standings, Units, assess, grade
+from fl_chaincode.records import Merit, Model, Opening, Round, Settlement, Standing, Task
+
+
+@dataclass(frozen=True)
+class MeritRound:
+    """What one round did to an organisation's accounts under the rule `merit`.
+
+    Attributes:
+        new_marks: How much of its update was new, by scorer.
+        helped: What the scores for helping came to; None if fewer than two others scored it.
+        new: The same for what was new.
+        accounts: Its accounts after the round.
+        results: What the accounts of each organisation in the model come to, before they are scaled to average 1.
+    """
+
+    new_marks: Mapping[str, int]
+    helped: merit_rule.Tally | None
+    new: merit_rule.Tally | None
+    accounts: Merit
+    results: Mapping[str, int]
+
+
+@dataclass(frozen=True)
+class RoundPay:
+    """One settled round, as it concerns one organisation. Scores and grades are in millionths, money in tokens.
+
+    Attributes:
+        validators: How many share the money for checking.
+        checkers: Who had checked and scored when the model was committed.
+        marks: What each scorer gave the organisation's update; nobody marks itself. Empty if it is not in the model.
+        mark: The one that counted.
+        average: Under `standing`, the round's gain for each update in the model.
+        apart: Under `standing`, how far the middle marks differ; without a gain, plus the mark itself.
+        before: Under `standing`, the organisation's standing when the round began; None if it was not scored.
+        standing: And after the round.
+        grades: Of everybody in the model; members of a masked group have that of the group. Under
+            `leave-one-out`, their scores, but at least 0.
+        checking: What there was for checking; `checked` is the organisation's part.
+        training: What there was for training; `trained` is the organisation's part.
+        merit: Under `merit`, the organisation's accounts; None if it was not scored.
+    """
+
+    settlement: Settlement
+    validators: int
+    checkers: tuple[str, ...]
+    marks: Mapping[str, int]
+    mark: int
+    average: int
+    apart: int
+    before: Standing | None
+    standing: Standing | None
+    grades: Mapping[str, int]
+    checking: int
+    checked: int
+    training: int
+    trained: int
+    merit: MeritRound | None = None
+
+    @property
+    def paid(self) -> int:
+        return self.checked + self.trained
+
+    def to_json(self) -> dict[str, Any]:
+        """Return all numbers of the calculation by their names."""
+        fields = {name: value for name, value in asdict(self).items() if name != "merit" or value is not None}
+        return fields | {"settlement": self.settlement.to_json(), "paid": self.paid}
+
+
+def pay_rounds(ledger: FLLedger, task: Task, msp_id: str) -> Iterator[RoundPay]:
+    """Calculate an organisation's payment in each settled round of a task."""
+    standings = Standings(task.id)
+    for scored in ledger.scores(task.id).rounds:
+        if scored.settlement is None:
+            continue
+        openings = {
+            attestation.organisation: opening
+            for attestation, opening in ledger.attestations(task.id, scored.round)
+            if opening is not None and attestation.organisation in scored.settlement.scorers
+        }
+        round_, model = ledger.round(task.id, scored.round), ledger.model(task.id, scored.j)
+        yield _round(task, msp_id, scored.settlement, round_, model, openings, standings)
+
+
+def _round(
+    task: Task,
+    msp_id: str,
+    settlement: Settlement,
+    round_: Round,
+    model: Model,
+    openings: Mapping[str, Opening],
+    standings: Standings,
+) -> RoundPay:
+    units = scored_units(model.included, round_.groups)
+    own = next((unit for unit, members in units.items() if msp_id in members), None)
+    if task.scoring.is_cumulative:
+        openings = complete_openings(task, units, openings)
+    checking = checking_share(task, settlement.share)
+    checkers = tuple(validator for validator in model.attested_by if validator in openings)
+    pay = RoundPay(
+        settlement=settlement,
+        validators=len(round_.validators),
+        checkers=checkers,
+        marks=_others(units, own, {scorer: opening.scores for scorer, opening in openings.items()}),
+        mark=0,
+        average=0,
+        apart=0,
+        before=None,
+        standing=None,
+        grades={},
+        checking=checking,
+        checked=checking // len(round_.validators) if msp_id in checkers else 0,
+        training=settlement.share - checking,
+        trained=0,
+    )
+    rule = {"merit": _by_merit, "standing": _by_standing}.get(task.scoring.rule, _by_medians)
+    pay = rule(pay, units, own, openings, standings)
+    grades = member_grades(units, pay.grades, model.included) if task.scoring.is_cumulative else pay.grades
+    trained = rewards.payments(pay.training, grades, task.scoring.cap_percent).get(msp_id, 0)
+    return replace(pay, grades=grades, trained=trained)
+
+
+def _others(units: Units, own: str | None, given: Mapping[str, Mapping[str, int]]) -> dict[str, int]:
+    """Return the scores that the others gave a unit, by scorer."""
+    if own is None:
+        return {}
+    return {scorer: scores[own] for scorer, scores in given.items() if scorer not in units[own] and own in scores}
+
+
+def _by_merit(
+    pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], standings: Standings
+) -> RoundPay:
+    assessed = merit_rule.assess(units, openings, standings.of(Merit, tuple(units)))
+    standings.keep(assessed.merits)
+    if own is None:
+        return replace(pay, grades=assessed.grades)
+    accounts = MeritRound(
+        new_marks=_others(units, own, {scorer: opening.new or {} for scorer, opening in openings.items()}),
+        helped=assessed.helped.get(own),
+        new=assessed.new.get(own),
+        accounts=assessed.merits[own],
+        results=member_grades(units, {unit: merit_rule.result(kept) for unit, kept in assessed.merits.items()}, ()),
+    )
+    return replace(pay, mark=assessed.scores[own], grades=assessed.grades, merit=accounts)
+
+
+def _by_standing(
+    pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], standings: Standings
+) -> RoundPay:
+    marks = {scorer: opening.scores for scorer, opening in openings.items()}
+    before = standings.of(Standing, tuple(units))
+    assessed = assess(units, marks, before)
+    standings.keep(assessed.standings)
+    grades = {unit: grade(standing) for unit, standing in assessed.standings.items()}
+    pay = replace(pay, average=assessed.gain // max(1, len(units)), grades=grades)
+    if own is None:
+        return pay
+    as_first = assess(units, marks, {unit: Standing.empty(pay.settlement.task, unit) for unit in units})
+    apart = as_first.standings[own].doubt
+    return replace(pay, mark=assessed.scores[own], apart=apart, before=before[own], standing=assessed.standings[own])
+
+
+def _by_medians(
+    pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], _standings: Standings
+) -> RoundPay:
+    given = {scorer: opening.scores for scorer, opening in openings.items()}
+    scores = {unit: rewards.lower_median(list(_others(units, unit, given).values())) for unit in units}
+    positive = {unit: max(0, score) for unit, score in scores.items()}
+    return replace(pay, mark=0 if own is None else scores[own], grades=positive)

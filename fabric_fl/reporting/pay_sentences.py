@@ -1,0 +1,222 @@
+"""The calculation of an organisation's payment in sentences, for a reader who has only a pocket calculator."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from math import isqrt
+
+from fabric_fl.ledger.display_names import called, joined, organisations
+from fabric_fl.reporting.contributions import relative
+from fabric_fl.reporting.masking_notice import graded_together
+from fabric_fl.reporting.pay import MeritRound, RoundPay
+from fl_chaincode.incentives import merit_rule
+from fl_chaincode.incentives.standing_rule import SCORERS
+from fl_chaincode.records import Account, Settlement, Standing, Task
+
+_POINT = 1000  # a point is a thousandth of the loss, a score is in millionths
+POINTS = "Scores are in points: thousandths of the loss on the scorer's held-out records."
+_TOO_FEW = "Fewer than two others scored its update, so this round adds nothing to its points."
+
+
+def explain(task: Task, msp_id: str, rounds: Sequence[RoundPay]) -> Iterator[str]:
+    """Yield line by line how an organisation's payment for a task came about."""
+    if not rounds:
+        yield called(msp_id) + f" was paid nothing yet: no round of the task {task.id} has been settled."
+        return
+    shares, paid = sum(round_.settlement.share for round_ in rounds), sum(round_.paid for round_ in rounds)
+    rounds_of_it = f"{_count(len(rounds), 'round')} of the task {task.id}"
+    yield called(msp_id) + f" was paid {paid} of {shares} tokens for {rounds_of_it}."
+    yield from masked(task)
+    if graded_together(task):
+        yield POINTS
+    yield "Tokens are whole, so each payment is rounded."
+    by_model = {round_.settlement.j: round_.settlement for round_ in rounds}
+    for round_ in rounds:
+        settled = round_.settlement
+        yield ""
+        yield f"Round {settled.round}: {round_.checking} tokens for checking and {round_.training} for training."
+        loss = _loss(by_model.get(settled.j - 1), settled)
+        yield from ("  " + line for line in (*loss, *_checking(round_, msp_id), *_training(task, msp_id, round_)))
+        then = settled.payments.get(msp_id, 0)
+        if then != round_.paid:
+            yield f"  The ledger paid {then} tokens instead; `fabric-fl audit {task.id}` checks the payment."
+
+
+def masked(task: Task) -> Iterator[str]:
+    """Yield how a masked task is scored; nothing for a plain one."""
+    if task.masking is None:
+        return
+    groups = graded_together(task)
+    if groups:
+        members = joined("; ", map(organisations, groups))
+        yield "Updates are masked, so each group is scored as a whole and has one contribution: " + members + "."
+    else:
+        yield "All updates are masked in one group. No single one can be read, so none is scored."
+        yield "Every organisation whose update is in the model gets an equal share of the tokens for training."
+
+
+def loss_text(settlement: Settlement) -> str:
+    """Return the loss of a round's model, the median of what validators measured; empty if none did."""
+    loss = settlement.metrics.get("loss")
+    return "" if loss is None else f"{loss / 1e6:.{3 if abs(loss) >= 10_000 else 6}f}"
+
+
+def _loss(before: Settlement | None, after: Settlement) -> Iterator[str]:
+    first, second = before and loss_text(before), loss_text(after)
+    if not second:
+        return
+    if not first:
+        yield f"The loss after this round is {second}. The ledger has no loss of the model before it."
+    elif first == second:
+        yield f"The loss stayed at {second}."
+    else:
+        yield f"The loss {'fell' if float(second) < float(first) else 'rose'} from {first} to {second}."
+
+
+def _checking(round_: RoundPay, msp_id: str) -> Iterator[str]:
+    if not round_.checking:
+        return
+    if msp_id in round_.checkers:
+        yield f"Checking: {round_.checking} / {_count(round_.validators, 'validator')} = {round_.checked} tokens."
+    else:
+        yield "Checking: nothing. When the model was committed, it had not both checked it and scored every update."
+
+
+def _training(task: Task, msp_id: str, round_: RoundPay) -> Iterator[str]:
+    if msp_id not in round_.grades:
+        yield "Training: nothing. The model includes no update from it."
+        return
+    if round_.merit is not None:
+        yield from _merit(round_.marks, round_.merit)
+        yield from _contribution(round_, msp_id, round_.merit.results)
+    elif round_.standing is not None:
+        yield from _standing(round_, round_.standing, round_.grades[msp_id])
+        yield from _contribution(round_, msp_id, round_.grades)
+    elif task.scoring.is_cumulative:
+        count = _count(len(round_.grades), "trainer")
+        yield f"Training: {round_.training} / {count} = {round_.trained} tokens, because all were masked in one group."
+        return
+    else:
+        yield from _leave_one_out(round_)
+    if round_.trained and round_.trained == round_.training * task.scoring.cap_percent // (100 * len(round_.grades)):
+        yield f"That is the limit: no organisation gets more than {task.scoring.cap_percent}% of an equal share."
+
+
+def _contribution(round_: RoundPay, msp_id: str, results: Mapping[str, int]) -> Iterator[str]:
+    contribution, count = f"{relative(results)[msp_id]:.2f}", len(results)
+    if any(results.values()):
+        everybody = " + ".join(map(grade, results.values()))
+        yield f"Contribution, scaled to average 1: {count} x {grade(results[msp_id])} / ({everybody}) = {contribution}."
+    elif round_.merit is not None:
+        yield "Contribution: 1, which is average, because every result is 0."
+    else:
+        yield "Training: nothing, because every result is 0."
+        return
+    yield f"Training: {round_.training} x {contribution} / {count} = {round_.trained} tokens."
+
+
+def _merit(marks: Mapping[str, int], round_: MeritRound) -> Iterator[str]:
+    accounts = round_.accounts
+    if round_.helped is None or round_.new is None:
+        yield _TOO_FEW
+    else:
+        usual, own = points(round_.helped.typical_disagreement), points(round_.new.disagreement)
+        doubt = f"Scorers typically disagree by {usual}, and {merit_rule.CAUTION} times that is added to its doubt."
+        yield from _account("How much it helped", marks, round_.helped, doubt, accounts.helped)
+        usual = points(round_.new.typical_disagreement)
+        doubt = f"Scorers typically disagree by {usual}. Its own disagree by {own}, which is added to its doubt."
+        yield from _account("How much of that was new", round_.new_marks, round_.new, doubt, accounts.new)
+    helped, new = grade(merit_rule.ratio(accounts.helped)), grade(merit_rule.ratio(accounts.new))
+    result = grade(merit_rule.result(accounts))
+    yield f"Result: the lower of {helped} for helping and {merit_rule.NEW_WEIGHT} x {new} for new work is {result}."
+
+
+def _account(
+    title: str, marks: Mapping[str, int], tally: merit_rule.Tally, doubt: str, account: Account
+) -> Iterator[str]:
+    yield f"{title}: " + _given(marks) + "."
+    yield f"  The {_middle(marks)} score counts: {points(tally.score)}. The typical update has {points(tally.typical)}."
+    if tally.counted != tally.score:
+        yield f"  The typical update did harm too, and only harm beyond that counts: {points(tally.counted)}."
+    own, typical, neutral = points(account.own), points(account.typical), points(merit_rule.neutral(account))
+    scale = f"{typical} + {points(account.disagreement)} / {merit_rule.DISAGREEMENT_DIVISOR}"
+    yield f"  {doubt}"
+    yield f"  So far it has {own} points, and a typical member {typical}."
+    yield f"  Its doubt so far adds neutral points to both: {points(account.doubt)}² / ({scale}) = {neutral}."
+    yield "  Ratio: " + _ratio(account.own, account.typical, merit_rule.neutral(account), merit_rule.ratio(account))
+
+
+def _ratio(own: int, typical: int, neutral: int, result: int) -> str:
+    limited = "" if 0 <= own + neutral <= 2 * (typical + neutral) else ", because it is kept between 0 and 2"
+    both = points(neutral)
+    return f"({both} + {points(own)}) / ({both} + {points(typical)}) = {grade(result)}{limited}.".replace("+ -", "- ")
+
+
+def _standing(round_: RoundPay, after: Standing, result: int) -> Iterator[str]:
+    yield from _marks(round_)
+    own, average, both = points(after.credit), points(after.mean), points(2 * after.doubt)
+    yield f"So far it has {own} points, and an average organisation {average}. Doubt adds {both} to either."
+    if 2 * after.doubt + after.mean:
+        yield "Result: " + _ratio(after.credit, after.mean, 2 * after.doubt, result)
+    else:
+        yield "Result: 1, because there is nothing to compare."
+
+
+def _marks(round_: RoundPay) -> Iterator[str]:
+    if len(round_.marks) < SCORERS:
+        yield _TOO_FEW
+        return
+    gain, counting = round_.settlement.gain or 0, sorted(round_.marks.values())[len(round_.marks) // 2]
+    yield "Scores for what was new since the round before: " + _given(round_.marks) + "."
+    if gain > 0:
+        limit = "" if round_.mark == counting else ", but for no more than all updates together"
+        yield f"The {_middle(round_.marks)} score counts{limit}: {points(round_.mark)} points."
+        yield f"All updates together have {points(gain)} points, and an average one {points(round_.average)}."
+        doubt = f"The middle scores differ by {points(round_.apart)}"
+    else:
+        yield f"All updates together have {points(gain)} points for what was new, so no points are earned or lost."
+        between = points(round_.apart - abs(counting))
+        doubt = f"The scores become doubt: {between} between them + {points(abs(counting))} = {points(round_.apart)}"
+    before = round_.before.doubt if round_.before else 0
+    if before and round_.apart:
+        total = points(isqrt(before**2 + round_.apart**2))
+        doubt += f", and with earlier rounds the root of {points(before)}² + {points(round_.apart)}² = {total}"
+    if round_.apart:
+        yield f"{doubt}. This is doubled."
+
+
+def _leave_one_out(round_: RoundPay) -> Iterator[str]:
+    if round_.marks:
+        yield "What the model would lose without its update: " + _given(round_.marks) + "."
+        yield f"The {_middle(round_.marks, 'lower')} score counts: {points(round_.mark)} points."
+    if round_.mark <= 0:
+        yield "Training: nothing, because only a score above 0 is paid."
+        return
+    positive = " + ".join(points(score) for score in round_.grades.values() if score)
+    yield f"Training: {round_.training} x {points(round_.mark)} / ({positive}) = {round_.trained} tokens."
+
+
+def _given(marks: Mapping[str, int]) -> str:
+    ordered = sorted(marks.items(), key=lambda item: (-item[1], item[0]))
+    return joined(", ", (f"{points(mark)} by " + called(scorer) for scorer, mark in ordered))
+
+
+def _middle(marks: Mapping[str, int], side: str = "higher") -> str:
+    """Return which score counts: the middle one, or of an even number that on one side of the middle."""
+    return "middle" if len(marks) % 2 else side if len(marks) == 2 else f"{side} middle"
+
+
+def points(score: int) -> str:
+    """Write a score in points, with as many digits as a reader needs to follow."""
+    value = score / _POINT
+    text = f"{value:.1f}" if abs(value) >= 10 or not score else f"{value:.3f}"
+    return text.rstrip("0").rstrip(".")
+
+
+def grade(value: int) -> str:
+    """Write a grade or ratio that is given in millionths."""
+    return f"{value / 1e6:.2f}"
+
+
+def _count(number: int, what: str) -> str:
+    return f"{number} {what}" if number == 1 else f"{number} {what}s"

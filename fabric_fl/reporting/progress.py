@@ -1,0 +1,143 @@
+"""A task's rounds as they go on, for people and for TFF's release managers, such as TensorBoard's."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Container, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any, Protocol
+
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.display_names import joined
+from fabric_fl.ledger.refusals import refusals
+from fabric_fl.ledger.waiting import waits
+from fabric_fl.reporting.masking_notice import awaited
+from fl_chaincode.records import COMMITTED, WAITING, Round, Settlement
+
+
+@dataclass(frozen=True)
+class RoundProgress:
+    """One round at one moment.
+
+    Attributes:
+        model: Digest of the model that it committed; "" before that.
+        attested: Who has attested in the round's present attempt.
+        agreeing: How many of the attestations name the same result, at most.
+        metrics: Lower medians of the opened metrics, in millionths; empty until the round is settled.
+        awaits: For whom the round waits, as a sentence; "" where there is nobody, or an open one has no update yet.
+        refused: Whose updates were refused, and why; "" where nobody's was.
+    """
+
+    round: int
+    j: int
+    status: str
+    attempt: int
+    selected: tuple[str, ...]
+    submitted: tuple[str, ...]
+    revealed: tuple[str, ...]
+    attested: tuple[str, ...]
+    agreeing: int
+    q: int
+    model: str
+    metrics: dict[str, int]
+    awaits: str = ""
+    refused: str = ""
+
+    def to_json(self) -> dict[str, Any]:
+        return {name: list(value) if isinstance(value, tuple) else value for name, value in vars(self).items()}
+
+
+def progress(ledger: FLLedger, task: str, leave_out: Container[int] = ()) -> tuple[RoundProgress, ...]:
+    """Return the task's rounds, ascending, without those whose numbers are to be left out.
+
+    Raises:
+        LedgerRefused: There is no such task.
+    """
+    settlements = {scored.round: scored.settlement for scored in ledger.scores(task).rounds}
+    rounds = [round_ for round_ in ledger.rounds(task) if round_.number not in leave_out]
+    return tuple(_progress(ledger, round_, settlements.get(round_.number)) for round_ in rounds)
+
+
+def watch(ledger: FLLedger, task: str) -> Iterator[RoundProgress]:
+    """Yield a round whenever it has changed, until the task has ended and every round is settled.
+
+    Raises:
+        LedgerRefused: There is no such task.
+    """
+    shown: dict[int, RoundProgress] = {}
+    over: set[int] = set()
+    # the stream is opened before the first look, so that nothing falls between the two
+    with ledger.events(task) as events:
+        happened = iter(events)
+        while True:
+            status = ledger.status(task)
+            unsettled = {committed.round.number for committed in status.unsettled}
+            # as the status has it, which was read first: what ends after it is shown once more
+            final = status.round.number if status.round.final else status.round.number - 1
+            for each in progress(ledger, task, leave_out=over):
+                if shown.get(each.round) != each:
+                    shown[each.round] = each
+                    yield each
+                if each.round <= final and each.round not in unsettled:
+                    over.add(each.round)
+            if status.finished and not unsettled:
+                return
+            next(happened, None)
+
+
+def _progress(ledger: FLLedger, round_: Round, settlement: Settlement | None) -> RoundProgress:
+    updates = ledger.updates(round_.task, round_.number)
+    attestations = [attestation.attestation for attestation in ledger.attestations(round_.task, round_.number)]
+    current = [attestation for attestation in attestations if attestation.attempt == round_.attempt]
+    results = [attestation.result for attestation in current]
+    model = ledger.model(round_.task, round_.j) if round_.status == COMMITTED else None
+    refused = refusals(round_.number, round_.refused if model is None else model.refused)
+    return RoundProgress(
+        round=round_.number,
+        j=round_.j,
+        status=round_.status,
+        attempt=round_.attempt,
+        selected=round_.selected,
+        submitted=tuple(update.update.participant for update in updates),
+        revealed=tuple(update.update.participant for update in updates if update.reveal),
+        attested=tuple(attestation.organisation for attestation in current),
+        agreeing=max(map(results.count, results), default=0),
+        q=round_.q,
+        model="" if model is None else model.digest,
+        metrics=dict(settlement.metrics) if settlement else {},
+        awaits=_awaits(ledger, round_, tuple(update.update.participant for update in updates)),
+        refused=joined("; ", (refusal.reason for refusal in refused)),
+    )
+
+
+def _awaits(ledger: FLLedger, round_: Round, submitted: tuple[str, ...]) -> str:
+    if round_.status == WAITING:
+        return joined(", ", map(str, waits(ledger.status(round_.task))))
+    return awaited(round_, submitted) or ""
+
+
+class ReleaseManager(Protocol):
+    """What `tff.program.ReleaseManager` is."""
+
+    async def release(self, value: Any, key: Any) -> None:
+        """Publish a value under a key."""
+        ...
+
+
+def watch_and_release(ledger: FLLedger, task: str, managers: Sequence[ReleaseManager]) -> Iterator[RoundProgress]:
+    """Yield what `watch` does, and release each round's metrics once, under its model's number.
+
+    Raises:
+        LedgerRefused: There is no such task.
+    """
+    released: set[int] = set()
+    for round_ in watch(ledger, task):
+        if round_.metrics and round_.round not in released:
+            released.add(round_.round)
+            values = {name: value / 1e6 for name, value in sorted(round_.metrics.items())}
+            asyncio.run(_release(managers, values, round_.j))
+        yield round_
+
+
+async def _release(managers: Sequence[ReleaseManager], values: dict[str, float], key: int) -> None:
+    await asyncio.gather(*(manager.release(values, key) for manager in managers))

@@ -1,0 +1,134 @@
+"""Who learns what from training for one purpose, in all its tasks: for whoever is responsible for the data."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.ledger.budgets import spent_of
+from fabric_fl.ledger.masked_weights import MaskedTasks
+from fabric_fl.reporting.budgets import meaning
+from fabric_fl.reporting.visibility import who_reads
+from fabric_fl.tasks.taskgroup import COUNTS, has_rounded_counts
+from fl_chaincode.records import ACTIVE, Budget, Declaration, Head, Participant, Task
+
+
+@dataclass(frozen=True)
+class TaskView:
+    """What one task tells.
+
+    Attributes:
+        state: running, finished or cancelled.
+        models: How many are committed.
+        trainers: Whose data it learns from.
+        readers: Who reads each single update, by MSP id; empty where nobody does.
+        sums: Of whose updates everybody sees the sum; empty where updates are plain.
+        noise: Whether single records are hidden by noise.
+        counts: Whether it only counted the data: totals of each column.
+        threes: Whether these are told in threes; otherwise they are exact.
+        reading: Who can read what, in clauses.
+    """
+
+    id: str
+    state: str
+    models: int
+    trainers: tuple[str, ...]
+    readers: tuple[str, ...]
+    sums: tuple[tuple[str, ...], ...]
+    noise: bool
+    counts: bool
+    threes: bool = False
+    reading: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class BudgetView:
+    """An organisation's privacy budget for the purpose.
+
+    Attributes:
+        records: How many it has declared for it; None where it has declared nothing that is valid.
+        spent: Such as ``1.00 of 3``; "" where it has no budget.
+        meaning: What the budget promises to a person, in a sentence.
+    """
+
+    msp_id: str
+    records: int | None
+    spent: str
+    meaning: str
+
+
+@dataclass(frozen=True)
+class PurposeReport:
+    """All that was learnt from the data for a purpose.
+
+    Attributes:
+        shown: Whose updates follow from the sums of several masked tasks, a sentence each.
+        unbounded: Tasks without noise, which no budget bounds.
+    """
+
+    purpose: str
+    tasks: tuple[TaskView, ...]
+    shown: tuple[str, ...]
+    budgets: tuple[BudgetView, ...]
+    unbounded: tuple[str, ...]
+
+
+def purpose_report(ledger: FLLedger, purpose: str) -> PurposeReport:
+    """Return who has seen what of the data for a purpose.
+
+    Raises:
+        LedgerRefused: Nobody has declared data for it, and no task names it (FL-RECORD-UNKNOWN).
+    """
+    heads = {head.task: head for head in ledger.records(Head)}
+    tasks = [task for task in ledger.tasks() if task.purpose == purpose]
+    declared = {
+        declaration.participant: declaration
+        for declaration in ledger.records(Declaration)
+        if declaration.purpose == purpose
+    }
+    budgets = {budget.participant: budget for budget in ledger.records(Budget) if budget.purpose == purpose}
+    if not tasks and not declared and not budgets:
+        raise LedgerRefused("FL-RECORD-UNKNOWN", f"nobody has declared data for {purpose}")
+    masked = MaskedTasks(ledger)
+    cases = [case for task in tasks if task in masked.tasks for case in (*masked.shown(task), *masked.nearly(task))]
+    shown = {(case.member, case.to, frozenset(case.tasks)): str(case) for case in cases}  # each task tells it again
+    people = [
+        participant.msp_id
+        for participant in ledger.records(Participant)
+        if participant.status == ACTIVE or participant.msp_id in budgets
+    ]
+    return PurposeReport(
+        purpose=purpose,
+        tasks=tuple(_view(task, heads[task.id], masked) for task in tasks),
+        shown=tuple(shown.values()),
+        budgets=tuple(
+            _budget(msp_id, declared.get(msp_id), budgets.get(msp_id))
+            for msp_id in people
+            if msp_id in declared or msp_id in budgets
+        ),
+        unbounded=tuple(task.id for task in tasks if task.privacy is None and task.model.kind != COUNTS),
+    )
+
+
+def _view(task: Task, head: Head, known: MaskedTasks) -> TaskView:
+    return TaskView(
+        id=task.id,
+        state=head.status,
+        models=head.j,
+        trainers=task.trainers,
+        readers=() if task.masking is not None else task.validators,
+        sums=task.groups,
+        noise=task.privacy is not None,
+        counts=task.model.kind == COUNTS,
+        threes=task.model.kind == COUNTS and has_rounded_counts(task.id),
+        reading=who_reads(task, known=known if task in known.tasks else None),
+    )
+
+
+def _budget(msp_id: str, declared: Declaration | None, budget: Budget | None) -> BudgetView:
+    return BudgetView(
+        msp_id=msp_id,
+        records=None if declared is None or declared.revoked else declared.num_examples,
+        spent="" if budget is None else f"{spent_of(budget)} of {budget.epsilon}",
+        meaning="" if budget is None else meaning(budget),
+    )

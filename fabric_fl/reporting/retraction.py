@@ -1,0 +1,87 @@
+"""Whether the result of a question still stands: its creator can withdraw it, or replace it by a correction."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import cached_property
+
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.display_names import Sentence, called
+from fabric_fl.reporting.model_quality import terms_of
+from fabric_fl.reporting.revoked import revoked_data
+from fabric_fl.tasks.taskgroup import Question, name_of
+from fl_chaincode.records import CANCELLED
+
+
+@dataclass(frozen=True)
+class Validity:
+    """What a question's creator has said about it since it was asked.
+
+    Attributes:
+        creator: Its MSP ID.
+        withdrawn: The reason for which it withdrew the question; "" if it has not.
+        replaced_by: The name of the question that corrects this one; "" if there is none.
+        corrects: The name of the earlier question that this one corrects; "" if there is none.
+    """
+
+    creator: str
+    withdrawn: str = ""
+    replaced_by: str = ""
+    corrects: str = ""
+
+    @property
+    def is_valid(self) -> bool:
+        """Whether the question was neither withdrawn nor replaced."""
+        return not (self.withdrawn or self.replaced_by)
+
+    @property
+    def notice(self) -> Sentence:
+        """The warning for anyone who reads or uses the result; "" if it is valid."""
+        if self.replaced_by:
+            return "Do not use this result: " + called(self.creator) + f" has replaced it with {self.replaced_by}."
+        if self.withdrawn:
+            reason = f" has withdrawn it. Its reason: “{self.withdrawn}”"
+            return "Do not use this result: " + called(self.creator) + reason
+        return Sentence("")
+
+
+class Validities:
+    """The validity of any number of questions. It reads the ledger's tasks only once."""
+
+    def __init__(self, ledger: FLLedger) -> None:
+        self._ledger = ledger
+
+    def of(self, question: Question) -> Validity:
+        """Return whether a question is still valid.
+
+        Raises:
+            LedgerRefused: It has not been asked.
+        """
+        corrections = self._corrections
+        return Validity(
+            creator=question.current.sponsor,
+            withdrawn=question.withdrawal,
+            replaced_by=next((later for later, earlier in corrections.items() if earlier == question.name), ""),
+            corrects=corrections.get(question.name, ""),
+        )
+
+    @cached_property
+    def _corrections(self) -> dict[str, str]:
+        """By the name of each correction that counts, the name of the question that it corrects."""
+        corrections = {}
+        for task in self._ledger.tasks():
+            terms = terms_of(task.data) if '"replaces"' in (task.data or "") else None  # reading all terms is slow
+            if terms is None or terms.plan is None:
+                continue
+            later, earlier = Question(self._ledger, name_of(task)), Question(self._ledger, terms.plan.replaces)
+            if task.id != later.current.id or earlier.name in ("", later.name) or not earlier.exists:
+                continue
+            if earlier.current.sponsor == task.sponsor and later.state != CANCELLED and not later.withdrawal:
+                corrections[later.name] = earlier.name
+        return corrections
+
+
+def warnings_about(ledger: FLLedger, task: str, number: int | None = None) -> tuple[Sentence, ...]:
+    """Return the warnings for users of a model, by default the newest: it is not valid, or has revoked data."""
+    notice = Validities(ledger).of(Question.of(ledger, task)).notice
+    return tuple(filter(None, (notice, *(data.sentence for data in revoked_data(ledger, task, number)))))

@@ -1,0 +1,76 @@
+"""Which revoked data a model has learnt from: what people are told wherever they see or use it.
+
+The contract marks a model with the declarations of its own task that were revoked since. A task can begin with another
+task's model. Then what went into that one is in its own models, too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.display_names import Sentence, called
+from fl_chaincode.records import Declaration, Model
+
+
+@dataclass(frozen=True)
+class RevokedData:
+    """A declaration that was revoked after models had learnt from its data.
+
+    Attributes:
+        task: In which they did.
+        first: The first model that did.
+        last: The last one.
+    """
+
+    participant: str
+    purpose: str
+    number: int
+    task: str
+    first: int
+    last: int
+
+    @property
+    def models(self) -> str:
+        """Return which models learnt from it: "model 1 of heart", or "models 1 to 5 of heart"."""
+        which = f"model {self.first}" if self.first == self.last else f"models {self.first} to {self.last}"
+        return f"{which} of {self.task}"
+
+    @property
+    def told(self) -> str:
+        """Return the sentence behind the organisation's name."""
+        data = f"declaration {self.number} for {self.purpose}, in {self.models}"
+        return f" has revoked data from which this model has learnt ({data})."
+
+    @property
+    def sentence(self) -> Sentence:
+        """Return what people are told who see or use the model."""
+        return called(self.participant) + self.told
+
+
+def revoked_data(ledger: FLLedger, task: str, j: int | None = None) -> tuple[RevokedData, ...]:
+    """Return the revoked data that went into a model, or into one that it was trained from.
+
+    Args:
+        ledger: The contract; a copy will do.
+        task: The model's task.
+        j: The model's number; the newest one unless given.
+    """
+    if not any(declaration.revoked for declaration in ledger.records(Declaration)):
+        return ()  # nearly always, and then nobody looks for ancestors
+    return tuple(_found(ledger, task, j, set()))
+
+
+def _found(ledger: FLLedger, task: str, j: int | None, seen: set[str]) -> Iterator[RevokedData]:
+    seen.add(task)
+    model = ledger.latest_model(task) if j is None else ledger.model(task, j)
+    reached: dict[tuple[str, str, int], list[int]] = {}
+    for mark in model.revoked:
+        reached.setdefault((mark["participant"], mark["purpose"], mark["number"]), []).append(mark["j"])
+    for (participant, purpose, number), models in reached.items():
+        yield RevokedData(participant, purpose, number, task, min(models), max(models))
+    initial = ledger.task(task).model.initial
+    for origin in ledger.records(Model, {"digest": initial}):
+        if origin.j and origin.task not in seen:
+            yield from _found(ledger, origin.task, origin.j, seen)

@@ -1,0 +1,31 @@
+"""What the others found each organisation's work in a settled round to be worth, as people are shown it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from fabric_fl.reporting.masking_notice import graded_together
+from fl_chaincode.incentives.standing_rule import SCORERS
+from fl_chaincode.records import Settlement, Task
+
+
+@dataclass(frozen=True)
+class Worth:
+    """Mark and grade in millionths; None where there is none. Members of a masked group have those of the group."""
+
+    mark: int | None = None
+    grade: int | None = None
+
+
+def worth(task: Task, settlement: Settlement) -> dict[str, Worth]:
+    """Return mark and grade of everybody whose work a round settled."""
+    if settlement.grades is None:  # only rules whose scores add up have grades
+        return {msp_id: Worth(score) for msp_id, score in settlement.scores.items()}
+    worths: dict[str, Worth] = {}
+    for group in graded_together(task):
+        first = group[0]  # the ledger names a group's mark and grade after it
+        if first in settlement.scores:
+            heard = len(set(settlement.scorers) - set(group)) >= SCORERS
+            earned = Worth(settlement.scores[first] if heard else None, settlement.grades.get(first))
+            worths |= dict.fromkeys(group, earned)
+    return worths

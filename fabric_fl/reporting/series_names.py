@@ -1,0 +1,92 @@
+"""The tasks that follow one another: how they are called, and the command that makes the next one."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from dataclasses import replace
+
+from fabric_fl._command_text import command_line
+from fabric_fl.learning.registry import kind_of
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.client import LONGEST_ID
+from fabric_fl.ledger.display_names import all_of
+from fabric_fl.ledger.masked_weights import MaskedTasks
+from fabric_fl.reporting.actions import Button
+from fl_chaincode.records import MASKING, Task
+from fl_chaincode.training.mask_groups import LEAST
+
+
+def newest_of(ledger: FLLedger, name: str) -> Task | None:
+    """Return the newest task of a file that calls it by this name: `cancer-2` where there is one, or `cancer`."""
+    numbered = {number: task for task in ledger.tasks() if (number := _number(task.id, name))}
+    return numbered[max(numbered)] if numbered else None
+
+
+def next_name(ledger: FLLedger, name: str) -> str:
+    """Return the id that follows a task's, and that nobody has given yet."""
+    newest = newest_of(ledger, name)
+    return following_name(name if newest is None else newest.id, name)
+
+
+def following_name(newest: str, name: str) -> str:
+    """Return the id after that of the newest task of a file that calls it by this name."""
+    return _numbered(name, _number(newest, name) + 1)
+
+
+def _numbered(name: str, number: int) -> str:
+    """Return the ID of a later task with this name; a long name is shortened to make room for the number."""
+    ending = f"-{number}"
+    return name[: LONGEST_ID - len(ending)] + ending
+
+
+def _number(task: str, name: str) -> int:
+    """Return the position of a task among those with this name, from 1; 0 if it is not one of them."""
+    match = re.search(r"-([2-9]|[1-9][0-9]+)$", task)
+    return int(match[1]) if match and task == _numbered(name, int(match[1])) else int(task == name)
+
+
+def disclosure(ledger: FLLedger, task: Task, name: str, absent: Collection[str]) -> str:
+    """Return which updates a continuation without these trainers would disclose, in sentences; "" if none."""
+    if task.masking is None or not _goes_on(task, absent) or _becomes_plain(task, absent):
+        return ""
+    trainers = tuple(trainer for trainer in task.trainers if trainer not in absent)
+    masking = replace(task.masking, groups=min(task.masking.groups, len(trainers) // LEAST), v=MASKING)
+    shown = MaskedTasks(ledger).shown(replace(task, id=name, trainers=trainers, masking=masking))
+    if not shown:
+        return ""
+    members = all_of([case.member for case in shown])
+    return (
+        f"Together with earlier totals, those of {name} would disclose the update of "
+        + members
+        + ". `--accept` confirms this, and each trainer must accept it, too."
+    )
+
+
+def without_command(task: Task, name: str, absent: Collection[str], *, accept: bool = False) -> str | None:
+    """Return the command that continues without these trainers; None if models of this kind cannot continue.
+
+    Pass `accept` if there is a `disclosure`, and show that sentence with the command.
+    """
+    if not _goes_on(task, absent):
+        return None
+    options = [word for trainer in absent for word in ("--without", trainer)]
+    plain = ["--plain"] if _becomes_plain(task, absent) else []
+    return command_line("task", "next", task.id, name, *options, *plain, *(["--accept"] if accept else []))
+
+
+def without_button(task: Task, name: str, absent: Collection[str]) -> Button | None:
+    """Return the button that does what `without_command` returns."""
+    if not _goes_on(task, absent):
+        return None
+    plain = {"plain": "yes"} if _becomes_plain(task, absent) else {}
+    given = {"task": task.id, "name": name, "without": " ".join(absent), **plain}
+    return Button("Continue without them", "go_on", given)
+
+
+def _goes_on(task: Task, absent: Collection[str]) -> bool:
+    return not set(task.trainers).issubset(absent) and kind_of(task.model.kind).continues
+
+
+def _becomes_plain(task: Task, absent: Collection[str]) -> bool:
+    return task.masking is not None and len(set(task.trainers).difference(absent)) < LEAST

@@ -1,0 +1,136 @@
+"""A task's specification in words, for pages and commands."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from fabric_fl.analyses.registry import analysis_of
+from fabric_fl.learning.registry import kind_of
+from fabric_fl.ledger.display_names import capitalised
+from fabric_fl.reporting.actions import learns_from_logs
+from fabric_fl.reporting.validators import together
+from fl_chaincode.specification import SETTINGS
+from fl_chaincode.training.mask_groups import LEAST
+
+
+def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
+    """Return a task's specification in words.
+
+    Args:
+        task: Its record.
+        readers: Whether to say who reads updates.
+    """
+    k, trainers, validators = task["k"], len(task["trainers"]), len(task["validators"])
+    answers = kind_of(task["model"]["kind"]).answers
+    who = (
+        f"All {trainers} {'organisations' if answers else 'trainers'} take part in each round."
+        if k >= trainers
+        else f"{k} of {trainers} trainers are selected for each round."
+    )
+    training = task["training"]
+    rule, heaviest = task["aggregation"]["rule"], task["aggregation"].get("heaviest")
+    settings = "".join(f", {name} {training[name]}" for name in SETTINGS if name in training)
+    work = [
+        f"Each trains {_count(training['epochs'], 'epoch')} with {training['optimizer']}, learning rate"
+        f" {training['learning_rate']}{settings}, in batches of {training['batch_size']}.",
+        f"The updates are combined by {task['server']['step']}"
+        + ("." if rule == "none" else f", after the rule {rule}."),
+    ]
+    if "decay" in training:
+        work.append(f"The learning rate is multiplied by {training['decay']} after {_every(training['decay_every'])}.")
+    if "algorithm" in training:
+        name = f"FedProx, with mu {training['mu']}," if "mu" in training else "SCAFFOLD"
+        work.append(f"{name} keeps the organisations' models from drifting apart.")
+    if task.get("own"):
+        work.append(f"These weights stay with each organisation: {', '.join(task['own'])}.")
+    if heaviest is not None:
+        work.append(
+            f"Each update is weighted by its number of records, up to {_count(heaviest, 'time')} the median number."
+        )
+    analysis = None
+    if task.get("data"):
+        from fabric_fl.reporting.model_quality import (
+            terms_of,  # which loads numpy, and `task show` should not wait for that
+        )
+
+        terms = terms_of(task["data"])
+        analysis = terms and analysis_of(task["model"]["kind"], task["model"]["architecture"], terms)
+    if kind_of(task["model"]["kind"]).results:
+        work = [f"Each adds up its own records ({task['model']['kind']}). The result follows from the combined totals."]
+    if task.get("crossing"):
+        kind = task["model"]["kind"].partition("-")[2]
+        work = [f"The four compute a {kind} regression together, over columns that different organisations hold."]
+    said = [
+        who,
+        (
+            f"The result is accepted when {task['q']} of {validators} organisations have each computed the same one"
+            if answers
+            else f"A model is accepted when {task['q']} of {validators} validators have computed the same bytes"
+        )
+        + (f": {together(task['q'], validators, 'answer' if answers else 'model')}." if readers else "."),
+        *work,
+        _end(task, answers),
+    ]
+    if task.get("series"):
+        said.append(f"It is {task['series']} again, with new patients.")
+    if task.get("purpose"):
+        said.append(f"Only data declared for “{task['purpose']}” may be used.")
+    if readers and task.get("crossing"):
+        said.append(
+            "No single organisation can read another's columns. Any two of the four together can read everything."
+        )
+    elif readers and task.get("masking"):
+        groups = _count(task["masking"]["groups"], "group")
+        if analysis:
+            said += ["Members read only the combined totals.", *(f"{capitalised(it)}." for it in analysis.reveals())]
+        else:
+            said.append(f"Updates are masked in {groups}: no single organisation can read another's update.")
+        if trainers // task["masking"]["groups"] == LEAST:
+            said.append("In a group of three, any two together can read what the third one sends.")
+    elif readers:
+        said.append("Validators can read each update, but not the records.")
+    if task.get("privacy"):
+        said.append("Noise in training hides single records; privacy budgets pay for it.")
+    if task.get("data"):
+        said.append(
+            "Each organisation trains on a log of its decisions."
+            if learns_from_logs(task)
+            else "Each organisation provides the agreed columns, or none."
+            if task.get("crossing")
+            else "All tables have the agreed columns."
+        )
+    if task.get("worth"):
+        said.append("The benefit for all organisations together is not computed.")
+    if task["budget"]:
+        said.append(f"It pays {thousands(task['budget'])} tokens in all.")
+    return said
+
+
+def _end(task: dict[str, Any], answers: bool) -> str:
+    """Return when a task ends; a study that goes on until its numbers stand still says so without its measure."""
+    stop, most = task.get("stop"), _count(task["rounds"], "round" if answers else "model")
+    if answers and stop and stop["metric"] == "step":
+        return f"It ends when the numbers no longer change, after {most} at most."
+    return f"It ends after {most}" + (f", or earlier: {_stop(stop)}." if stop else ".")
+
+
+def _stop(stop: dict[str, Any]) -> str:
+    parts = []
+    if stop["target"] is not None:
+        parts.append(f"when {stop['metric']} reaches {stop['target'] / 1e6:g}")
+    if stop["patience"] is not None:
+        parts.append(f"when {stop['metric']} has not improved for {_count(stop['patience'], 'model')}")
+    return " or ".join(parts)
+
+
+def _every(models: int) -> str:
+    return "each model" if models == 1 else f"every {models} models"
+
+
+def _count(number: int, what: str) -> str:
+    return f"{number} {what}{'' if number == 1 else 's'}"
+
+
+def thousands(value: int) -> str:
+    """Return a number in groups of three digits."""
+    return f"{value:,}".replace(",", "\N{NARROW NO-BREAK SPACE}")

@@ -1,0 +1,45 @@
+"""What people are told about who checks the rounds of a task."""
+
+from __future__ import annotations
+
+from fabric_fl.ledger.display_names import in_words, organisations
+from fl_chaincode.records import Task
+
+DRAWN = 7
+"""How many validators there are if the task's file does not name them."""
+_MANY = 9
+"""With more validators there is a warning: each of them reads every update."""
+
+
+def trust(task: Task) -> str:
+    """Return in a sentence who checks a task, and how many of them could commit a wrong model."""
+    count = len(task.validators)
+    return organisations(task.validators) + f" check{'s' * (count == 1)} it: {together(task.q, count)}"
+
+
+def together(quorum: int, count: int, what: str = "model") -> str:
+    """Return in a sentence how many of so many validators could commit a wrong model, or another wrong thing."""
+    if count == 1:
+        return f"this single validator can commit a wrong {what}"
+    who = f"any {in_words(quorum)} of these {in_words(count)}"
+    if quorum == count:
+        who = "both" if count == 2 else f"all {in_words(count)}"
+    return f"{who} together can commit a wrong {what}"
+
+
+def traffic_warning(task: Task) -> str:
+    """Return in a sentence what many validators cost; "" where they are few."""
+    count = len(task.validators)
+    if count <= _MANY:
+        return ""
+    return (
+        f"each of {count} validators reads the updates of {task.k} trainers, which moves about "
+        f"{_size(count * task.k * task.model.size)} in each round; a task file without `validators` has {DRAWN}"
+    )
+
+
+def _size(count: int) -> str:
+    for unit, scale in (("GB", 1e9), ("MB", 1e6)):
+        if count >= scale:
+            return f"{count / scale:.3g} {unit}"
+    return f"{count / 1e3:.3g} kB"

@@ -1,0 +1,57 @@
+"""Who can read what of everybody's data in a task: the same sentences wherever people decide about it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from fabric_fl.analyses.text.headline import analysis_in
+from fabric_fl.learning.registry import kind_of
+from fabric_fl.ledger.display_names import organisations
+from fabric_fl.ledger.masked_weights import MaskedTasks
+from fabric_fl.reporting.masking_notice import privacy, readers_apart
+from fabric_fl.tasks.taskgroup import COUNTS
+from fl_chaincode.records import Task
+from fl_chaincode.training.mask_groups import LEAST
+
+ALONE, TWO, SEVERAL = "alone", "two", "several"
+"""Who learns what a clause says: anybody alone, two who act together, whoever compares several tasks."""
+
+
+def who_reads(task: Task, member: str | None = None, known: MaskedTasks | None = None) -> tuple[str, ...]:
+    """Return who can read what, in clauses: of one who is about to train, or of the task ("its updates are …").
+
+    Args:
+        task: Whose updates, sums or counts they are.
+        member: Who reads this, if it trains.
+        known: The masked tasks on the ledger; without them nothing is said of several tasks together.
+    """
+    return tuple(clause for _, clause in who_learns(task, member, known))
+
+
+def who_learns(task: Task, member: str | None, known: MaskedTasks | None = None) -> tuple[tuple[str, str], ...]:
+    """Return the clauses of `who_reads`, each after `ALONE`, `TWO` or `SEVERAL`."""
+    return tuple(_clauses(task, member if member in task.trainers else None, known))
+
+
+def _clauses(task: Task, member: str | None, known: MaskedTasks | None) -> Iterator[tuple[str, str]]:
+    counts = task.model.kind == COUNTS
+    if task.masking is None or task.crossing is not None or not (counts or kind_of(task.model.kind).results):
+        alone, two = (privacy(task), "") if member is None else readers_apart(task, member)
+        yield ALONE, alone
+        if two:
+            yield TWO, two
+    else:
+        analysis = analysis_in(task)
+        what = "counts" if counts and analysis is None else "totals"
+        yield ALONE, f"members read only the combined {what} of " + organisations(task.trainers)
+        yield from ((ALONE, clause) for clause in (analysis.reveals() if analysis else ()))
+        if any(len(group) == LEAST for group in task.groups):
+            yield TWO, "any two of these together can read what the third one sends"
+    if task.masking is None or known is None:
+        return
+    yield from ((SEVERAL, str(case)) for case in (*known.shown(task), *known.nearly(task)))
+    for three in known.readable_by_two(task):
+        yield (
+            SEVERAL,
+            "from several tasks, any two of " + organisations(three) + " together can read what the third one sends",
+        )

@@ -1,0 +1,58 @@
+"""What becomes of what an organisation has given, once it leaves a question or the group, or revokes data."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from fabric_fl._command_text import command_line
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.display_names import capitalised, listed
+from fabric_fl.ledger.waiting import who_left
+from fabric_fl.reporting.revoked import revoked_data
+from fabric_fl.tasks.taskgroup import name_of
+from fl_chaincode.records import RUNNING, Declaration, Head
+
+__all__ = ["REFUSED", "TAKEN_BACK", "after_revocation", "after_withdrawal", "who_left"]
+
+REFUSED = (
+    "The other organisations see that yours has declined, and need not wait for it. Your data are not used. You can "
+    "still join later."
+)
+"""What comes of refusing a question before one has taken part."""
+TAKEN_BACK = "Nothing more is sent for this question. Totals that include your data do not change."
+"""What comes of taking that back afterwards."""
+
+
+def after_withdrawal(ledger: FLLedger, msp_id: str, store: str) -> Iterator[tuple[str, str]]:
+    """Yield what was deleted, what stays where, and how models are marked, each with its command or "".
+
+    Args:
+        ledger: The contract.
+        msp_id: Who has withdrawn.
+        store: Where its blobs are.
+    """
+    yield "The keys of its masks and its copies of tables are deleted.", ""
+    running = {head.task for head in ledger.records(Head) if head.status == RUNNING}
+    needed = [task for task in ledger.tasks() if task.id in running and msp_id in (*task.trainers, *task.validators)]
+    until = f" Others still need them for {listed([*dict.fromkeys(map(name_of, needed))])}." if needed else ""
+    yield f"Its updates stay in {store}, and validators have copies.{until}", ""
+    valid = [declaration for declaration in ledger.declarations(msp_id) if not declaration.revoked]
+    if valid:
+        yield "Models keep what they have learnt. To mark the models that were trained on its data:", ""
+    for declaration in valid:
+        yield "", command_line("participant", "revoke", declaration.purpose, str(declaration.number))
+
+
+def after_revocation(ledger: FLLedger, declaration: Declaration) -> Iterator[tuple[str, str]]:
+    """Yield which models have learnt from the data, and how they are rebuilt without it."""
+    revoked = declaration.participant, declaration.purpose, declaration.number
+    for task in ledger.tasks():
+        for data in revoked_data(ledger, task.id):
+            if (data.participant, data.purpose, data.number) != revoked or data.task != task.id:
+                continue
+            learnt = f"{capitalised(data.models)} learnt from this data"
+            if task.masking is None:
+                without = command_line("audit", "replay", task.id, "--without", declaration.participant)
+                yield f"{learnt}. Everyone who uses them sees a notice. To rebuild them without it:", without
+            else:
+                yield f"{learnt}, which cannot be subtracted from their sums. Everyone who uses them sees a notice.", ""

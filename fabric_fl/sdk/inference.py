@@ -1,0 +1,39 @@
+"""Use a committed model: predict, decide, and read the table of an analysis."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from fabric_fl.learning import Trainer, TrainingTask
+from fabric_fl.learning.models.prediction import like_input, predict, predict_arrays, predict_table, takes_arrays
+from fabric_fl.learning.registry import part_of
+from fabric_fl.learning.torch.module_spec import KIND as TORCH
+from fabric_fl.learning.trainer import offered
+from fabric_fl.models import CommittedModel
+from fabric_fl.tabular.offline_rl.policy import decide
+
+
+def predictions(model: CommittedModel, record: Any, trainer: Trainer, module: Callable[[], Any]) -> Any:
+    """Return what `Participant.predict` returns. `module` builds the model in its own library."""
+    task, table = TrainingTask.from_spec(model.task), offered(trainer, "table")
+    if takes_arrays(task, record):
+        own = {"net": module()} if task.kind == TORCH else {}  # which may have no factory
+        return predict_arrays(task, model.weights, record, **own)
+    reading = table.reading if table is not None else None
+    if isinstance(record, Mapping):
+        return predict(task, model.weights, record, reading)
+    records, predicted = predict_table(task, model.weights, record, usual=reading)
+    return like_input(record, records, predicted)
+
+
+def best_action(model: CommittedModel, state: Any) -> int:
+    """Return the number of the best action in a state."""
+    return decide(TrainingTask.from_spec(model.task), model.weights, state)
+
+
+def table_of(model: CommittedModel) -> Any:
+    """Return the table of an analysis as a DataFrame."""
+    about = model.task.model
+    results = part_of(about.kind, "results", about.architecture)
+    return results(TrainingTask.from_spec(model.task), model.weights).frame()

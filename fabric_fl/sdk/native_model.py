@@ -1,0 +1,43 @@
+"""A committed model as an object of its own library."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from copy import deepcopy
+from typing import Any
+
+from fabric_fl.learning import Trainer, TrainingTask, allowing
+from fabric_fl.learning.import_allowlist import allowed
+from fabric_fl.learning.models.model_file import SavedModel
+from fabric_fl.learning.registry import imported, kind_of
+from fabric_fl.learning.torch.module_spec import KIND as TORCH
+from fabric_fl.learning.trainer import offered
+from fabric_fl.models import CommittedModel
+from fl_chaincode.records import Task
+
+
+def module_builder(task: Task, trainer: Trainer, brought: Any = None) -> Callable[[CommittedModel], Any]:
+    """Return a function that turns a task's committed models into Keras models, PyTorch modules or `SavedModel`s.
+
+    A task holds no PyTorch code. Its module is the one that the creator passed, or the trainer's, or the one that its
+    factory makes, if that is allowed now.
+
+    Args:
+        task: The task's record.
+        trainer: The organisation's trainer.
+        brought: The PyTorch module from which the task was created, if that happened in this process.
+    """
+    kind, factories = task.model.kind, allowed()
+    of_trainer = offered(trainer, "module") if kind == TORCH or not kind_of(kind).trainers else None
+
+    def build(model: CommittedModel) -> Any:
+        with allowing(*factories):
+            if brought is not None:
+                return imported(kind_of(kind).module)(task, model.weights, deepcopy(brought))
+            if of_trainer is not None:
+                return of_trainer(TrainingTask.from_spec(task), model.weights)
+            if kind_of(kind).module:
+                return imported(kind_of(kind).module)(task, model.weights)
+            return SavedModel(task, model.number, model.weights)
+
+    return build

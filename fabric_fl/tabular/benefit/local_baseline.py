@@ -1,0 +1,154 @@
+"""The model that an organisation would have without the others: trained on its own records alone.
+
+It is the task's network, or a ridge regression if that is better in five folds of the training records: a network that
+was made for many organisations learns little from the records of a small one.
+
+References:
+    le Cessie and van Houwelingen 1992, Ridge Estimators in Logistic Regression.
+"""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import dataclass
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.aggregation import ModelBlob, Tensors
+from fabric_fl.data import Terms
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.datasets.examples import Examples
+from fabric_fl.learning.errors import LearningError
+from fabric_fl.learning.metrics import squared_errors, truth_of
+from fabric_fl.learning.registry import make_trainer
+from fabric_fl.learning.trainer import Trainer, TrainingTask, offered, training_seed
+from fabric_fl.learning.trainer_checks import held_out, trained
+from fabric_fl.tabular.local_table import OwnTable
+
+logger = logging.getLogger(__name__)
+
+_FOLDS = 5
+_MOST = 20_000  # records by which one of the two is chosen
+_PENALTY = 1.0
+_STEPS, _SETTLED = 25, 1e-8
+_FURTHEST = 4.0  # a step of Newton's method
+_TINY = 1e-9  # so that columns that follow from others do no harm
+
+
+def trainer_alone(kind: str, data: Any, holdout: Any) -> Trainer:
+    """Make a trainer whose models stay with its organisation. The arguments are those of `make_trainer`."""
+    trainer = make_trainer(kind, data, holdout)
+    if (stay_in_process := offered(trainer, "stay_in_process")) is not None:
+        stay_in_process()
+    return trainer
+
+
+def train_alone(
+    trainer: Trainer, task: TrainingTask, name: str, msp_id: str, initial: ModelBlob, times: int
+) -> ModelBlob:
+    """Train from the same initial weights for as many rounds as the common model had, on the trainer's data alone.
+
+    Args:
+        trainer: The organisation's.
+        task: What it has to know of the task.
+        name: The task's id.
+        msp_id: The organisation.
+        initial: The task's initial model.
+        times: How many models were committed.
+    """
+    model = initial
+    for number in range(1, times + 1):
+        delta = trained(trainer, task.for_round(number), model, training_seed(name, number, msp_id)).delta
+        weights = {
+            tensor: (np.asarray(array, np.float64) - np.asarray(delta[tensor], np.float64)).astype(np.float32)
+            for tensor, array in model.tensors.items()
+        }
+        model = ModelBlob(Tensors(weights))
+    return model
+
+
+@dataclass(frozen=True)
+class Ridge:
+    """A regression whose coefficients are drawn to 0: of chances where there are classes, and of numbers elsewhere.
+
+    Attributes:
+        weights: `[1 + columns, outputs]`; the first row is the level.
+        classes: Whether it tells chances.
+    """
+
+    weights: Array
+    classes: bool
+
+    @classmethod
+    def fit(cls, examples: Examples, loss: str, outputs: int) -> Ridge:
+        """Fit it. With several classes there is one regression for each, of that class against all others."""
+        classes = "crossentropy" in loss
+        x = np.column_stack([np.ones(len(examples)), np.asarray(examples.x[:], np.float64)])
+        truth = truth_of(loss, np.asarray(examples.y[:]), outputs)
+        return cls(np.column_stack([_fitted(x, column, classes=classes) for column in truth.T]), classes)
+
+    def answers(self, x: Array) -> Array:
+        """Return chances or numbers for features `[n, columns]`."""
+        said = np.column_stack([np.ones(len(x)), np.asarray(x, np.float64)]) @ self.weights
+        if not self.classes:
+            return np.asarray(said)
+        shares = 0.5 * (1 + np.tanh(0.5 * said))
+        return np.asarray(shares if shares.shape[1] == 1 else shares / shares.sum(axis=1, keepdims=True))
+
+
+def _fitted(x: Array, y: Array, *, classes: bool) -> Array:
+    """Return the coefficients for one column of answers, by Newton's method with steps that are not too long."""
+    penalty = np.append(0.0, np.full(x.shape[1] - 1, _PENALTY))
+    beta = np.zeros(x.shape[1])
+    for _ in range(_STEPS if classes else 1):
+        mean = 0.5 * (1 + np.tanh(0.5 * (x @ beta))) if classes else x @ beta
+        weight = mean * (1 - mean) if classes else np.ones(len(x))
+        matrix = (x * weight[:, np.newaxis]).T @ x + np.diag(penalty + _TINY)
+        step = np.linalg.solve(matrix, x.T @ (y - mean) - penalty * beta)
+        largest = float(np.abs(step).max())
+        beta = beta + step * (_FURTHEST / max(_FURTHEST, largest) if classes else 1.0)
+        if largest < _SETTLED:
+            break
+    return beta
+
+
+def best_alone(
+    trainer: Trainer, task: TrainingTask, name: str, msp_id: str, initial: ModelBlob, times: int
+) -> ModelBlob | Ridge:
+    """Return the task's network or a ridge regression, whichever does better on training records left out in turn.
+
+    The arguments are those of `train_alone`. Without a table it is the network.
+    """
+    ridge = _better_ridge(trainer, task, name, msp_id, initial, times)
+    return train_alone(trainer, task, name, msp_id, initial, times) if ridge is None else ridge
+
+
+def _better_ridge(
+    trainer: Trainer, task: TrainingTask, name: str, msp_id: str, initial: ModelBlob, times: int
+) -> Ridge | None:
+    table = offered(trainer, "table")
+    if type(table) is not OwnTable or task.data is None:  # devices keep theirs
+        return None
+    examples, _ = table.examples(task.data)
+    people = table.parts(Terms.from_text(task.data).schema)[0].by_group()  # all records of a patient on one side
+    folds = np.random.default_rng(0).permutation(int(people.max()) + 1)[people] % _FOLDS
+    folds[_MOST:] = _FOLDS
+    network = ridge = 0.0
+    try:
+        for fold in range(_FOLDS):
+            rest, left = examples.only((folds != fold) & (folds < _FOLDS)), examples.only(folds == fold)
+            other = trainer_alone(task.kind, (rest.x, rest.y), (left.x, left.y))
+            try:
+                model = train_alone(other, task, name, msp_id, initial, times)
+                said, labels = held_out(other, offered(other, "holdout_answers")(task, model))
+            finally:
+                other.close()
+            outputs = said.reshape(len(labels), -1).shape[1]
+            truth = truth_of(task.loss, labels, outputs)
+            network += float(squared_errors(task.loss, said, labels).sum())
+            ridge += float(((Ridge.fit(rest, task.loss, outputs).answers(left.x[:]) - truth) ** 2).sum())
+    except (LearningError, np.linalg.LinAlgError) as error:  # such as too few records to leave out a fifth
+        logger.info("the own model is the task's network: %s", error)
+        return None
+    return Ridge.fit(examples, task.loss, outputs) if ridge < network else None

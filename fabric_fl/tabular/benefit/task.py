@@ -1,0 +1,222 @@
+"""Was it worth it, for all together? A masked round after a task's last model adds up what everybody has held out.
+
+Each organisation compares the common model with its own on records that nobody trained on. The sums of `Differences`
+are all that leaves it, and nobody reads a single organisation's. As in studies, the held-out patients of this task and
+of each earlier study are the same, or differ in at least ten: the difference of two such sums would show single ones.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+from collections.abc import Iterator, Mapping
+from dataclasses import astuple, fields
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.aggregation import ModelBlob, Tensors, encode
+from fabric_fl.analyses import encoding
+from fabric_fl.analyses.jobs.model_kind import committed_numbers
+from fabric_fl.analyses.report import Report
+from fabric_fl.analyses.stats.paired_test import Differences
+from fabric_fl.data import Table, Terms
+from fabric_fl.learning.disclosure.differencing_guard import Studies
+from fabric_fl.learning.disclosure.populations import Patients
+from fabric_fl.learning.disclosure.record_hashes import Read
+from fabric_fl.learning.errors import DataError
+from fabric_fl.learning.models.description import ModelDescription
+from fabric_fl.learning.privacy.keys import secret_bytes
+from fabric_fl.learning.registry import KINDS, kind_of
+from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult
+from fabric_fl.tabular.benefit.holdout_predictions import Judged
+from fabric_fl.tasks.taskgroup import BENEFIT, benefit_id, question_name
+from fl_chaincode.records import Task
+from hlf.osutil.atomic_write import PRIVATE, write_whole
+
+logger = logging.getLogger(__name__)
+
+SHARED = ("trainers", "validators", "q", "patience_s", "horizon_rounds", "purpose")
+"""What a task has of the one that it follows."""
+_FILE = "worth.json"
+_BITS, _WIDTH = 40, 12
+_COUNT = len(fields(Differences))
+
+
+def is_judged(task: Task) -> bool:
+    """Return whether everybody may learn what a task's models are worth.
+
+    Only of masked tasks over tables, because a patient must not follow from several sums. Not with noise, whose budgets
+    bound all that is told, and not where the task says `worth: false`.
+    """
+    return (
+        task.worth is None
+        and task.masking is not None
+        and task.data is not None
+        and task.privacy is None
+        and task.crossing is None
+        and bool(kind_of(task.model.kind).outputs)
+        and kind_of(task.model.kind).holds_out
+    )
+
+
+def initial_model() -> bytes:
+    """Return the blob from which the judging task starts: zeros."""
+    return encode(_nothing_yet())
+
+
+def _nothing_yet() -> ModelBlob:
+    return ModelBlob(Tensors.in_order([("sums", np.zeros(_COUNT * _WIDTH, np.float32))]))
+
+
+def worth_spec(task: Task, number: int) -> dict[str, Any]:
+    """Return what tasks:Create takes for judging a task's model.
+
+    Args:
+        task: That task.
+        number: Which of its models.
+    """
+    architecture = json.dumps({"model": number, "organisations": len(task.trainers)}, separators=(",", ":"))
+    described, _ = ModelDescription(BENEFIT, architecture, "none", _nothing_yet()).encoded()
+    record = task.to_json()
+    return {name: record[name] for name in SHARED if record.get(name) is not None} | {
+        **KINDS[BENEFIT].fixed(len(task.trainers)),
+        "schema": 1,
+        "id": benefit_id(task.id),
+        "model": described,
+        "data": task.data,
+    }
+
+
+def judged_number(joint: Task) -> int:
+    """Return which model a judging task is about."""
+    return int(json.loads(joint.model.architecture)["model"])
+
+
+def prepare(private: Path, joint: Task, judged: Judged | None, held: Table | None) -> str:
+    """Write down what an organisation adds, before any of it leaves the house; return what it should know.
+
+    Args:
+        private: The organisation's private folder.
+        joint: The judging task.
+        judged: What both models say of the held-out records; None where nothing is held out.
+        held: These records.
+    """
+    file = private / joint.id / _FILE
+    if file.exists():
+        return ""
+    told, brought = "", Differences(*[0.0] * _COUNT)
+    if judged is not None and held is not None:
+        least = held.schema.least
+        population = Terms.from_text(joint.data or "").population
+        studies = Studies(private).about(Patients.as_answered(population, private, held.schema.target))
+        name = "\n".join((joint.id, joint.model.architecture, joint.data or ""))
+        read = Read.of_table(studies.keyed, held, [column.name for column in held.schema.columns])
+        try:
+            with studies.locked():
+                choice = studies.choose(name, read, least)
+                told, taken = choice.why, judged.take(choice.taken)
+                if len(np.unique(taken.people)) < least:
+                    told = (
+                        f"Your organisation has fewer than {least} held-out people, so it adds nothing to the benefit."
+                    )
+                else:
+                    studies.begin(name, joint.id, read.take(choice.taken), least, compare=False)
+                    brought = taken.differences()
+        except DataError as error:
+            told = f"Your organisation's held-out records add nothing to the benefit: {error.message}."
+    file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    write_whole(file, json.dumps(astuple(brought)), mode=PRIVATE, durable=True)
+    return told
+
+
+class WorthTrainer:
+    """Send the sums that `prepare` has written down.
+
+    Args:
+        trainer: The organisation's, which is not asked any more.
+        private: Its private folder.
+    """
+
+    def __init__(self, trainer: Trainer, private: Path) -> None:
+        self._private = private
+
+    def check(self, task: TrainingTask, model: ModelBlob) -> None:
+        """Refuse to join before the models were compared."""
+        self._sums(task)
+
+    def num_examples(self, _task: TrainingTask) -> int:
+        """Return 1: all organisations' sums weigh the same."""
+        return 1
+
+    def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
+        """Return the sums as an update: initial minus final weights."""
+        totals = encoding.steps(np.array(self._sums(task), np.float64), _BITS)
+        secret = secret_bytes(self._private, seed, (_WIDTH - 1) * _COUNT).reshape(_COUNT, -1)
+        (name,) = model.tensors.names
+        return TrainResult(Tensors({name: -encoding.digits(totals, _WIDTH, secret)}), 1)
+
+    def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
+        """Return nothing: sums are not scored."""
+        return {}
+
+    def close(self) -> None:
+        """Nothing was started."""
+
+    def _sums(self, task: TrainingTask) -> list[float]:
+        try:
+            written: list[float] = json.loads((self._private / task.id / _FILE).read_text(encoding="utf-8"))
+        except (OSError, ValueError) as error:
+            raise DataError(
+                "the models were not compared here yet",
+                code="FL-DATA-FILE",
+                remedy=f"As before, run `fabric-fl participant run {question_name(task.id, BENEFIT)} --data FILE`.",
+            ) from error
+        return written
+
+
+def differences_of(task: TrainingTask, model: ModelBlob) -> Differences:
+    """Return what all organisations have added up.
+
+    Raises:
+        StudyError: Nothing was committed yet (FL-MODEL-EMPTY).
+    """
+    organisations = int(json.loads(task.architecture)["organisations"])
+    totals = encoding.totals(committed_numbers(model), organisations, _WIDTH)
+    return Differences(*encoding.from_steps(totals, _BITS).tolist())
+
+
+def worth_results(task: TrainingTask, model: ModelBlob) -> Report:
+    """Return what the common model is worth to all together, as a table."""
+    added = differences_of(task, model)
+    organisations = int(json.loads(task.architecture)["organisations"])
+    if not added.records:
+        return Report("The benefit is not known, because no organisation has held out enough records.", (), (), ())
+    records = list(_rows(added))
+    return Report(
+        title=sentence(added, organisations),
+        header=("", "squared error", *(["right"] if added.right_common else [])),
+        lines=[
+            (row["model"], f"{row['error']:.4f}", *([f"{row['right']:.1%}"] if added.right_common else []))
+            for row in records
+        ],
+        records=records,
+        facts={field.name: getattr(added, field.name) for field in fields(added)},
+        notes=("All three were tested on the same held-out records.",),
+    )
+
+
+def sentence(added: Differences, organisations: int) -> str:
+    """Return in a sentence by how much the common model is nearer than the organisations' own ones."""
+    told = added.sentence("those of their own models", "records")
+    return f"{added.records:,.0f} held-out records of {organisations} organisations: {told}"
+
+
+def _rows(added: Differences) -> Iterator[Mapping[str, Any]]:
+    for name, error, right in (
+        ("common model", added.common, added.right_common),
+        ("own models", added.own, added.right_own),
+        ("simplest guess", added.guess, added.right_guess),
+    ):
+        yield {"model": name, "error": error / added.records, "right": right / added.records}

@@ -1,0 +1,35 @@
+"""Compare a committed model with one that the organisation trains on its own data only."""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import replace
+
+from fabric_fl.jobs.journal import JournalError, make_folder
+from fabric_fl.jobs.organisation import Member
+from fabric_fl.learning import DataError, TrainingTask
+from fabric_fl.learning.registry import kind_of
+from fabric_fl.tabular.benefit.comparison import Comparison, compared
+from fabric_fl.tabular.benefit.holdout_predictions import Judged
+from fabric_fl.tabular.benefit.local_baseline import best_alone
+
+logger = logging.getLogger(__name__)
+
+
+def compare(member: Member, task: str, chosen: int) -> tuple[Comparison, Judged]:
+    """Return the comparison for a task's model of this number, and keep it in the private folder."""
+    model = member.with_own_layers(member.model(task, chosen))
+    if not kind_of(model.task.model.kind).holds_out:
+        raise DataError(f"the models of {task} learn from all records: none are held out", code="FL-DATA-HOLDOUT")
+    training, trainer = TrainingTask.from_spec(model.task), member.trainer_in(model.task)
+    alone = replace(training, privacy=None)  # no noise: nobody else reads this model
+    start = member.model(task, 0).weights
+    own = best_alone(trainer, alone, task, member.msp_id, start, chosen)
+    judged = Judged.of(trainer, training, model.weights, own)
+    comparison = compared(judged, training, task, chosen, member.private)
+    try:
+        make_folder(member.private / task)
+        comparison.keep(member.private)
+    except (JournalError, OSError) as error:
+        logger.warning("the comparison cannot be saved: %s", error)
+    return comparison, judged

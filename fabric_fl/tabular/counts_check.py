@@ -1,0 +1,35 @@
+"""What a participant checks before it trains with constants that were counted."""
+
+from __future__ import annotations
+
+from fabric_fl.aggregation import digest, encode
+from fabric_fl.data import Terms
+from fabric_fl.data.counts import join
+from fabric_fl.learning import DataError
+from fabric_fl.ledger import FLLedger
+from fabric_fl.tabular.counts_task import totals_model
+from fl_chaincode.records import Task
+
+
+def require_counted(ledger: FLLedger, task: Task) -> None:
+    """Refuse a task whose constants are not those that its participants counted.
+
+    Raises:
+        DataError: They do not follow from the counts, or these were never committed (FL-DATA-CONSTANTS).
+        SchemaError: The task's data is of another form.
+    """
+    terms = Terms.from_text(task.data) if task.data is not None else None
+    if terms is None or terms.counts is None:
+        return
+    counting = ledger.find_task(terms.counted or "")
+    if counting is not None and counting.data == terms.uncounted.to_text():
+        model = ledger.model(counting.id, 1)
+        totals = join(terms.counts, terms.schema)
+        expected = totals_model(totals, len(model.included), masked=counting.masking is not None)
+        if digest(encode(expected)) == model.digest:
+            return
+    raise DataError(
+        f"the scaling of {task.id} does not match its initial counts",
+        code="FL-DATA-CONSTANTS",
+        remedy="Do not take part. Ask the creator to create the task again from the initial counts.",
+    )

@@ -1,0 +1,88 @@
+"""Counting everybody's data before a task is created, and what the task then says of it."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from fabric_fl.aggregation import encode
+from fabric_fl.blobs import BlobReader, BlobStore
+from fabric_fl.data import Terms
+from fabric_fl.data.schema import Number, Schema
+from fabric_fl.errors import FabricFLError
+from fabric_fl.learning.registry import kind_of
+from fabric_fl.ledger import FLLedger
+from fabric_fl.models import CommittedModels
+from fabric_fl.tabular.counts_task import counting_spec, describe_counts, totals_of
+from fabric_fl.tasks.taskfile import TaskDraft
+from fabric_fl.tasks.taskgroup import Question
+from fl_chaincode.records import CANCELLED, Task
+
+
+def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: TaskDraft) -> TaskDraft | None:
+    """Return the draft with the constants that everybody's counts give; None while the counting goes on.
+
+    The first call creates the counting task. A draft without a schema is returned as it is, and so is one that has the
+    counts of the task of which it is a copy, or whose schema says how all numbers are scaled.
+
+    Raises:
+        LedgerRefused: The contract refuses the counting task.
+        FabricFLError: No such model can be made of what was counted.
+    """
+    if "data" not in draft.spec:
+        return draft
+    terms = Terms.from_text(draft.spec["data"])
+    if terms.crossing is not None or terms.counts is not None or _scaled_by_schema(draft, terms.schema):
+        return draft
+    schema = terms.schema
+    task = Question(ledger, draft.spec["id"]).counts  # also one that an earlier version has made
+    if task is None:
+        version = kind_of(draft.spec["model"]["kind"]).counts
+        described = describe_counts(schema, version)
+        spec = counting_spec(draft.spec, described.to_spec(store.put(encode(described.initial))), schema, version)
+        task = ledger.create_task(spec | {"data": terms.uncounted.to_text()})
+    name = task.id
+    if task.data != terms.uncounted.to_text():
+        raise FabricFLError(
+            f"the initial counts of {name} are for other columns than {draft.spec['id']} now has",
+            code="FL-DATA-COUNTED",
+            remedy="Give the task another id in its file: the records are then counted again. Or restore the earlier "
+            "schema.",
+        )
+    newest = ledger.latest_model(name)
+    require_not_ended(ledger, task)
+    if not newest.j:
+        return None
+    totals = totals_of(CommittedModels(ledger, reader, task).read(newest.j), len(newest.included), schema)
+    return draft.with_terms(replace(terms, counts=totals, counted=name))
+
+
+def require_not_ended(ledger: FLLedger, counting: Task) -> None:
+    """Reject a question that was ended or withdrawn before its task was created: it never will be.
+
+    Raises:
+        FabricFLError: FL-TASK-ENDED.
+    """
+    question = Question.of(ledger, counting)
+    if question.task is None and question.state == CANCELLED:
+        raise FabricFLError(
+            f"{question.name} was withdrawn: “{question.withdrawal}”"
+            if question.withdrawal
+            else f"{question.name} was ended before all organisations had shared their initial counts",
+            code="FL-TASK-ENDED",
+            remedy="Its creator can ask the question again under another ID.",
+        )
+
+
+def _scaled_by_schema(draft: TaskDraft, schema: Schema) -> bool:
+    """Return whether nobody needs to count: a network asks only how numbers are scaled, and their schema says it.
+
+    A schema without numbers needs no scaling. Its columns are counted all the same, for people to read, unless the task
+    promises that single records are hidden.
+    """
+    if not kind_of(draft.spec["model"]["kind"]).metrics:
+        return False
+    numbers = any(isinstance(column, Number) for column in schema.columns)
+    return not schema.unscaled and (numbers or "privacy" in draft.spec)
+
+
+counted = count_data  # the name in earlier versions

@@ -1,0 +1,206 @@
+"""Counting everybody's data as a task of one round, whose model is a vector of counts.
+
+Each organisation's update is its own counts with the weight 1, so that quorum, audit and masks apply as they are. The
+committed model is their mean: times the number of organisations, and rounded, it is the totals again.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.aggregation import ModelBlob, Tensors
+from fabric_fl.data import Schema, TableError, Terms
+from fabric_fl.data.counts import Counts, count, count_in_threes, join, split, width
+from fabric_fl.data.random_rounding import chance_of
+from fabric_fl.learning.disclosure.history_store import Notes
+from fabric_fl.learning.disclosure.populations import patients_of
+from fabric_fl.learning.errors import DataError, ModelError
+from fabric_fl.learning.models.description import ModelDescription
+from fabric_fl.learning.privacy.keys import own_key
+from fabric_fl.learning.registry import KINDS
+from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, offered
+from fabric_fl.tabular.local_table import OwnTable, learns_from_logs
+from fabric_fl.tasks.taskgroup import COUNTS, counted_task, counts_id
+from hlf.osutil.atomic_write import write_whole
+
+__all__ = [
+    "KIND",
+    "CountingTrainer",
+    "CountsTrainer",
+    "counted_task",
+    "counting_id",
+    "counting_spec",
+    "describe_counts",
+    "totals_model",
+    "totals_of",
+]
+
+KIND, counting_id = COUNTS, counts_id  # the names that released programs import
+_F = KINDS[COUNTS].task["quantisation"]["f"]
+
+
+def describe_counts(schema: Schema, version: int = 1) -> ModelDescription:
+    """Describe the model of a counting task: zeros. The version is that of `counts_id`."""
+    length = sum(width(column) for column in schema.columns)
+    architecture = {"length": length} | ({"v": version} if version > 1 else {})
+    return ModelDescription(COUNTS, json.dumps(architecture), "none", totals_model([0] * length, 1))
+
+
+def counting_spec(
+    spec: Mapping[str, Any], model: Mapping[str, Any], schema: Schema, version: int = 1
+) -> dict[str, Any]:
+    """Return what tasks:Create takes for counting the data of the task that `spec` describes.
+
+    Args:
+        spec: That task.
+        model: The `model` part, as `describe_counts` gives it.
+        schema: Of everybody's tables.
+        version: As for `describe_counts`.
+    """
+    shared = ("schema", "trainers", "validators", "q", "patience_s", "horizon_rounds", "purpose", "start")
+    return {name: spec[name] for name in shared if name in spec} | {
+        **KINDS[COUNTS].fixed(len(spec["trainers"])),
+        "id": counts_id(spec["id"], version),
+        "model": dict(model),
+        "data": Terms(schema).to_text(),
+        **({"masking": {"groups": 1}} if spec.get("masking") else {}),
+    }
+
+
+def totals_model(totals: list[int], organisations: int, *, masked: bool = False) -> ModelBlob:
+    """Return the model that `organisations` members commit when their counts add up to `totals`.
+
+    The mean of masked updates is itself quantised: a third of 10 is then 3.3330078125.
+    """
+    mean = np.array(totals, np.float64) / organisations
+    if masked:
+        mean = np.rint(mean * 2.0**_F) / 2.0**_F
+    return ModelBlob(Tensors.in_order([("counts", mean.astype(np.float32))]))
+
+
+def totals_of(model: ModelBlob, organisations: int, schema: Schema) -> Counts:
+    """Return the totals that a committed model holds.
+
+    Raises:
+        ModelError: It is not such a model.
+    """
+    arrays = model.tensors.arrays()
+    if len(arrays) != 1 or arrays[0].shape != (sum(width(column) for column in schema.columns),):
+        raise ModelError("the model holds no counts of these columns", code="FL-MODEL-SHAPE")
+    totals = np.rint(arrays[0].astype(np.float64) * organisations).astype(np.int64).tolist()
+    return split(totals, schema)
+
+
+def counts_folder(private: Path) -> Path:
+    """Return where an organisation keeps what it has told of its data."""
+    return private / "counts"
+
+
+class CountsTrainer:
+    """Send an organisation's counts instead of an update.
+
+    What was sent once is sent again, also after more records came in: the difference would tell of these.
+
+    Args:
+        trainer: Whose table is counted. One that was given arrays has none and takes no part: zeros would pass as the
+            organisation's counts.
+        private: The organisation's private folder, where its counts are kept.
+    """
+
+    def __init__(self, trainer: Trainer, private: Path) -> None:
+        self._table: OwnTable | None = offered(trainer, "table")
+        self._private = private
+        self._folder = counts_folder(private)
+
+    def check(self, task: TrainingTask, model: ModelBlob) -> None:
+        """Refuse arrays, and a table that does not fit or is too small to be counted.
+
+        Also where its counts are kept from before: the task itself will need the table.
+        """
+        table, terms = self._own_table(task), Terms.from_text(task.data or "")
+        if terms.population is not None:
+            patients = patients_of(terms, table, Notes(self._private))
+            patients.require_answers()
+            patients.remember(self._private)
+        self._counts(task)
+        if version_of(task.architecture) == 1:
+            table.require_fitting(task.data or "")
+
+    def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
+        """Return the counts as an update: initial minus final weights."""
+        (name,) = model.tensors.names
+        return TrainResult(Tensors({name: -np.array(self._counts(task), np.float64)}), 1)
+
+    def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
+        """Refuse: counts are not scored."""
+        raise DataError("counts are not scored", code="FL-DATA-HOLDOUT")
+
+    def close(self) -> None:
+        """Nothing was started."""
+
+    def _own_table(self, task: TrainingTask) -> OwnTable:
+        if self._table is None:
+            if Terms.from_text(task.data or "").policy is not None:
+                raise learns_from_logs()
+            raise DataError(
+                "this task counts the columns of a table, and the trainer was given arrays",
+                code="FL-DATA-TYPE",
+                remedy="Name the table: `--data FILE.csv`, or NumpyTrainer('FILE.csv') in a program.",
+            )
+        return self._table
+
+    def _counts(self, task: TrainingTask) -> list[int]:
+        schema, version = Terms.from_text(task.data or "").schema, version_of(task.architecture)
+        try:
+            counts, sent_before = counts_to_send(self._own_table(task), schema, self._folder, self._private, version)
+        except TableError as error:
+            raise DataError(error.message, code=error.code, remedy=error.remedy) from error
+        if not sent_before:
+            self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            write_whole(_kept(self._folder, schema, version), json.dumps(join(counts, schema)), durable=True)
+        return join(counts, schema)
+
+
+def version_of(architecture: str) -> int:
+    """Return how a counting task's counts are told, by the architecture of its model."""
+    try:
+        return int(json.loads(architecture).get("v", 1))
+    except (ValueError, AttributeError, TypeError):
+        return 1  # a program's own
+
+
+def counts_to_send(
+    table: OwnTable, schema: Schema, folder: Path, private: Path | None = None, version: int = 1
+) -> tuple[Counts, bool]:
+    """Return the counts that a participant sends, and whether it has sent them before.
+
+    Args:
+        table: What is counted where nothing was sent before.
+        schema: Of everybody's tables.
+        folder: Where the participant keeps its counts.
+        private: The organisation's private folder, whose key decides how counts in threes are told.
+        version: Of the counting task.
+
+    Raises:
+        TableError: The table does not fit, or has too few records.
+    """
+    kept = _kept(folder, schema, version)
+    if kept.exists():
+        return split([int(number) for number in json.loads(kept.read_text(encoding="utf-8"))], schema), True
+    if version == 1 or private is None:
+        return count(table.parts(schema)[0]), False
+    return count_in_threes(table.records(schema, held_out=False)[0], chance_of(own_key(private))), False
+
+
+def _kept(folder: Path, schema: Schema, version: int) -> Path:
+    name = hashlib.sha256(Terms(schema).to_text().encode()).hexdigest()
+    return folder / (f"{name}.json" if version == 1 else f"{name}-{version}.json")
+
+
+CountingTrainer = CountsTrainer  # the name in earlier versions

@@ -1,0 +1,56 @@
+"""By which schemas an organisation has first held out records: what was held out once is never trained on later.
+
+Records are chosen by a hash of what they say in the terms of a schema. Another task may have other columns, and would
+choose others. So each table is chosen from by the first schema that can read it.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+from collections.abc import Iterator
+from pathlib import Path
+
+from fabric_fl.data import SchemaError
+from fabric_fl.data.schema import Schema
+from fabric_fl.data.spec import Terms
+from hlf.osutil.atomic_write import PRIVATE, write_whole
+
+logger = logging.getLogger(__name__)
+
+
+class FirstSchemas:
+    """The schemas, in the organisation's private folder.
+
+    Args:
+        private: That folder.
+    """
+
+    def __init__(self, private: Path) -> None:
+        self._file = private / ".holdouts"  # no task has such an id
+
+    def __iter__(self) -> Iterator[Schema]:
+        """Yield them, the oldest first."""
+        for text in self._texts():
+            try:
+                yield Terms.from_text(text).schema
+            except SchemaError as error:  # of a later version
+                logger.warning("%s: %s", self._file, error.message)
+
+    def add(self, schema: Schema) -> None:
+        """Remember the schema of a table that none of the others can read."""
+        texts = [*self._texts(), Terms(schema).to_text()]
+        try:
+            self._file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+            write_whole(self._file, json.dumps(texts, ensure_ascii=False), mode=PRIVATE, durable=True)
+        except OSError as error:
+            logger.warning("a task with other columns may hold out other records: %s: %s", self._file, error.strerror)
+
+    def _texts(self) -> list[str]:
+        try:
+            return list(map(str, json.loads(self._file.read_text(encoding="utf-8"))))
+        except FileNotFoundError:
+            return []
+        except (OSError, ValueError) as error:
+            logger.warning("%s cannot be read, so that other records may be held out: %s", self._file, error)
+            return []

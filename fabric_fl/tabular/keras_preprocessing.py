@@ -1,0 +1,96 @@
+"""A committed model that takes values by their names, as a plain Keras model: what prepares them is inside it."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.data import Terms
+from fabric_fl.data.parsing.categories import words_of
+from fabric_fl.data.parsing.chunk import missing_in
+from fabric_fl.data.schema import Category, Column, Number, YesNo
+from fabric_fl.learning.tff.runtime import tensorflow
+
+_NAN = float("nan")
+
+
+def with_named_inputs(model: Any, terms: Terms, loss: str) -> Any:
+    """Put layers before and behind a model, so that it takes a table's columns and answers in the schema's unit.
+
+    Numbers are float32 in the schema's unit, NaN where missing; words are strings. A word that the schema does not know
+    gives NaN, never a wrong answer. Names keep letters, digits and underscores.
+    """
+    keras = tensorflow().keras
+    inputs, parts = {}, []
+    for column in terms.schema.features:
+        name = re.sub(r"[^A-Za-z0-9_]", "_", column.name)
+        kind = "float32" if isinstance(column, Number) else "string"
+        inputs[name] = keras.Input((1,), dtype=kind, name=name)
+        parts += (
+            _number(inputs[name], column, terms)
+            if isinstance(column, Number)
+            else [_words(inputs[name], column, terms)]
+        )
+    joined = keras.layers.Concatenate()(parts) if len(parts) > 1 else parts[0]
+    output = _answers(model, joined)
+    if loss.endswith("_from_logits"):
+        output = keras.layers.Activation("sigmoid" if output.shape[-1] == 1 else "softmax")(output)
+    target = terms.schema.column(terms.schema.target)
+    if isinstance(target, Number):
+        center, scale = map(float, terms.scaling[target.name])
+        output = keras.layers.Rescaling(scale, offset=center)(output)
+    return keras.Model(inputs, output)
+
+
+def _answers(model: Any, inputs: Any) -> Any:
+    """Return what a model says of inputs; layer by layer where it has them in a row, because Keras 3 opens that."""
+    if type(model) is not tensorflow().keras.Sequential:
+        return model(inputs)
+    for layer in model.layers:
+        again = type(layer).from_config(layer.get_config())
+        inputs = again(inputs)
+        again.set_weights(layer.get_weights())
+    return inputs
+
+
+def _number(values: Any, column: Number, terms: Terms) -> list[Any]:
+    tf = tensorflow()
+    center, scale = map(float, terms.scaling[column.name])
+    scaled = tf.keras.layers.Normalization(axis=None, mean=center, variance=scale**2)(values)
+    if not column.flagged:
+        return [scaled]
+    missing = tf.math.is_nan(values)
+    return [tf.where(missing, tf.zeros_like(scaled), scaled), tf.cast(missing, tf.float32)]
+
+
+def _words(values: Any, column: Column, terms: Terms) -> Any:
+    """Look words up in a table of the inputs that each stands for."""
+    keras = tensorflow().keras
+    assert isinstance(column, YesNo | Category)
+    known = words_of(column)
+    width = column.width
+    nothing = [_NAN] if column.needs_value else _row(column, missing_in(np.zeros(0, np.int64)))
+    rows: dict[str, list[float]] = {}
+    for word in ("", *terms.schema.missing, *column.missing):
+        rows |= dict.fromkeys(_spellings(word), nothing)
+    for word, value in known.items():  # after the missing ones: what the column itself knows stays what it is there
+        if word != "*":
+            rows |= dict.fromkeys(_spellings(word), _row(column, value))
+    unknown = _row(column, known["*"]) if "*" in known else [_NAN] * width
+    table = np.array([unknown, *rows.values()], np.float32)
+    index = keras.layers.StringLookup(vocabulary=list(rows), num_oov_indices=1)(values)
+    codes = keras.layers.Embedding(len(table), width, embeddings_initializer="zeros", trainable=False)
+    coded = keras.layers.Flatten()(codes(index))
+    codes.set_weights([table])
+    return coded
+
+
+def _row(column: Column, value: int) -> list[float]:
+    return [float(part[0]) for part in column.inputs(np.array([value], np.int64))]
+
+
+def _spellings(word: str) -> tuple[str, ...]:
+    """Return the letter cases in which people write a word."""
+    return tuple(dict.fromkeys((word, word.lower(), word.upper(), word.capitalize())))

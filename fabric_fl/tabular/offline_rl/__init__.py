@@ -1,0 +1,1 @@
+"""Offline reinforcement learning: decision rules from logs, by fitted Q iteration."""

@@ -1,0 +1,235 @@
+"""Learn a rule for decisions from an organisation's log: fitted Q iteration, one step a round.
+
+A network estimates the value of each action in a state. The committed one gives the values of the log's next states,
+and is fitted to the targets that follow from them. So it is its own target network, and nothing is kept between rounds.
+
+References:
+    Ernst, Geurts and Wehenkel 2005: Tree-Based Batch Mode Reinforcement Learning. JMLR 6, 503-556.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from typing import Any
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.aggregation import ModelBlob, Tensors
+from fabric_fl.data import Schema, Table, TableError, Terms
+from fabric_fl.data.counts import require_enough
+from fabric_fl.data.policy import Policy
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.errors import DataError, TrainingError
+from fabric_fl.learning.numpy_trainer import NumpyTrainer
+from fabric_fl.learning.trainer import TrainingTask, TrainResult
+from fabric_fl.tabular.local_table import OwnTable
+from fabric_fl.tabular.offline_rl.policy import decisions, numbers_of, terms_of, values
+from fabric_fl.tabular.offline_rl.transitions import Log
+
+logger = logging.getLogger(__name__)
+
+_KEPT = 0.2  # of the log, where an environment measures the reward
+_EPISODES = 10
+_LONGEST = 1000  # steps of an episode that does not end
+_MOST = 100  # so large may a reward be on average, in units of the task's scale
+_TABLES = ("this task learns from tables, not from logs", "Name the table: `--data FILE.csv`.")
+
+
+class LogTrainer:
+    """Train a task's rule on one organisation's log.
+
+    Args:
+        log: An .npz file with `state`, `action`, `reward`, `next_state` and perhaps `end`, or these arrays in a tuple.
+        holdout: Which share of the log is never trained on, such as 0.2; or a gymnasium environment in which
+            `evaluate` tries the rule, too.
+
+    Raises:
+        DataError: The log cannot be used.
+    """
+
+    adds_noise = True
+
+    def __init__(self, log: Any, holdout: Any = None) -> None:
+        share = holdout if isinstance(holdout, float | int) or holdout is None else _KEPT
+        self._env = None if share is holdout else holdout
+        whole = Log.of(log)
+        kept = _chosen(len(whole.action), share)
+        self._log, self._holdout = whole.take(~kept), whole.take(kept) if kept.any() else None
+        self.table = ActionTable(self._log)
+        self._warned = False
+
+    def check(self, task: TrainingTask, model: ModelBlob) -> None:
+        """Check that the log fits the task and its model."""
+        policy = terms_of(task)[1]
+        _require_actions(self._log, policy)
+        _require_scale(self._log, policy)
+        self._warn(policy)
+        self._fitting(task, model, self._log).check(task, model)
+
+    def num_examples(self, _task: TrainingTask) -> int:
+        """How many steps there are to train on."""
+        return len(self._log.action)
+
+    def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
+        """Fit the network to what the model itself expects after each step of the log."""
+        _require_scale(self._log, terms_of(task)[1])
+        try:
+            return self._fitting(task, model, self._log).train(task, model, seed)
+        except TrainingError as error:
+            raise TrainingError(
+                error.message,
+                remedy="Ask the task's creator for a lower discount or learning rate: `fabric-fl task replace FILE`.",
+            ) from error
+
+    def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
+        """Return the temporal-difference error as `loss`, and with an environment also the `reward`."""
+        measured = self._measuring(task, model).evaluate(task, model)
+        return measured if self._env is None else measured | {"reward": self._reward(task, model)}
+
+    def holdout_gradient(self, task: TrainingTask, model: ModelBlob) -> Tensors:
+        """Return the gradient of that loss by each weight, with the targets held constant."""
+        return self._measuring(task, model).holdout_gradient(task, model)
+
+    def holdout_examples(self, _task: TrainingTask, _model: ModelBlob) -> int:
+        """Count the steps that `evaluate` measures on."""
+        return 0 if self._holdout is None else len(self._holdout.action)
+
+    def close(self) -> None:
+        """Do nothing: this trainer holds no resources."""
+
+    def _measuring(self, task: TrainingTask, model: ModelBlob) -> NumpyTrainer:
+        if self._holdout is None:
+            raise DataError(
+                "no part of the log is held out",
+                code="FL-DATA-HOLDOUT",
+                remedy="Hold out a share of it: `--holdout 0.2`, or LogTrainer(log, holdout=0.2).",
+            )
+        return self._fitting(task, model, self._holdout, held_out=True)
+
+    def _fitting(self, task: TrainingTask, model: ModelBlob, log: Log, *, held_out: bool = False) -> NumpyTrainer:
+        """Return the trainer whose labels are what the model expects."""
+        policy = terms_of(task)[1]
+        _require_actions(log, policy)
+        outputs = model.tensors.shapes[-1][0]
+        if outputs != len(policy.actions) or log.state.shape[1] != model.tensors.shapes[0][0]:
+            raise DataError(
+                f"the model takes {model.tensors.shapes[0][0]} numbers and has {outputs} actions; a state of the log "
+                f"has {log.state.shape[1]} numbers, and the task {len(policy.actions)} actions",
+                code="FL-DATA-SHAPE",
+            )
+        with np.errstate(all="ignore"):  # what overflows is found below
+            labels = _labels(task, model, log, policy)
+        if not np.isfinite(labels).all():
+            raise TrainingError("training diverged: the expected rewards are not finite any more")
+        examples = (log.state, labels)
+        return NumpyTrainer(examples, examples if held_out else None)
+
+    def _reward(self, task: TrainingTask, model: ModelBlob) -> float:
+        """Return the mean reward of ten episodes, whose seeds are always the same."""
+
+        def act(state: Array) -> int:
+            return int(decisions(task, model, state[np.newaxis])[0])
+
+        return float(np.mean([_episode(self._env, act, seed) for seed in range(_EPISODES)]))
+
+    def _warn(self, policy: Policy) -> None:
+        counts = np.bincount(self._log.action, minlength=len(policy.actions))
+        never = [action for action, count in zip(policy.actions, counts, strict=True) if not count]
+        if never and not self._warned:
+            logger.warning("the log never took %s, so the value of that action is a guess here", ", ".join(never))
+        self._warned = True
+
+
+class ActionTable(OwnTable):
+    """A log as the table in which its actions are counted: a yes in the column of what was done."""
+
+    def __init__(self, log: Log) -> None:
+        super().__init__(log)
+        self._actions = log.action
+
+    def require_fitting(self, data: str) -> None:
+        """Refuse a task that learns from tables, or a log that does not fit or is too short.
+
+        Raises:
+            DataError: It says what does not fit.
+        """
+        terms = Terms.from_text(data)
+        if terms.policy is None:
+            raise DataError(_TABLES[0], code="FL-DATA-TYPE", remedy=_TABLES[1])
+        try:
+            require_enough(self.parts(terms.schema)[0], terms.schema.least)
+        except TableError as error:
+            raise DataError(error.message, code=error.code, remedy=error.remedy) from error
+
+    def records(self, schema: Schema, *, held_out: bool = True) -> tuple[Table, Table | None]:
+        """Return a record for each step.
+
+        Raises:
+            TableError: The log has another action than the task.
+        """
+        if schema != Policy(tuple(column.name for column in schema.columns)).schema:
+            raise TableError(_TABLES[0], code="FL-DATA-TYPE", remedy=_TABLES[1])
+        if self._actions.max() >= len(schema.columns):
+            message, remedy = _unknown(self._actions, len(schema.columns))
+            raise TableError(message, code="FL-DATA-LABELS", remedy=remedy)
+        columns = {column.name: (self._actions == number) for number, column in enumerate(schema.columns)}
+        values = {name: flags.astype(np.int8) for name, flags in columns.items()}
+        return Table(schema, values, np.arange(1, len(self._actions) + 1)), None
+
+
+def _labels(task: TrainingTask, model: ModelBlob, log: Log, policy: Policy) -> Array:
+    """Return what the network is fitted to: its own answers, and for what was done the reward and what follows."""
+    discount = float(policy.discount)
+    labels = values(task, model, log.state)
+    following = np.where(log.end, 0.0, values(task, model, log.next_state).max(axis=1))
+    rewards = (1 - discount) * log.reward / float(policy.scale)
+    labels[np.arange(len(labels)), log.action] = rewards + discount * following
+    return labels
+
+
+def _chosen(steps: int, share: float | None) -> npt.NDArray[np.bool_]:
+    """Choose steps that are held out: always the same."""
+    if share is None:
+        return np.zeros(steps, np.bool_)
+    if not 0 < share < 1:
+        raise DataError("the holdout must be a share between 0 and 1, or an environment", code="FL-DATA-HOLDOUT")
+    return np.asarray(np.random.default_rng(0).random(steps) < share)
+
+
+def _episode(env: Any, act: Callable[[Array], int], seed: int) -> float:
+    state, total = numbers_of(env.reset(seed=seed)[0]), 0.0
+    for _ in range(_LONGEST):
+        observed, reward, ended, stopped, _ = env.step(act(state))
+        total += float(reward)
+        if ended or stopped:
+            break
+        state = numbers_of(observed)
+    return total
+
+
+def _require_actions(log: Log, policy: Policy) -> None:
+    if log.action.max() >= len(policy.actions):
+        message, remedy = _unknown(log.action, len(policy.actions))
+        raise DataError(message, code="FL-DATA-LABELS", remedy=remedy)
+
+
+def _unknown(actions: Array, known: int) -> tuple[str, str]:
+    return (
+        f"the log's actions run to {actions.max()}, the task's from 0 to {known - 1}",
+        "Number the actions from 0, in the order of the task's `policy`.",
+    )
+
+
+def _require_scale(log: Log, policy: Policy) -> None:
+    """Refuse rewards that are much larger than the task's scale: no network learns them."""
+    mean = float(np.abs(log.reward).mean())
+    factor = mean / float(policy.scale)
+    if factor > _MOST:
+        raise DataError(
+            f"the log's rewards are {factor:.0f} times the task's `scale`, which is {policy.scale}",
+            code="FL-DATA-SCALE",
+            remedy="Give rewards in the unit that all organisations use, or ask the task's creator for a `scale` "
+            f"near {mean:.0f}.",
+        )

@@ -1,0 +1,107 @@
+"""Rules for decisions: what a committed model decides, and logs from a simulator."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import lru_cache
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.aggregation import ModelBlob
+from fabric_fl.data import Terms
+from fabric_fl.data.policy import Policy
+from fabric_fl.learning.datasets.convert import Array, array_of
+from fabric_fl.learning.errors import DataError, ModelError
+from fabric_fl.learning.numpy_trainer import KIND, probabilities
+from fabric_fl.learning.trainer import TrainingTask, require_kind
+from fabric_fl.tabular.offline_rl.transitions import Log
+
+
+def terms_of(task: TrainingTask) -> tuple[Terms, Policy]:
+    """Return what a task says of its rule, with how often each action was taken.
+
+    Raises:
+        ModelError: It learns none.
+    """
+    terms = None if task.data is None else _read(task.data)
+    if terms is None or terms.policy is None:
+        raise ModelError(
+            "this task learns no rule for decisions",
+            code="FL-MODEL-KIND",
+            remedy="Its file needs `policy`, with the actions: see docs/decisions.md.",
+        )
+    return terms, terms.policy
+
+
+@lru_cache(maxsize=8)
+def _read(data: str) -> Terms:
+    """Read the text that a task keeps; every round asks for the same one."""
+    return Terms.from_text(data)
+
+
+def values(task: TrainingTask, model: ModelBlob, states: Array) -> Array:
+    """Return what a model expects of each action `[n, actions]` in states `[n, d]`, in units of the task's scale."""
+    require_kind(task, KIND)
+    return probabilities(task, model, states)
+
+
+def decide(task: TrainingTask, model: ModelBlob, state: Any) -> int:
+    """Return the number of the best action in a state, among those that the organisations' logs have taken.
+
+    Args:
+        task: Which has a policy.
+        model: Of this task.
+        state: Its numbers `[d]`, scaled as in the logs.
+
+    Raises:
+        ModelError: The task learns no rule.
+        DataError: The state is not as in the logs.
+    """
+    numbers = np.atleast_1d(array_of(state, "state"))
+    inputs = model.tensors.shapes[0][0]
+    if numbers.shape != (inputs,) or numbers.dtype.kind not in "fiub":
+        raise DataError(
+            f"a state has {inputs} numbers, not the shape {list(numbers.shape)}",
+            code="FL-DATA-SHAPE",
+            remedy="Describe the situation as in the logs, with the same numbers in the same order.",
+        )
+    if not np.isfinite(numbers).all():
+        raise DataError("the state holds NaN or infinity", code="FL-DATA-NOT-FINITE")
+    return int(decisions(task, model, numbers[np.newaxis])[0])
+
+
+def decisions(task: TrainingTask, model: ModelBlob, states: Array) -> Array:
+    """Return what `decide` says of each of many states `[n, d]`."""
+    terms, policy = terms_of(task)
+    expected = values(task, model, states)
+    if terms.counts is not None:
+        taken = np.array([terms.counts[action][-1] > 0 for action in policy.actions])
+        if taken.any():
+            expected = np.where(taken, expected, -np.inf)
+    return np.asarray(expected.argmax(axis=1))
+
+
+def play(env: Any, act: Callable[[Array], int], steps: int, seed: int) -> Log:
+    """Make a log with a simulator.
+
+    Args:
+        env: A gymnasium environment whose observations are numbers and whose actions are numbered.
+        act: Returns the action in a state.
+        steps: How long the log becomes. Where an episode ends, the next one begins.
+        seed: Of the first episode.
+    """
+    rows = []
+    state = numbers_of(env.reset(seed=seed)[0])
+    for _ in range(steps):
+        action = int(act(state))
+        observed, reward, ended, stopped, _ = env.step(action)
+        following = numbers_of(observed)
+        rows.append((state, action, float(reward), following, bool(ended)))
+        state = numbers_of(env.reset()[0]) if ended or stopped else following
+    return Log.of([np.array(part) for part in zip(*rows, strict=True)])
+
+
+def numbers_of(observed: Any) -> Array:
+    """Return what an environment shows as a state `[d]`."""
+    return np.atleast_1d(array_of(observed, "observation")).astype(np.float64)

@@ -1,0 +1,100 @@
+"""What an organisation has done and what came of it, step by step."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.learning.datasets.convert import Array, array_of
+from fabric_fl.learning.errors import DataError
+
+_REMEDY = "Write the file with numpy.savez(file, state=…, action=…, reward=…, next_state=…), perhaps with end=…"
+
+
+class Log(NamedTuple):
+    """The steps of a log. `numpy.savez(file, **log._asdict())` writes it.
+
+    Attributes:
+        state: The situation before each step `[n, d]`.
+        action: What was done, as a number from 0 `[n]`.
+        reward: What came of it `[n]`.
+        next_state: The situation afterwards `[n, d]`.
+        end: Whether nothing follows `[n]`.
+    """
+
+    state: Array
+    action: Array
+    reward: Array
+    next_state: Array
+    end: npt.NDArray[np.bool_]
+
+    @classmethod
+    def of(cls, given: Any) -> Log:
+        """Take an .npz file, or arrays as (state, action, reward, next_state), perhaps with `end`.
+
+        Raises:
+            DataError: It is not a log of decisions, or its numbers cannot be used.
+        """
+        parts = _read(Path(given)) if isinstance(given, str | Path) else given
+        if not isinstance(parts, tuple | list) or len(parts) not in (4, 5):
+            raise DataError(
+                "a log is given as a file, or as arrays (state, action, reward, next_state)",
+                code="FL-DATA-TYPE",
+                remedy=_REMEDY,
+            )
+        names = cls._fields[: len(parts)]
+        try:
+            arrays = {name: array_of(part, name) for name, part in zip(names, parts, strict=True)}
+        except ValueError as error:  # rows of different lengths
+            raise DataError(f"the log is not arrays of numbers: {error}", code="FL-DATA-TYPE") from error
+        return cls(**_checked(arrays))
+
+    def take(self, chosen: npt.NDArray[np.bool_]) -> Log:
+        """Return these steps alone."""
+        return Log(*(part[chosen] for part in self))
+
+
+def _read(path: Path) -> list[Array]:
+    try:
+        with np.load(path, allow_pickle=False) as arrays:  # a log is data, never code
+            return [arrays[name] for name in Log._fields if name != "end" or name in arrays]
+    except (OSError, ValueError, KeyError, EOFError, TypeError, AttributeError) as error:
+        raise DataError(f"{path} is not a log: {error}", code="FL-DATA-FILE", remedy=_REMEDY) from error
+
+
+def _checked(arrays: dict[str, Array]) -> dict[str, Array]:
+    for name, array in arrays.items():
+        if array.dtype.kind not in "fiub" or array.ndim == 0:
+            raise DataError(f"`{name}` holds {array.dtype} values, not an array of numbers", code="FL-DATA-TYPE")
+        if not np.isfinite(array).all():
+            bad = int(np.count_nonzero(~np.isfinite(array).reshape(len(array), -1).all(axis=1)))
+            raise DataError(f"`{name}` holds NaN or infinity in {bad} steps", code="FL-DATA-NOT-FINITE")
+    lengths = {name: len(array) for name, array in arrays.items()}
+    if len({*lengths.values()}) > 1:
+        told = ", ".join(f"{name} {length}" for name, length in lengths.items())
+        raise DataError(f"the parts of the log have different lengths: {told}", code="FL-DATA-SHAPE")
+    if not lengths["state"]:
+        raise DataError("the log has no steps", code="FL-DATA-EMPTY")
+    if arrays["state"].ndim == 1:  # one number describes a situation
+        arrays |= {name: arrays[name].reshape(len(arrays[name]), -1) for name in ("state", "next_state")}
+    if arrays["state"].ndim != 2 or arrays["state"].shape != arrays["next_state"].shape:
+        shapes = " and ".join(str(list(arrays[name].shape)) for name in ("state", "next_state"))
+        raise DataError(
+            f"`state` and `next_state` have the shapes {shapes}, not both [steps, numbers]", code="FL-DATA-SHAPE"
+        )
+    arrays.setdefault("end", np.zeros(lengths["state"], np.bool_))
+    for name in ("action", "reward", "end"):
+        if arrays[name].size != lengths["state"]:
+            raise DataError(f"`{name}` has more than one number per step", code="FL-DATA-SHAPE")
+        arrays[name] = arrays[name].reshape(-1)
+    actions = arrays["action"]
+    if actions.min() < 0 or np.any(actions != np.rint(actions)):
+        raise DataError(
+            f"`action` holds {actions.min():g} to {actions.max():g}, not whole numbers from 0",
+            code="FL-DATA-LABELS",
+            remedy="Number the actions from 0, in the order of the task's `policy`.",
+        )
+    return arrays | {"action": actions.astype(np.int64), "end": arrays["end"].astype(np.bool_)}

@@ -1,0 +1,188 @@
+"""A task from the arguments of a Python call. They become the fields of a task file, and take the same checks."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Mapping
+from copy import deepcopy
+from dataclasses import replace
+from difflib import get_close_matches
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.learning import ModelDescription, ModelError
+from fabric_fl.learning.framework_names import loss_name, metric_names, optimizer_fields
+from fabric_fl.learning.metrics import is_known
+from fabric_fl.learning.tff.model import describe_keras_model
+from fabric_fl.learning.tff.unwrap import Unwrapped, is_from, require_no_process, unwrapped
+from fabric_fl.tasks.taskfields import FIELDS, RECOMMENDED_SCORING
+from fabric_fl.tasks.taskfile import TaskDraft, TaskFileError, read_task
+from fabric_fl.tasks.warm_start import Fetch
+from fl_chaincode.specification import TrainingSpec
+from hlf.osutil.strictyaml import loads_json
+
+_CALL = "create_task"
+_REMEDY = "Correct that argument. `fabric-fl task fields` describes every field."
+_DIRECT = ("loss", "client_optimizer", "server_optimizer")
+_OF_TORCH = ("input", "trained", "lora", "classes")
+_INSIDE = dict.fromkeys(TrainingSpec.__annotations__, "training")
+
+
+def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = None) -> TaskDraft:
+    """Return the task that the arguments of `Participant.create_task` describe.
+
+    Args:
+        model: A model object, or the `model` field of a task file, or None.
+        arguments: The other fields, and those of `loss`, the optimizers and a PyTorch module.
+        fetch: Fetches the model of an earlier task, for `{"from": TASK}`.
+
+    Raises:
+        TaskFileError: An argument is unknown or wrong. The message names it.
+        ModelError: A task cannot express the model, the loss or an optimizer.
+    """
+    fields = {name: value for name, value in arguments.items() if value is not None}
+    for name, value in fields.items():
+        require_no_process(value, name)
+        _require_known(name)
+    described, notes = None, list[str]()
+    if model is None or isinstance(model, Mapping):
+        fields["model"] = model if "loss" not in fields else {**(model or {}), "loss": loss_name(fields.pop("loss"))}
+    else:
+        brought = _with_compiled(unwrapped(model))
+        described = _described(brought, fields)
+        notes = _take_metrics(brought, described, fields)
+        if getattr(brought.model, "optimizer", None) is not None and "client_optimizer" not in fields:
+            training = fields.get("training", {})
+            if "optimizer" not in training:
+                fields["training"] = optimizer_fields(brought.model.optimizer) | training
+    _take_optimizers(fields)
+    if "masking" not in fields:
+        fields.setdefault("sending", "sealed")
+    if unused := [name for name in _OF_TORCH if name in fields]:
+        raise _error(f"{unused[0]} is for a model that is a torch.nn.Module")
+    written = json.dumps({name: _plain(name, value) for name, value in fields.items() if value is not None})
+    try:
+        draft = read_task(loads_json(written, _CALL, TaskFileError), Path(_CALL), described, RECOMMENDED_SCORING, fetch)
+    except TaskFileError as error:
+        if error.remedy != TaskFileError.remedy:
+            raise
+        raise TaskFileError(error.message, code=error.code, remedy=_REMEDY) from None
+    return replace(draft, notes=(*draft.notes, *notes))
+
+
+def _require_known(name: str) -> None:
+    known = (*FIELDS, *_DIRECT, *_OF_TORCH)
+    if name in _INSIDE:
+        raise _error(f'{name} belongs in {_INSIDE[name]}={{"{name}": …}}')
+    if name not in known:
+        similar = get_close_matches(name, known, 1)
+        raise _error(f"there is no field {name}" + (f"; did you mean {similar[0]}?" if similar else ""))
+
+
+def _with_compiled(brought: Unwrapped) -> Unwrapped:
+    """Return a Keras model with the loss and metrics that `compile` gave it."""
+    model = brought.model
+    if brought.loss is not None or not is_from(model, "keras", "tf_keras"):
+        return brought
+    compiled = vars(model).get("_compile_metrics") or vars(model).get("compiled_metrics")  # Keras 3, Keras 2
+    metrics = getattr(compiled, "_user_metrics", None) or ()
+    return Unwrapped(model, getattr(model, "loss", None), tuple(metrics) if isinstance(metrics, list) else ())
+
+
+def _described(brought: Unwrapped, fields: dict[str, Any]) -> ModelDescription:
+    """Return a model as data, and remove the arguments that describe it from `fields`."""
+    model, loss = brought.model, fields.pop("loss", brought.loss)
+    if isinstance(model, ModelDescription):
+        if loss is not None and loss_name(loss) != model.loss:
+            raise _error(f"the model is described with the loss {model.loss}, not {loss_name(loss)}")
+        return model
+    if not is_from(model, "keras", "tf_keras", "torch"):
+        raise ModelError(
+            f"a {type(model).__name__} cannot be the model of a task",
+            code="FL-MODEL-KIND",
+            remedy="Pass a Keras model, a model_fn, a torch.nn.Module, the result of fabric_fl.learning.describe_mlp, "
+            'or the `model` field of a task file, such as {"kind": "logistic"}.',
+        )
+    if loss is None:
+        raise _error('the loss is missing; add for example loss="sparse_categorical_crossentropy"')
+    if is_from(model, "keras", "tf_keras"):
+        return describe_keras_model(model, loss_name(loss))
+    from fabric_fl.learning.torch.model import describe_torch_model, trained_patterns
+
+    if "input" not in fields:
+        raise _error("a PyTorch module needs the shape of one example; add for example input=(3, 32, 32)")
+    given = fields.pop("input")
+    shape, below = (given["shape"], given.get("below")) if isinstance(given, Mapping) else (given, None)
+    trained = () if "lora" in fields else trained_patterns(model)
+    return describe_torch_model(
+        deepcopy(model),  # Describing freezes layers and adds adapters.
+        loss_name(loss),
+        tuple(np.atleast_1d(shape).tolist()),
+        below=below,
+        trained=tuple(np.atleast_1d(fields.pop("trained", trained)).tolist()),
+        lora=fields.pop("lora", None),
+        classes=tuple(fields.pop("classes", ())),
+    )
+
+
+def _take_metrics(brought: Unwrapped, described: ModelDescription, fields: dict[str, Any]) -> list[str]:
+    """Put the names of metrics into `fields`; return a note if the model came with metrics that nobody can measure."""
+    given = fields.pop("metrics", ())
+    asked, unknown = metric_names(given if isinstance(given, list | tuple) else [given])
+    if unknown:
+        raise _error(f"metrics: a task cannot express {', '.join(unknown)}")
+    own, unknown = metric_names(brought.metrics)
+    unknown += [name for name in own if not is_known(described.loss, name)]
+    # Validators measure the accuracy unasked.
+    if names := list(dict.fromkeys([*asked, *(name for name in own if name not in (*unknown, "accuracy"))])):
+        fields["metrics"] = names
+    return [f"A task cannot express these metrics, so nobody measures them: {', '.join(unknown)}."] if unknown else []
+
+
+def _take_optimizers(fields: dict[str, Any]) -> None:
+    """Replace the optimizer objects in `fields` by `training` and `server`."""
+    if "client_optimizer" in fields:
+        _add(fields, "training", optimizer_fields(fields.pop("client_optimizer")), "client_optimizer")
+    if "server_optimizer" in fields:
+        settings = optimizer_fields(fields.pop("server_optimizer"))
+        name = settings.pop("optimizer")
+        if name not in ("sgd", "sgdm"):
+            raise ModelError(
+                f"the server steps of a task follow their papers, and differ from the optimizer {name}",
+                code="FL-MODEL-OPTION",
+                remedy='Choose one by name, such as server={"step": "fedadam", "learning_rate": 0.01}.',
+            )
+        _add(fields, "server", {"step": "fedavg" if name == "sgd" else "fedavgm", **settings}, "server_optimizer")
+
+
+def _add(fields: dict[str, Any], part: str, settings: Mapping[str, Any], source: str) -> None:
+    given = fields.get(part, {})
+    if not isinstance(given, Mapping):
+        raise _error(f"{part}: expected a mapping of field names to values")
+    if twice := [name for name in settings if name in given and given[name] != settings[name]]:
+        raise _error(f"{source} and {part} give different values for {twice[0]}; leave out one of them")
+    fields[part] = {**settings, **given}
+
+
+def _plain(name: str, value: Any) -> Any:
+    """Return an argument as JSON has it."""
+    if isinstance(value, Mapping):
+        return {str(key): _plain(f"{name}.{key}", item) for key, item in value.items() if item is not None}
+    if isinstance(value, list | tuple | np.ndarray):
+        return [_plain(name, item) for item in value]
+    if isinstance(value, os.PathLike):
+        return os.fspath(value)
+    if isinstance(value, float | np.floating):
+        return round(float(str(value)), 12)  # The ledger keeps twelve decimals.
+    if isinstance(value, np.generic):
+        return value.item()
+    if not isinstance(value, str | int):
+        raise _error(f"{name}: expected text, a number, a list or a dict, found a {type(value).__name__}")
+    return value
+
+
+def _error(sentence: str) -> TaskFileError:
+    return TaskFileError(f"{_CALL}: {sentence}", remedy=_REMEDY)

@@ -1,0 +1,109 @@
+"""The task that goes on where another one stands, with other trainers: from its newest model, or a study once more."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Any
+
+from fabric_fl.errors import FabricFLError
+from fabric_fl.learning.registry import kind_of
+from fabric_fl.tasks.taskfile import TaskDraft
+from fl_chaincode.records import Head, Task
+from fl_chaincode.training.mask_groups import LEAST
+
+
+def next_task(  # noqa: D417 - the rest says itself
+    task: Task,
+    head: Head,
+    newest: bytes,
+    name: str,
+    *,
+    without: Collection[str] = (),
+    including: Collection[str] = (),
+    plain: bool = False,
+) -> TaskDraft:
+    """Return the draft of a task for the rounds that are left; of a study that of its repetition.
+
+    Args:
+        newest: The blob of the newest committed model, from which the new task starts.
+        name: The new task's id.
+        without: Who trains and validates no more.
+        including: Who trains from now on.
+        plain: Whether updates are no longer masked.
+
+    Raises:
+        FabricFLError: Too few trainers remain for a masked task (FL-TASK-FEW), or nobody to validate; or models of this
+            kind do not go on (FL-MODEL-KIND).
+    """
+    if kind_of(task.model.kind).results and task.adds_up and task.crossing is None:
+        return _repeated(task, name, without, including)
+    if not kind_of(task.model.kind).continues:
+        raise FabricFLError(
+            f"a model of the kind {task.model.kind} depends on the organisations that took part, so it cannot "
+            "continue with others",
+            code="FL-MODEL-KIND",
+            remedy="Create a new task: `fabric-fl task create FILE`.",
+        )
+    trainers = sorted({*task.trainers, *including} - set(without))
+    validators = [validator for validator in task.validators if validator not in without]
+    if not trainers or not validators:
+        raise FabricFLError("no trainer would be left", code="FL-TASK-FEW", remedy="Name others: --with ORG.")
+    spec: dict[str, Any] = task.to_json()
+    left = max(1, task.rounds - head.j)
+    spec |= {
+        "id": name,
+        "trainers": trainers,
+        "validators": validators,
+        "q": max(len(validators) // 2 + 1, min(task.q, len(validators))),
+        "k": min(task.k, len(trainers)),
+        "min_updates": min(task.min_updates, task.k, len(trainers)),
+        "rounds": left,
+        "budget": task.budget * left // task.rounds,
+        "model": {**spec["model"], "initial": head.model, "size": len(newest)},
+    }
+    del spec["sponsor"]
+    if task.masking is not None and plain:
+        del spec["masking"]
+    elif task.masking is not None:
+        if len(trainers) < LEAST:
+            raise FabricFLError(
+                f"{len(trainers)} trainers are too few for masks: with two, each can work out the other's update from "
+                "their sum",
+                code="FL-TASK-FEW",
+                remedy="Name another trainer (--with ORG), or let updates be plain from now on (--plain).",
+            )
+        groups = min(task.masking.groups, len(trainers) // LEAST)
+        least = len(trainers) // groups
+        spec |= {"masking": {"groups": groups}, "k": len(trainers), "min_updates": max(spec["min_updates"], least)}
+    return TaskDraft(spec, newest)
+
+
+def _repeated(task: Task, name: str, without: Collection[str], including: Collection[str]) -> TaskDraft:
+    """Return the same study for new patients: it begins from nothing, with what was counted for the first one."""
+    from fabric_fl.analyses.jobs.model_kind import describe_again
+
+    trainers = sorted({*task.trainers, *including} - set(without))
+    validators = [validator for validator in task.validators if validator not in without]
+    if len(trainers) < LEAST or not validators:
+        raise FabricFLError(
+            f"an analysis needs {LEAST} organisations, and one that checks it",
+            code="FL-TASK-FEW",
+            remedy="Name others: --with ORG.",
+        )
+    model, blob = describe_again(task, len(trainers)).encoded()
+    spec: dict[str, Any] = task.to_json()
+    spec |= {
+        "id": name,
+        "trainers": trainers,
+        "validators": validators,
+        "q": max(len(validators) // 2 + 1, min(task.q, len(validators))),
+        "k": len(trainers),
+        "min_updates": len(trainers),
+        "model": model,
+        "series": task.series or task.id,
+    }
+    del spec["sponsor"]
+    return TaskDraft(spec, blob)
+
+
+succeed = next_task  # the name in earlier versions

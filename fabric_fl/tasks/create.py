@@ -1,0 +1,91 @@
+"""Creating a task: publish its initial model, lock its budget, write it to the ledger."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+
+from fabric_fl._command_text import command_line
+from fabric_fl.analyses.questions.site_column_check import require_unnamed
+from fabric_fl.blobs import BlobStore
+from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.ledger.coin_selection import entries_covering, pay_from
+from fabric_fl.reporting.contributions import creation_notices
+from fabric_fl.tasks.masking_check import require_hidden
+from fabric_fl.tasks.resolve import resolve, with_msp_ids
+from fabric_fl.tasks.taskfile import TaskDraft
+from fl_chaincode.records import Task
+
+__all__ = ["create_task", "entries_covering", "require_funds"]
+
+_log = logging.getLogger(__name__)
+
+
+def create_task(
+    ledger: FLLedger, store: BlobStore, msp_id: str, draft: TaskDraft, notify: Callable[[str], None] = _log.warning
+) -> Task:
+    """Publish the initial model in the organisation's own store, then create the task; repeating it changes nothing.
+
+    Args:
+        ledger: In the name of the sponsor.
+        store: The sponsor's own, where the others fetch the initial model.
+        msp_id: The sponsor, who pays the budget.
+        draft: The task.
+        notify: Is given a notice if the task's payments will not follow contributions; by default, that is logged.
+
+    Raises:
+        LedgerRefused: The contract refuses the specification, or the sponsor has too few tokens.
+        BlobStoreError: The store cannot take the model.
+    """
+    draft = with_msp_ids(ledger, draft)
+    require_funds(ledger, msp_id, draft)
+    # first, so that nobody reads a task whose model is nowhere
+    store.put(draft.initial)
+    budget = draft.spec["budget"]
+    created = pay_from(ledger, msp_id, budget, lambda inputs: ledger.create_task(draft.spec, inputs))
+    for notice in creation_notices(created):
+        notify(notice)
+    return created
+
+
+def checked_draft(
+    ledger: FLLedger, msp_id: str, draft: TaskDraft, *, accept: bool = False
+) -> tuple[TaskDraft, list[str]]:
+    """Return a draft with MSP IDs, and notes for its creator. This comes before any organisation works for the task.
+
+    Args:
+        ledger: Read, never written.
+        msp_id: The creator, who pays the reward budget.
+        draft: The task.
+        accept: Create it although, together with other tasks, it reveals a single organisation's update or totals.
+
+    Raises:
+        FabricFLError: A name is unknown, tokens are missing, or the task would reveal too much.
+    """
+    draft = resolve(ledger, draft)
+    require_funds(ledger, msp_id, draft)
+    if accept:
+        return draft, []
+    notes = list(require_hidden(ledger, draft.spec))
+    require_unnamed(ledger, draft.spec)
+    return draft, notes
+
+
+def require_funds(ledger: FLLedger, msp_id: str, draft: TaskDraft) -> None:
+    """Refuse a task that its sponsor cannot pay; one that is on the ledger already is paid.
+
+    Called before anybody counts data for it, so that the work is not in vain.
+
+    Raises:
+        LedgerRefused: FL-TOKEN-FUNDS, with how much is missing and the command that issues it.
+    """
+    name, budget = draft.spec["id"], draft.spec["budget"]
+    if not isinstance(budget, int) or budget <= 0 or ledger.balance(msp_id) >= budget or ledger.find_task(name):
+        return
+    has = ledger.balance(msp_id)
+    issue = command_line("tokens", "issue", msp_id, str(budget - has), "--request-id", f"for-{name}")
+    raise LedgerRefused(
+        "FL-TOKEN-FUNDS",
+        f"{name} pays {budget} tokens, and {msp_id} has {has}: {budget - has} are missing",
+        remedy=f"A majority of the consortium issues them, each member with `{issue}`; or write a smaller `budget`.",
+    )

@@ -1,0 +1,124 @@
+"""Declaring data: what goes on the ledger about a file of examples."""
+
+from __future__ import annotations
+
+import hashlib
+import hmac
+import os
+from pathlib import Path
+
+import numpy as np
+
+from fabric_fl.data import ReadingOptions
+from fabric_fl.data.formats.packed import open_arrays
+from fabric_fl.data.formats.sniff import holds_arrays
+from fabric_fl.data.mapping.infer_schema import count_records
+from fabric_fl.learning import DataError
+from fabric_fl.learning.privacy.keys import declaring_key
+from fabric_fl.ledger import FLLedger
+from fl_chaincode.records import Declaration
+
+_REMEDY = "Write the file with numpy.savez(file, x=features, y=labels)."
+_PART = 1 << 20  # bytes that are read at once
+
+
+def declare_data(
+    ledger: FLLedger,
+    msp_id: str,
+    purpose: str,
+    data: Path,
+    last_round: int | None = None,
+    reading: ReadingOptions | None = None,
+    private: Path | None = None,
+    *,
+    num_examples: int | None = None,
+) -> Declaration:
+    """Declare a file of examples for a purpose; repeating it changes nothing.
+
+    On the ledger go the number of its examples and a keyed digest (HMAC-SHA256) of the file; of a packed folder, of all
+    its files one after the other. Nobody can try out with it what stands in the file, unless the organisation shows
+    its key. A file that an earlier version has declared keeps the digest that everybody knows, its SHA-256.
+
+    Args:
+        ledger: In the name of the organisation that owns the data.
+        msp_id: That organisation.
+        purpose: What for; tasks name it.
+        data: A table, an .npz file with arrays x and y, or a packed folder.
+        last_round: Of any task, the last round that may use it; None for no end.
+        reading: What a table leaves open, such as its sheet.
+        private: The organisation's private folder, which has the key. Without it the key lies in the user's own folder
+            for states of programs.
+        num_examples: What `count_examples` returns, if the caller has already counted.
+
+    Raises:
+        DataError: The file cannot be read, or has no arrays x and y of equal length.
+        TableError: It is neither arrays nor a table.
+        LedgerRefused: The contract refuses it.
+    """
+    key = declaring_key(private or _of_user(msp_id))
+    digest, plain = _digests(data, key)
+    num_examples = count_examples(data, reading) if num_examples is None else num_examples
+    declared = ledger.declarations(msp_id)
+    if any(declaration.digest == plain for declaration in declared):  # it is known already, for whatever purpose
+        digest = plain
+    newest = [declaration for declaration in declared if declaration.purpose == purpose][-1:]
+    for declaration in newest:
+        said = declaration.num_examples, declaration.last_round, declaration.revoked
+        if declaration.digest == digest and said == (num_examples, last_round, False):
+            return declaration
+    number = newest[0].number + 1 if newest else 1
+    return ledger.declare(purpose, number, digest=digest, num_examples=num_examples, last_round=last_round)
+
+
+def is_plain(declaration: Declaration, data: Path) -> bool:
+    """Return whether a declaration of an earlier version has the plain SHA-256 of this file."""
+    return declaration.digest == plain_digest(data)
+
+
+def plain_digest(data: Path) -> str:
+    """Return the SHA-256 of a file, or of a packed folder's files one after the other. It stays in the house.
+
+    Raises:
+        DataError: It cannot be read.
+    """
+    return _digests(data, b"")[1]
+
+
+def _of_user(msp_id: str) -> Path:
+    state = os.environ.get("XDG_STATE_HOME")
+    return (Path(state) if state else Path.home() / ".local" / "state") / "fabric-fl" / msp_id
+
+
+def _digests(data: Path, key: bytes) -> tuple[str, str]:
+    """Return the keyed digest of a file, and the plain one."""
+    keyed, plain = hmac.new(key, digestmod="sha256"), hashlib.sha256()
+    try:
+        for file in sorted(data.iterdir()) if data.is_dir() else [data]:
+            with file.open("rb") as content:
+                while part := content.read(_PART):
+                    keyed.update(part)
+                    plain.update(part)
+        return keyed.hexdigest(), plain.hexdigest()
+    except OSError as error:
+        raise _error(f"{data} cannot be read: {error.strerror}") from error
+
+
+def count_examples(data: Path, reading: ReadingOptions | None) -> int:
+    """Return how many examples a table, a packed folder or a file with arrays has."""
+    if data.is_dir():
+        return len(open_arrays(data).x)
+    if not holds_arrays(data):
+        return count_records(data, reading)
+    try:
+        # without pickle: a data set is data, never code
+        with np.load(data, allow_pickle=False) as arrays:
+            count, labels = len(arrays["x"]), len(arrays["y"])
+    except (OSError, ValueError, KeyError, EOFError, TypeError) as error:
+        raise _error(f"{data} has no arrays x and y: {error}") from error
+    if count != labels or not count:
+        raise _error(f"{data} has {count} rows in x and {labels} in y")
+    return count
+
+
+def _error(message: str) -> DataError:
+    return DataError(message, code="FL-DATA-FILE", remedy=_REMEDY)

@@ -1,0 +1,91 @@
+"""How much noise a task needs for a privacy budget, and who may set one."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from decimal import Decimal
+from typing import Any
+
+from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger import FLLedger
+from fabric_fl.tasks.taskgroup import COUNTS
+from fl_chaincode.governance import privacy_accountant
+from fl_chaincode.records import RUNNING, Head
+from hlf.osutil.strictyaml import Field
+
+DELTA = "0.00001"
+"""How likely a budget may be exceeded where people do not say it."""
+
+_MOST = 10**9  # thousandths of noise, beyond which nothing can be learnt
+
+
+def read_privacy(given: Field, spec: Mapping[str, Any]) -> dict[str, Any]:
+    """Read `privacy` of a task file; with an epsilon the noise follows from the task's rounds and epochs."""
+    fields = given.mapping((), ("epsilon", "delta", "noise", "clip", "batches"))
+    privacy: dict[str, Any] = {
+        "batches": fields["batches"].integer(1, 1_000_000) if "batches" in fields else 1,
+        "clip": f"{fields['clip'].number():f}" if "clip" in fields else "1",
+    }
+    if "noise" in fields:
+        if "epsilon" in fields or "delta" in fields:
+            raise given.error("give either epsilon or noise, because one follows from the other")
+        return privacy | {"noise": f"{fields['noise'].number():f}"}
+    if "epsilon" not in fields:
+        raise given.error("epsilon or noise is missing")
+    epsilon, delta = (f"{fields[name].number():f}" if name in fields else DELTA for name in ("epsilon", "delta"))
+    epochs, rounds = spec["training"]["epochs"], spec["rounds"]
+    if not isinstance(epochs, int) or not isinstance(rounds, int):
+        raise given.error("noise follows from `rounds` and `training.epochs`, which are whole numbers")
+    if not privacy_accountant.sensible(epsilon, delta):
+        raise given.error("0 < epsilon <= 100 with six decimals, 0 < delta <= 0.001, and some noise must fit them")
+    return privacy | {"noise": least_noise(epsilon, delta, privacy["batches"], epochs, rounds)}
+
+
+def least_noise(epsilon: str, delta: str, batches: int, epochs: int, rounds: int) -> str:
+    """Return the least noise, with three decimals, for which so many rounds fit a budget.
+
+    Raises:
+        FabricFLError: None does (FL-PRIVACY-SPEC).
+    """
+
+    def fits(thousandths: int) -> bool:
+        cost = privacy_accountant.cost(_decimal(thousandths), batches, epochs * batches)
+        return privacy_accountant.fits(epsilon, delta, privacy_accountant.added([0] * len(cost), cost, rounds))
+
+    low, high = 10, 10_000  # 0.01, below which the contract takes none
+    while not fits(high):
+        low, high = high, 10 * high
+        if high > _MOST:
+            raise FabricFLError(
+                f"no noise keeps {rounds} rounds within epsilon {epsilon}",
+                code="FL-PRIVACY-SPEC",
+                remedy="Choose fewer rounds, fewer epochs or a larger epsilon.",
+            )
+    while high - low > 1:
+        middle = (low + high) // 2
+        low, high = (low, middle) if fits(middle) else (middle, high)
+    return _decimal(high)
+
+
+def require_noise_alone(ledger: FLLedger, msp_id: str) -> None:
+    """Refuse a budget to an organisation that trains in a running task without noise: no budget would bound that.
+
+    Raises:
+        FabricFLError: It names the tasks (FL-PRIVACY-NOISE).
+    """
+    running = {head.task for head in ledger.records(Head, {"status": RUNNING})}
+    without = [
+        task.id
+        for task in ledger.tasks()
+        if task.id in running and msp_id in task.trainers and task.privacy is None and task.model.kind != COUNTS
+    ]
+    if without:
+        raise FabricFLError(
+            f"{msp_id} trains without noise in {', '.join(without)}, which no privacy budget can cover",
+            code="FL-PRIVACY-NOISE",
+            remedy="Set the budget when these tasks have ended; `fabric-fl task cancel TASK` ends one.",
+        )
+
+
+def _decimal(thousandths: int) -> str:
+    return f"{Decimal(thousandths) / 1000:f}"

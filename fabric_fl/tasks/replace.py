@@ -1,0 +1,110 @@
+"""Replacing a task: none ever changes, so the old one is cancelled and a new one made of the same file."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Callable
+from dataclasses import replace
+from typing import NamedTuple
+
+from fabric_fl.analyses.questions.site_column_check import require_unnamed
+from fabric_fl.blobs import BlobReader, BlobStore
+from fabric_fl.data import Terms
+from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.ledger.client import with_newest_masks
+from fabric_fl.reporting.series_names import following_name, newest_of
+from fabric_fl.tabular.counts_creation import count_data
+from fabric_fl.tasks.cancel import end_task
+from fabric_fl.tasks.create import create_task
+from fabric_fl.tasks.masking_check import require_hidden
+from fabric_fl.tasks.taskfile import TaskDraft
+from fabric_fl.tasks.taskgroup import counted_task
+from fl_chaincode.records import RUNNING, Task
+from fl_chaincode.training.spec_parser import specification
+
+_LOOK_S = 1.0
+
+
+class Replacement(NamedTuple):
+    """What came of a task's file.
+
+    Attributes:
+        task: As the file describes it, under the next free id: after `cancer` comes `cancer-2`.
+        cancelled: The task that it replaces; None where there was none, or it had ended.
+    """
+
+    task: Task
+    cancelled: str | None
+
+
+def replace_task(
+    ledger: FLLedger,
+    store: BlobStore,
+    msp_id: str,
+    draft: TaskDraft,
+    waits: Callable[[str], None] = lambda _: None,
+    *,
+    accept: bool = True,
+) -> Replacement:
+    """Cancel the newest task of a file and create the next; where it already runs as the file says, nothing happens.
+
+    A budget that the old task still holds comes back with the end of its round, and is waited for.
+
+    Args:
+        ledger: In the name of the sponsor.
+        store: The sponsor's own.
+        msp_id: The sponsor.
+        draft: The file, as it is now.
+        waits: Called once with the old task's id, if its end has to be waited for.
+        accept: Replace it although the new task and others together show somebody's update.
+
+    Raises:
+        As `create_task`; ShownError before anything has changed.
+    """
+    old = newest_of(ledger, draft.spec["id"])
+    if not accept:
+        require_unnamed(ledger, draft.spec)
+    if old is None:
+        if not accept:
+            require_hidden(ledger, draft.spec)
+        return Replacement(create_task(ledger, store, msp_id, draft), None)
+    status = ledger.status(old.id)
+    spec = with_newest_masks(draft.spec, old)
+    wanted = replace(specification("task", json.dumps(spec)), id=old.id, sponsor=old.sponsor)
+    running = status.head.status == RUNNING
+    if running and not status.cancelled and wanted == old:
+        return Replacement(old, None)
+    following = replace(draft, spec={**draft.spec, "id": following_name(old.id, draft.spec["id"])})
+    if not accept:
+        require_hidden(ledger, following.spec, ending=old.id)
+    if running and not status.cancelled:
+        ledger.cancel_task(old.id)
+    told = False
+    while True:
+        ended = end_task(ledger, old.id)
+        try:
+            return Replacement(create_task(ledger, store, msp_id, following), old.id if running else None)
+        except LedgerRefused as refusal:
+            if refusal.code != "FL-TOKEN-FUNDS" or ended:
+                raise
+        if not told:
+            waits(old.id)
+            told = True
+        time.sleep(_LOOK_S)
+
+
+def counted_again(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: TaskDraft) -> TaskDraft | None:
+    """Return what `count_data` does, for the next task of a file; with another schema the data is counted anew.
+
+    Raises:
+        As `count_data`.
+    """
+    old = newest_of(ledger, draft.spec["id"])
+    if old is None or old.data is None or "data" not in draft.spec:
+        return count_data(ledger, store, reader, draft)
+    before, now = Terms.from_text(old.data), Terms.from_text(draft.spec["data"])
+    known = counted_task(before.counted) if before.counted is not None else old.id
+    name = known if before.schema == now.schema else following_name(old.id, draft.spec["id"])
+    ready = count_data(ledger, store, reader, replace(draft, spec=draft.spec | {"id": name}))
+    return None if ready is None else replace(ready, spec=ready.spec | {"id": draft.spec["id"]})

@@ -1,0 +1,118 @@
+"""What a task's file leaves to the ledger: who its organisations are, and what was decided when it was created."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from fabric_fl.data import Terms
+from fabric_fl.data.words import folded
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.client import with_newest_masks
+from fabric_fl.tasks.taskfile import TaskDraft, TaskFileError
+from fabric_fl.tasks.taskgroup import COUNTS, Question
+from fabric_fl.tasks.validator_draw import drawn_validators
+from fl_chaincode import canonical
+from fl_chaincode.errors import FLError
+from fl_chaincode.records import Participant, Task
+from fl_chaincode.training.spec_parser import specification
+
+_SHARED = ("validators", "q", "patience_s", "horizon_rounds", "start")
+"""Fields that the task in which data is counted takes over from the task itself."""
+
+
+def resolve(ledger: FLLedger, draft: TaskDraft, existing: Task | None = None) -> TaskDraft:
+    """Return the draft with MSP ids for registered names, and with the defaults with which it was first created.
+
+    Where it does not say who checks, the trainers do, or seven of them. So the same file gives the same task, whatever
+    later versions leave to whom. Where the file says something new of a
+    field, all defaults are today's.
+
+    Args:
+        ledger: Read, never written.
+        draft: The file.
+        existing: The task that was made of the file; the one with its id unless another one is given.
+
+    Raises:
+        TaskFileError: Nobody, or more than one, has registered under a name.
+    """
+    spec = dict(draft.spec)
+    if _has_names(spec):
+        participants = ledger.participants()
+        for field in ("trainers", "validators"):
+            spec[field] = [msp_id_of(name, participants, field) for name in spec[field]]
+        if spec.get("crossing"):
+            spec["data"] = _with_ids(spec, participants)
+    if "validators" in draft.defaults:
+        members = ledger.consortium().organisations
+        spec["validators"] = drawn_validators(str(spec["id"]), spec["trainers"], members)
+        if "q" in draft.defaults:
+            spec["q"] = len(spec["validators"]) // 2 + 1
+    counting = Question(ledger, str(spec["id"])).counts if spec.get("data") else None
+    made = existing or ledger.find_task(str(spec["id"]))
+    for task, fields in ((counting, _SHARED), (made, tuple(draft.defaults))):
+        if task is not None:
+            spec = _as_created(spec, task, draft.defaults.intersection(fields))
+    return replace(draft, spec=spec)
+
+
+def with_msp_ids(ledger: FLLedger, draft: TaskDraft) -> TaskDraft:
+    """Return the resolved draft if it calls an organisation by its registered name, and otherwise the draft itself."""
+    if not _has_names(draft.spec):
+        return draft
+    named = {*draft.spec["trainers"], *draft.spec["validators"]}
+    participants = ledger.participants()
+    others = {folded(name) for name in named - {participant.msp_id for participant in participants}}
+    return resolve(ledger, draft) if any(folded(member.name) in others for member in participants) else draft
+
+
+def _as_created(spec: dict[str, Any], existing: Task, defaults: frozenset[str]) -> dict[str, Any]:
+    """Return the specification with the existing task's values for these fields, where the file says what it said."""
+    try:
+        wanted = specification("task", canonical.encode(dict(with_newest_masks(spec, existing))).decode()).to_json()
+    except FLError:  # the contract says what is wrong with it
+        return spec
+    record = existing.to_json()
+    others = wanted.keys() - defaults - {"id", "sponsor", "model", "data"}
+    said = {"trainers"} if existing.model.kind == COUNTS else others
+    if any(wanted.get(name) != record.get(name) for name in said):
+        return spec
+    kept = {name: record[name] for name in defaults if name in record}
+    return {name: value for name, value in spec.items() if name not in defaults} | kept
+
+
+def _with_ids(spec: Mapping[str, Any], participants: Sequence[Participant]) -> str:
+    """Return a cross-industry task's `data` with the MSP ids of those who bring columns."""
+    terms = Terms.from_text(spec["data"])
+    assert terms.crossing is not None  # what the kind of model fixes follows from it
+    ids = {part.owner: msp_id_of(part.owner, participants) for part in terms.crossing.parts}
+    for owner, msp_id in ids.items():
+        if msp_id not in spec["trainers"]:
+            raise TaskFileError(f"{owner} provides columns, but is not among the trainers", code="FL-TASK-CROSSING")
+    names = {participant.msp_id: participant.name for participant in participants}
+    renamed = terms.crossing.renamed(ids, {owner: names.get(msp_id, owner) for owner, msp_id in ids.items()})
+    return replace(terms, crossing=renamed).to_text()
+
+
+def _has_names(spec: Mapping[str, Any]) -> bool:
+    named = (spec.get("trainers"), spec.get("validators"))
+    return all(isinstance(names, list) and all(isinstance(name, str) for name in names) for names in named)
+
+
+def msp_id_of(name: str, participants: Sequence[Participant], field: str = "trainers") -> str:
+    """Return the MSP ID of a registered organisation, given that ID or its name.
+
+    Raises:
+        TaskFileError: No organisation has this name, or several have. The message begins with `field`.
+    """
+    if any(participant.msp_id == name for participant in participants):
+        return name
+    called = [participant.msp_id for participant in participants if folded(participant.name) == folded(name)]
+    if len(called) == 1:
+        return called[0]
+    registered = ", ".join(f"{participant.name} ({participant.msp_id})" for participant in participants) or "nobody"
+    raise TaskFileError(
+        f"{field}: {len(called) or 'nobody'} registered as {name!r}" + (", so its MSP ID is needed" if called else ""),
+        remedy=f"Registered are: {registered}.",
+    )

@@ -1,0 +1,245 @@
+"""The fields of a task file: what each means, and its default."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from copy import deepcopy
+from dataclasses import dataclass
+from typing import Any
+
+from fabric_fl.aggregation.millionths import ERRORS
+from fabric_fl.tasks.validator_draw import drawn_validators
+from fl_chaincode.specification import CUMULATIVE, FEDPROX, RULES, STEPS
+
+_TOGETHER = 8
+"""How many trainers take part in each round, at most, if the file does not say it."""
+_LITTLE = 10**9
+"""Bytes that a store may take for a whole task without being asked."""
+
+
+HEAVIEST = 3
+"""By how many times an update may outweigh the median, if the file does not say it."""
+USUAL_RULE: Mapping[str, Any] = {"rule": "norm-bound", "norm": "4", "heaviest": HEAVIEST}
+"""No honest update was longer: networks for tables of 50 to 10,000 records with 5 and 20 columns, no or 16 hidden
+units, and 1 or 5 epochs at the usual learning rate sent up to 3.97 in the first round, and below 1 after six."""
+
+
+@dataclass(frozen=True)
+class TaskField:
+    """A field of a task file.
+
+    Attributes:
+        meaning: The line that `fabric-fl task fields` prints.
+        default: Its value if the file leaves it out; None if the ledger then has no such field.
+        otherwise: The default in words, if it depends on other fields.
+        private: The default in a task with `privacy`; None if it is the same.
+        required: Whether every file must have it.
+    """
+
+    meaning: str
+    default: Any = None
+    otherwise: str = ""
+    required: bool = False
+    private: Any = None
+
+
+RECOMMENDED_SCORING = {"rule": "merit"}
+"""What new tasks are given. A file without `scoring` keeps `standing`, so that released programs can join its task."""
+
+FIELDS: Mapping[str, TaskField] = {
+    "schema": TaskField("the version of this format", 1),
+    "id": TaskField("the task's name: lower-case letters, digits and hyphens", required=True),
+    "trainers": TaskField("the organisations that train, by registered name or MSP ID", required=True),
+    "model": TaskField("the `kind` of model, and its options", otherwise="{kind: numpy-mlp}, if there is `data`"),
+    "data": TaskField(
+        "the file with the schema of all tables; with `link`, one file for each holder",
+        otherwise="no schema; trainers provide arrays",
+    ),
+    "link": TaskField(
+        "in a linked analysis, how the records of one person are matched",
+        otherwise="all organisations have the same columns",
+    ),
+    "numbers": TaskField(
+        "`trusted` allows uncut numbers in a linked analysis", otherwise="only yes-no columns and categories"
+    ),
+    "policy": TaskField(
+        "a rule for decisions, learnt from logs: its `actions`, `state`, `discount` and `scale`",
+        otherwise="the model predicts a column",
+    ),
+    "plan": TaskField(
+        "what the other organisations are asked: the `question`, the `population` such as Heart failure, `about` which "
+        "column, whether it was a `trial`, `until` when they can join, a `message`, and the `curves` that follow a cox "
+        "model automatically, such as {time: days, by: therapy}. docs/results.md explains `design`, `impossible`, "
+        "`predicts` and `looks`",
+        otherwise="no plan",
+    ),
+    "purpose": TaskField("trainers must have declared data for this purpose", otherwise="any data"),
+    "validators": TaskField(
+        "the organisations that recompute every round, by name or MSP ID",
+        otherwise="the trainers; if there are more than seven, seven of them",
+    ),
+    "q": TaskField("the quorum: how many validators must compute the same bytes", otherwise="more than half of them"),
+    "k": TaskField(
+        "how many trainers are selected for a round", otherwise=f"all; without `masking` at most {_TOGETHER}"
+    ),
+    "min_updates": TaskField(
+        "how many updates a model needs", otherwise="more than half of `k`; with `masking` one whole group"
+    ),
+    "masking": TaskField(
+        "with {groups: 1}, only the sum of a group's updates can be read", otherwise="validators read each update"
+    ),
+    "privacy": TaskField(
+        "with {epsilon: 3}, noise protects single records, and is charged to privacy budgets", otherwise="no noise"
+    ),
+    "rounds": TaskField("after how many models the task ends", 20, private=6),
+    "stop": TaskField(
+        "a rule that ends the task earlier: `metric`, `direction`, `target`, `patience`, `min_delta`", otherwise="none"
+    ),
+    "start": TaskField(
+        "`joined` waits until all trainers have joined; `at once` does not",
+        otherwise="`joined` under the scoring rules `merit` and `standing`",
+    ),
+    "sending": TaskField(
+        "with `sealed` (recommended) an update takes one transaction, with `in two steps` two",
+        otherwise="`in two steps`, which earlier versions can join; with `masking` it always takes one",
+    ),
+    "patience_s": TaskField("how many seconds processes wait for each other before they vote to continue", 300),
+    "training": TaskField(
+        "how each trainer trains in a round",
+        {"optimizer": "sgd", "learning_rate": "0.1", "epochs": 1, "batch_size": 16},
+        private={"learning_rate": "1", "epochs": 5},  # few large steps: each one is paid with noise
+    ),
+    "seed": TaskField(
+        "a whole number that decides the order of examples and the selection of trainers; never masks or noise",
+        otherwise="the `id` decides them",
+    ),
+    "own": TaskField(
+        'patterns of the weights that stay with each organisation, such as ["head.*"]',
+        otherwise="all weights are shared",
+    ),
+    "server": TaskField("how the mean update changes the model", {"step": "fedavg", "learning_rate": "1"}),
+    "aggregation": TaskField("the rule against bad updates", USUAL_RULE),
+    "quantisation": TaskField(
+        "weights change in steps of 2^-`f`, by at most `bound` steps in a round", {"f": 24, "bound": 1 << 30}
+    ),
+    "max_examples": TaskField("for how many examples an update counts at most", 1_000_000),
+    "metrics": TaskField("what validators measure besides loss and accuracy, such as [auc]", otherwise="nothing else"),
+    "worst": TaskField(
+        "a model is rejected if its loss is more than so many times that of the previous one", otherwise="no limit"
+    ),
+    "worth": TaskField(
+        "`false` skips the round that computes the benefit for all organisations",
+        otherwise="it runs with `masking` and `data`, unless there is `privacy`",
+    ),
+    "scoring": TaskField(
+        "how updates are scored and paid: `merit` (recommended), `standing`, `leave-one-out` or `none`",
+        {"rule": "standing"},
+    ),
+    "budget": TaskField("the reward budget: tokens that the creator pays, in equal parts for each round", 0),
+    "horizon_rounds": TaskField(
+        "for how many models the updates are kept, so that rounds can be recomputed",
+        20,
+        otherwise="`rounds`, if that takes less than 1 GB; otherwise 20",
+    ),
+}
+
+
+_OF_STEPS = {
+    "momentum": "0.9",
+    "beta_1": "0.9",
+    "beta_2": "0.99",
+    "epsilon": "0.001",
+    "initial_preconditioner_value": "0.000001",
+}
+"""What server steps take besides the learning rate: the values with which docs/tasks.md shows them."""
+
+
+def _training(given: Mapping[str, Any]) -> dict[str, Any]:
+    usual: dict[str, Any] = FIELDS["training"].default
+    adaptive = given.get("optimizer", "sgd") != "sgd"  # which need smaller steps
+    implied = ({"mu": "0.01"} if given.get("algorithm") == FEDPROX else {}) | (
+        {"decay_every": 1} if "decay" in given else {}
+    )
+    return usual | implied | ({"learning_rate": "0.001"} if adaptive else {})
+
+
+def _server(given: Mapping[str, Any]) -> dict[str, Any]:
+    step = str(given.get("step", "fedavg"))
+    rate = "0.01" if "epsilon" in STEPS.get(step, ()) else "1"
+    return {"step": step, "learning_rate": rate} | {name: _OF_STEPS[name] for name in STEPS.get(step, ())}
+
+
+def _aggregation(given: Mapping[str, Any]) -> dict[str, Any]:
+    return {"byzantine": 1} if "byzantine" in RULES.get(str(given.get("rule")), ()) else {}
+
+
+def _stop(given: Mapping[str, Any]) -> dict[str, Any]:
+    metric = given.get("metric", "loss")
+    return {"metric": metric, "direction": "min" if metric in (*ERRORS, "step") else "max"}
+
+
+PARTS: Mapping[str, Callable[[Mapping[str, Any]], dict[str, Any]]] = {
+    "training": _training,
+    "server": _server,
+    "aggregation": _aggregation,
+    "quantisation": lambda _: FIELDS["quantisation"].default,
+    "scoring": lambda _: FIELDS["scoring"].default,
+    "stop": _stop,
+    "masking": lambda _: {"groups": 1},
+}
+"""What holds for the fields of a part, by what the file says of it."""
+
+
+def with_defaults(given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a task with a value for each field that its file leaves out and that the ledger needs."""
+    if "privacy" in given:
+        given = _private(given)
+    parts = {name: given[name] for name in PARTS if isinstance(given.get(name), dict)}
+    given = {**given, **{name: PARTS[name](part) | part for name, part in parts.items()}}
+    trainers = given["trainers"]
+    defaults = {name: field.default for name, field in FIELDS.items() if field.default is not None}
+    drawn = drawn_validators(str(given.get("id")), list(trainers), trainers)
+    spec = {"validators": drawn, **deepcopy(defaults), **given}
+    validators = spec["validators"]
+    spec.setdefault("q", len(validators) // 2 + 1 if isinstance(validators, list) else 1)
+    spec.setdefault("k", len(trainers) if "masking" in spec else min(_TOGETHER, len(trainers)))
+    if "min_updates" not in spec:
+        spec["min_updates"] = _fewest(spec)
+    if "horizon_rounds" not in given:
+        spec["horizon_rounds"] = _horizon(spec)
+    if _inner(spec, "scoring", "rule") in CUMULATIVE or "privacy" in spec:  # its creator rehearses before it joins
+        spec.setdefault("start", "joined")
+    return spec
+
+
+def _private(given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return what a file says with the defaults of tasks with noise, for what it leaves out."""
+    defaults = {name: deepcopy(field.private) for name, field in FIELDS.items() if field.private is not None}
+    parts = {
+        name: default | given[name]
+        for name, default in defaults.items()
+        if isinstance(default, dict) and isinstance(given.get(name), dict)
+    }
+    return defaults | dict(given) | parts
+
+
+def _horizon(spec: Mapping[str, Any]) -> int:
+    """Return for how many models updates are kept: for all, where they take little room."""
+    rounds, size, usual = spec["rounds"], _inner(spec, "model", "size"), int(FIELDS["horizon_rounds"].default)
+    if not isinstance(rounds, int) or not isinstance(size, int) or rounds < 1:
+        return usual
+    left_by_one = (len(spec["trainers"]) + 3) * size  # the updates, the model, and its state of twice the size
+    return rounds if rounds * left_by_one < _LITTLE else usual
+
+
+def _fewest(spec: Mapping[str, Any]) -> int:
+    """Return how many updates make a model: more than half, a whole masked group, and more than twice the liars."""
+    groups, liars, k = _inner(spec, "masking", "groups"), _inner(spec, "aggregation", "byzantine"), spec["k"]
+    group = len(spec["trainers"]) // groups if isinstance(groups, int) and groups > 0 else 0
+    honest = 2 * liars + 1 if isinstance(liars, int) else 0
+    return max(k // 2 + 1 if isinstance(k, int) else 1, group, honest)
+
+
+def _inner(spec: Mapping[str, Any], part: str, name: str) -> Any:
+    """Return a field of a part; None where people wrote something else, which the contract will refuse."""
+    return spec[part].get(name) if isinstance(spec.get(part), dict) else None

@@ -1,0 +1,413 @@
+"""A task as people write it: the specification in YAML, where it names files instead of text and digests."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from fabric_fl.aggregation import BlobError, decode_model, digest
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.presentation import Analysis
+from fabric_fl.analyses.registry import STUDIES, analysis_of, new_study
+from fabric_fl.data import Terms
+from fabric_fl.data.analysis_plan import plan_of
+from fabric_fl.data.linked_schema import TRUSTED, read_parts
+from fabric_fl.data.policy import Policy, policy_of
+from fabric_fl.data.schemafile import UNANSWERED
+from fabric_fl.data.spec import read_terms
+from fabric_fl.errors import FabricFLError
+from fabric_fl.learning import ModelError
+from fabric_fl.learning.metrics import check_metrics
+from fabric_fl.learning.models.description import ModelDescription, ModelRequest
+from fabric_fl.learning.registry import (
+    CROSSED,
+    KINDS,
+    Kind,
+    imported,
+    kind_of,
+    require_kind,
+    require_loss,
+)
+from fabric_fl.tasks.dp_calibration import read_privacy
+from fabric_fl.tasks.taskfields import FIELDS, HEAVIEST, RECOMMENDED_SCORING, with_defaults
+from fabric_fl.tasks.taskgroup import CURVES
+from fabric_fl.tasks.training_checks import require_measured, require_own_layers, require_training
+from fabric_fl.tasks.warm_start import Fetch, earlier_model, names_earlier_model
+from fl_chaincode.records import Task
+from fl_chaincode.specification import AggregationSpec, Decimal, Fraction, ServerSpec, TrainingSpec, fields_of
+from hlf.osutil.strictyaml import Field, load, loads
+
+_REQUIRED = tuple(name for name, field in FIELDS.items() if field.required)
+_OPTIONAL = tuple(name for name, field in FIELDS.items() if not field.required)
+_MODEL = "{kind: numpy-mlp}"
+"""What reads everybody's table where the file does not name a model: it needs no TensorFlow."""
+_CROSSED = "{kind: logistic}"
+_FILES = ("architecture", "loss", "initial")
+_START = {"joined": "joined", "at once": None}
+_DECIMALS = {
+    name: fields_of(part, Decimal, Fraction)
+    for name, part in (("training", TrainingSpec), ("server", ServerSpec), ("aggregation", AggregationSpec))
+}
+
+
+class TaskFileError(FabricFLError):
+    """The task file says something that cannot be."""
+
+    code = "FL-TASK-FILE"
+    remedy = (
+        "Correct the file or its name. docs/tasks.md describes every field, and examples/task.yaml is a complete "
+        "example."
+    )
+
+
+@dataclass(frozen=True)
+class TaskDraft:
+    """A task that is not on the ledger yet.
+
+    Attributes:
+        spec: What tasks:Create takes.
+        initial: The blob with the initial weights.
+        notes: What the file may mean otherwise than its author.
+        request: What the file says of its model; None where it names the model's files.
+        defaults: Fields of `spec` of which the file says nothing.
+    """
+
+    spec: dict[str, Any]
+    initial: bytes = field(repr=False)
+    notes: tuple[str, ...] = ()
+    request: ModelRequest | None = field(default=None, repr=False, compare=False)
+    defaults: frozenset[str] = field(default=frozenset(), repr=False, compare=False)
+
+    def with_terms(self, terms: Terms) -> TaskDraft:
+        """Return the draft after its data were counted. Its model is made again, because it may follow from the totals.
+
+        Raises:
+            FabricFLError: No such model can be made of what was counted.
+        """
+        spec = self.spec | {"data": terms.to_text()}
+        if self.request is None:
+            return replace(self, spec=spec)
+        request = replace(self.request, terms=terms)
+        described = imported(kind_of(request.kind).describe)(request)
+        model, initial = described.encoded()
+        return replace(self, spec={**spec, **described.task, "model": model}, initial=initial, request=request)
+
+    def plain(self) -> TaskDraft:
+        """Return the draft without masks.
+
+        Raises:
+            TaskFileError: The kind of its model is always masked.
+        """
+        kind = self.spec["model"]["kind"]
+        if "masking" in kind_of(kind).task:
+            raise TaskFileError(
+                f"a task of the kind {kind} is always masked: its updates reveal more than those of other models",
+                remedy="Leave out --plain.",
+            )
+        return replace(self, spec={name: value for name, value in self.spec.items() if name != "masking"})
+
+
+def read_task_file(path: Path, fetch: Fetch | None = None) -> TaskDraft:
+    """Read and check the task file at `path`; the contract judges the values.
+
+    The fields are those of the task's record on the ledger. Under `model`, `architecture` and `initial` name files,
+    relative to the task file: the architecture as JSON, the initial weights as a model blob. So does `data`: the schema
+    of everybody's tables, or the terms of a task that was copied, with its counts. With it, `model` may name no files
+    but what its kind takes instead, such as `hidden` units. Decimals may stand in quotes or not. `target` and
+    `min_delta` of a stop rule are decimals or per cent, or whole numbers of millionths.
+
+    What the file leaves out has a default. A small network reads the columns of a table. All organisations that train
+    also validate, by majority; of more than seven, seven by lot. The task pays by standing, and then starts when all
+    trainers have joined, unless the file says `start: at once`. All trainers are selected for a round, eight at most
+    where updates are plain. What the kind of model fixes may be left out as well.
+
+    Args:
+        path: The file.
+        fetch: Fetches the model of an earlier task, for `model: {from: TASK}`.
+
+    Raises:
+        TaskFileError: It names file, line and field.
+    """
+    return read_task(load(path, TaskFileError), path, fetch=fetch)
+
+
+def read_task(
+    root: Field,
+    path: Path,
+    described: ModelDescription | None = None,
+    scoring: Mapping[str, Any] | None = None,
+    fetch: Fetch | None = None,
+) -> TaskDraft:
+    """Check the fields of a task, as `read_task_file` describes them.
+
+    Args:
+        root: The fields.
+        path: The file that has them. Other files are looked for beside it.
+        described: The model, if a program brings it in place of the field `model`.
+        scoring: The default for `scoring`, if it is not that of task files.
+        fetch: Fetches the model of an earlier task.
+
+    Raises:
+        TaskFileError: It names the field.
+    """
+    fields = root.mapping(_REQUIRED, _OPTIONAL)
+    if fields["trainers"].is_text(UNANSWERED):
+        raise fields["trainers"].error("still to be answered: list the trainers, by their registered names")
+    if "policy" in fields and "data" in fields:
+        raise fields["data"].error("leave it out: a rule for decisions is learnt from logs, which have no columns")
+    if described is None and not {"model", "data", "policy"} & set(fields):
+        raise root.error("`model` is missing, or `data`, the schema of all tables")
+    given = {
+        name: field.plain()
+        for name, field in fields.items()
+        if name not in ("model", "policy", "link", "numbers", "plan", "worth")
+    }
+    for name, part in Task.NESTED.items():
+        if name not in ("model", "privacy") and isinstance(given.get(name), dict):  # files have other fields there
+            fields[name].mapping((), tuple(part.__annotations__))
+    for name, decimals in _DECIMALS.items():
+        _write_decimals(given.get(name), fields.get(name), decimals)
+    notes = tuple(_write_millionths(given["stop"], fields["stop"])) if "stop" in fields else ()
+    if "start" in fields:
+        given["start"] = _START[fields["start"].string("|".join(_START), " or ".join(_START))]
+    if "sending" in fields and fields["sending"].string("sealed|in two steps", "sealed or in two steps") != "sealed":
+        del given["sending"]
+    if "worth" in fields and (fields["worth"].is_text("none") or not fields["worth"].boolean()):  # as on the ledger
+        given["worth"] = "none"
+    trainers = sum(1 for _ in fields["trainers"].sequence())
+    terms = _terms(fields, path)
+    if "policy" in fields:
+        policy = policy_of(fields["policy"])
+        terms = Terms(policy.schema, policy=policy)
+        if not {"stop", "budget"} & set(fields):
+            given.setdefault("scoring", {"rule": "none"})  # a loss does not say how good a rule is
+    if names_earlier_model(fields.get("model")):
+        if terms is not None:
+            raise fields.get("data", fields["model"]).error("leave out `data` and `policy`: the earlier task has them")
+        described, terms = earlier_model(fields["model"], fetch)
+    usual = _MODEL if terms is None or terms.crossing is None else _CROSSED
+    asked = fields.get("model") or loads(usual, str(path), TaskFileError)
+    if "plan" in fields:
+        terms = _planned(fields["plan"], terms, asked)
+    if terms is not None:
+        given["data"] = terms.to_text()
+    if described is None:
+        model, initial, request, follows = _model(asked, path, terms, trainers, private="privacy" in fields)
+    else:
+        (model, initial), request, follows = described.encoded(), None, described.task
+    if terms is not None and (analysis := analysis_of(model["kind"], model["architecture"], terms)):
+        notes = (*notes, *_open_questions(analysis, fields.get("plan", asked)))
+    if terms is not None and terms.plan is not None and terms.plan.impossible and model["kind"] not in STUDIES:
+        raise fields["plan"].error(f"a task of the kind {model['kind']} cannot exclude people: leave out `impossible`")
+    if terms is not None and terms.policy is not None:
+        _require_rule(fields.get("model") or fields["policy"], model, terms.policy)
+    fixed = {**kind_of(model["kind"]).fixed(trainers), **follows}
+    for name, value in fixed.items():
+        # A draft has this scoring, and people turn drafts into analyses by adding a `model`.
+        if name in fields and given[name] not in (value, RECOMMENDED_SCORING):
+            raise fields[name].error(f"a model of the kind {model['kind']} needs {value} here; leave this field out")
+    known = model["kind"] == "numpy-mlp" or (model["kind"] == "keras" and request is not None)
+    if not known or "privacy" in fields or (terms is not None and terms.policy is not None):
+        given.setdefault("aggregation", {"rule": "none", "heaviest": HEAVIEST})  # nobody has measured their updates
+    if scoring is not None and isinstance(given.setdefault("scoring", {}), dict):
+        given["scoring"] = {**scoring, **given["scoring"]}
+    spec = with_defaults(given | fixed | {"model": model})
+    if "privacy" in fields:
+        if kind_of(model["kind"]).results:
+            raise fields["privacy"].error(
+                f"leave it out: a task of the kind {model['kind']} publishes totals, to which no noise is added. "
+                "docs/privacy.md says what they reveal"
+            )
+        spec["privacy"] = read_privacy(fields["privacy"], spec)
+        if terms is not None and terms.counts is None and terms.schema.unscaled:
+            exact = "the initial counts are exact, and the privacy budget does not cover them"
+            usual = "there are none if the schema says what is `usual` for each number"
+            unscaled = ", ".join(terms.schema.unscaled)
+            notes = (*notes, fields["privacy"].remark(f"{exact}; {usual}: {unscaled}"))
+    with _told_at(fields.get("training", root)):
+        require_training(spec)
+    if "own" in fields:
+        spec["own"] = [pattern.string(r"\S{1,200}", "a pattern such as head.*") for pattern in fields["own"].sequence()]
+        with _told_at(fields["own"]):
+            require_own_layers(spec, initial)
+    if isinstance(given.get("stop"), dict) and kind_of(model["kind"]).metrics:
+        with _told_at(fields["stop"]):
+            require_measured(model["loss"], str(spec["stop"]["metric"]))
+    if "metrics" in fields and kind_of(model["kind"]).metrics:
+        names = [name.string(r".+", "the name of a metric") for name in fields["metrics"].sequence()]
+        with _told_at(fields["metrics"]):
+            check_metrics(model["loss"], names)
+    return TaskDraft(spec, initial, notes, request, frozenset(spec.keys() - fields.keys() - {"model"}))
+
+
+@contextmanager
+def _told_at(place: Field) -> Iterator[None]:
+    """Say in which line of the file stands what no model can have."""
+    try:
+        yield
+    except ModelError as error:
+        raise place.error(f"{error.message}. {error.remedy}") from error
+
+
+def _require_rule(place: Field, model: Mapping[str, Any], policy: Policy) -> None:
+    """Refuse a model that cannot tell what each action is worth."""
+    kind, loss = model["kind"], model["loss"]
+    if (kind, loss) != ("numpy-mlp", "mean_squared_error"):
+        raise place.error(
+            f"a rule for decisions needs a numpy-mlp with the loss mean_squared_error, not {kind} with {loss}"
+        )
+    outputs = json.loads(model["architecture"])["layers"][-1]
+    if outputs != len(policy.actions):
+        raise place.error(f"the model has {outputs} outputs, and the policy {len(policy.actions)} actions")
+
+
+def _write_decimals(part: Any, given: Field | None, decimals: Collection[str]) -> None:
+    """Write numbers as the ledger has them: as decimal text. Text stays as it is."""
+    if given is None or not isinstance(part, dict):
+        return
+    for name, inner in given.mapping((), tuple(part)).items():
+        if name in decimals and re.fullmatch(r"[0-9]+(\.[0-9]+)?", str(part[name])) is None:
+            part[name] = f"{inner.number():f}"
+        elif name in decimals:
+            part[name] = str(part[name])
+
+
+def _write_millionths(part: Any, given: Field) -> Iterator[str]:
+    """Write the stop rule's numbers as the ledger has them; yield a note on each that may be meant otherwise."""
+    if not isinstance(part, dict):
+        return
+    for name, inner in given.mapping((), tuple(part)).items():
+        if name not in ("target", "min_delta"):
+            continue
+        if isinstance(part[name], int):
+            value = part[name]
+            if 1 <= value <= 100:
+                yield inner.remark(
+                    f"{value} means {value} millionths, which is {value / 10**6:f}; "
+                    f"for {value} % write {value / 100:g}, for the number {value} write {value}.0"
+                )
+            continue
+        millionths = inner.number() * 10**6
+        if millionths != int(millionths):
+            raise inner.error("the ledger keeps six digits after the point")
+        part[name] = int(millionths)
+
+
+def _model(
+    given: Field, path: Path, terms: Terms | None, trainers: int, *, private: bool
+) -> tuple[dict[str, Any], bytes, ModelRequest | None, Mapping[str, Any]]:
+    """Return a task's `model`, its initial weights, how it was asked for, and what else of the task follows from it.
+
+    The model comes from the files that the task file names, or its kind makes it.
+    """
+    names = [name for name, _ in given.named(r".+", "the name of a field")]
+    kind = given.mapping((), tuple(names))["kind"].string(r".+", "the kind of a model") if "kind" in names else ""
+    if terms is not None and terms.crossing is not None:
+        if f"crossed-{kind}" not in CROSSED:
+            raise given.error(
+                "columns of different organisations are analysed by a model of the kind linear or logistic"
+            )
+        kind = f"crossed-{kind}"
+    known = kind_of(kind)
+    own = set(names) - {"kind", *_FILES} or terms is not None
+    if known.describe and own and not {"architecture", "initial"} & set(names):
+        fields = given.mapping(("kind",), tuple(known.fields))
+        own_fields = {name: fields[name] for name in fields if name != "kind"}
+        request = ModelRequest(kind, own_fields, terms, trainers, private)
+        try:
+            described = imported(known.describe)(request)
+        except StudyError as error:
+            raise given.error(error.message) from error
+        return *described.encoded(), request, described.task
+    if "kind" in names and known == Kind() and not set(names) & set(_FILES):
+        require_kind(kind)
+        made = ", ".join(name for name, entry in KINDS.items() if entry.describe)
+        raise given.error(
+            f"{kind!r} is not among the kinds that need no files ({made}); name {', '.join(_FILES)}, "
+            "or install the package that adds it"
+        )
+    model = given.mapping(("kind", *_FILES))
+    initial = _bytes(model["initial"], path)
+    try:
+        decode_model(initial)
+    except BlobError as error:
+        raise model["initial"].error(f"no model blob: {error.message}") from error
+    architecture = _text(model["architecture"], path)
+    if known.architecture:
+        with _told_at(model["architecture"]):
+            architecture = imported(known.architecture)(architecture)
+    with _told_at(model["loss"]):
+        require_loss(kind, model["loss"].string(r".+", "the name of a loss"))
+    files = {"architecture": architecture, "initial": digest(initial), "size": len(initial)}
+    return given.plain() | files, initial, None, {}
+
+
+def _terms(fields: Mapping[str, Field], path: Path) -> Terms | None:
+    """Return what the columns mean: of everybody's tables, or with `link` of different organisations'."""
+    data = fields.get("data")
+    if data is None or not data.is_list:
+        for name in ("link", "numbers"):
+            if name in fields:
+                raise fields[name].error("this is for `data` that lists the files of different organisations")
+        return None if data is None else read_terms(_beside(data, path))
+    if "link" not in fields:
+        raise data.error("several files mean a linked analysis, which needs `link` to match the records of one person")
+    if "numbers" in fields:
+        fields["numbers"].string(TRUSTED, TRUSTED)
+    parts = [_beside(file, path) for file in data.sequence()]
+    schema, crossing = read_parts(parts, fields["link"], trusted="numbers" in fields)
+    return Terms(schema, crossing=crossing)
+
+
+def _open_questions(analysis: Analysis, place: Field) -> Iterator[str]:
+    """Yield a note for each question about the design that the plan does not answer.
+
+    Raises:
+        TaskFileError: An answer rules the analysis out.
+    """
+    try:
+        analysis.check_design()
+    except StudyError as error:
+        raise place.error(f"{error.message}. {error.remedy.rstrip('.')}") from error
+    for question in analysis.questions():
+        if question.key not in analysis.plan.design:
+            yield place.remark(f"{question.text} Answer in `plan`: `design: {{{question.key}: true}}` or `false`")
+
+
+def _planned(place: Field, terms: Terms | None, model: Field) -> Terms:
+    """Return the terms with the plan that the file says; its model is that of the task."""
+    if terms is None:
+        raise place.error("a plan needs `data`, the schema of the columns that it asks about")
+    plan = plan_of(place.without("model"))
+    if plan.about and plan.about not in (column.name for column in terms.schema.features):
+        raise place.error(f"`about` names {plan.about!r}, which is not a column that predicts the target")
+    if plan.curves:
+        try:
+            new_study(CURVES, {"organisations": 1, **plan.curves}, terms)
+        except StudyError as error:
+            raise place.error(f"`curves`: {error.message}") from error
+    return replace(terms, plan=replace(plan, model=model.json()))
+
+
+def _beside(file: Field, beside: Path) -> Path:
+    return beside.parent / file.string(r".+", "the path of a file")
+
+
+def _bytes(file: Field, beside: Path) -> bytes:
+    path = _beside(file, beside)
+    try:
+        return path.read_bytes()
+    except OSError as error:
+        raise file.error(f"{path} cannot be read: {error.strerror}") from error
+
+
+def _text(file: Field, beside: Path) -> str:
+    try:
+        return _bytes(file, beside).decode("utf-8").strip()
+    except UnicodeDecodeError as error:
+        raise file.error("the file is not text in UTF-8") from error

@@ -1,0 +1,69 @@
+"""Checks of the fields that say how a task trains, before it is created."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from fabric_fl.aggregation import decode_model
+from fabric_fl.learning import ModelError
+from fabric_fl.learning.metrics import is_known
+from fabric_fl.learning.optimizers import settings_of
+from fabric_fl.learning.personalisation import own_names
+from fabric_fl.learning.registry import kind_of, require_optimizer
+from fl_chaincode.specification import ROBUST, SCAFFOLD, SETTINGS
+
+
+def require_training(spec: Mapping[str, Any]) -> None:
+    """Reject a field `training` with which no trainer can train.
+
+    Raises:
+        ModelError: It says why.
+    """
+    training, has_noise = spec["training"], "privacy" in spec
+    optimizer, algorithm = str(training.get("optimizer")), training.get("algorithm")
+    require_optimizer(spec["model"]["kind"], optimizer, noise=has_noise)
+    settings_of(optimizer, [item for item in training.items() if item[0] in SETTINGS])
+    if algorithm is not None and has_noise:
+        raise _error(f"training with noise has no {algorithm}", "Leave out `algorithm` or `privacy`.")
+    if algorithm == SCAFFOLD and not (optimizer == "sgd" and _takes_the_mean(spec)):
+        raise _error(
+            "scaffold needs plain gradient steps and their mean to compute its correction",
+            "Use the optimizer sgd, the server step fedavg, and the rule none or norm-bound; or choose fedprox.",
+        )
+
+
+def require_own_layers(spec: Mapping[str, Any], initial: bytes) -> None:
+    """Reject a field `own` that names no part of the model.
+
+    Raises:
+        ModelError: It says why.
+    """
+    if kind_of(spec["model"]["kind"]).adapter or "privacy" in spec:
+        raise _error("only a network that trains without noise can have its own layers", "Leave out `own`.")
+    own_names(decode_model(initial).tensors.names, spec["own"])
+
+
+def require_measured(loss: str, metric: str) -> None:
+    """Reject a stop rule by a metric that belongs to another loss. Other names are left to trainers of one's own.
+
+    Raises:
+        ModelError: No validator would measure it.
+    """
+    is_of_a_loss = any(is_known(other, metric) for other in ("binary_crossentropy", "mean_squared_error"))
+    if is_of_a_loss and (metric != "loss" if loss == "own" else not is_known(loss, metric)):
+        raise _error(
+            f"no validator measures {metric} of a model with the loss {loss}", "Stop by the loss, or leave out `stop`."
+        )
+
+
+def _takes_the_mean(spec: Mapping[str, Any]) -> bool:
+    server, aggregation = spec["server"], spec["aggregation"]
+    if not (isinstance(server, dict) and isinstance(aggregation, dict)):
+        return False
+    rule = ROBUST.get(str(aggregation.get("rule")))
+    return server["step"] == "fedavg" and rule is not None and rule.weighted
+
+
+def _error(message: str, remedy: str) -> ModelError:
+    return ModelError(message, code="FL-MODEL-OPTION", remedy=remedy)

@@ -1,0 +1,63 @@
+"""A committed model of an earlier task as the initial model of a new one: `model: {from: TASK, number: N}`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from fabric_fl.data import Terms
+from fabric_fl.errors import FabricFLError
+from fabric_fl.learning.models.description import ModelDescription
+from fabric_fl.learning.registry import kind_of
+from fabric_fl.models import CommittedModel, CommittedModels
+from hlf.osutil.strictyaml import Field
+
+if TYPE_CHECKING:
+    from fabric_fl.blobs import BlobReader
+    from fabric_fl.ledger import FLLedger
+
+Fetch = Callable[[str, int | None], CommittedModel]
+"""Returns a task's committed model by its number, or the newest for None."""
+
+
+def fetch_model(ledger: FLLedger, reader: BlobReader, task: str, number: int | None) -> CommittedModel:
+    """Return a task's committed model by its number, or the newest for None.
+
+    Raises:
+        FabricFLError: There is no such model, or no store has it any more.
+    """
+    record = ledger.task(task)
+    chosen = ledger.latest_model(task).j if number is None else number
+    models = CommittedModels(ledger, reader, record)
+    return CommittedModel(record, chosen, models.record(chosen).digest, models.read(chosen))
+
+
+def names_earlier_model(model: Field | None) -> bool:
+    """Return whether a task's field `model` has `from`."""
+    return model is not None and model.is_mapping and "from" in dict(model.named(r".+", "the name of a field"))
+
+
+def earlier_model(model: Field, fetch: Fetch | None) -> tuple[ModelDescription, Terms | None]:
+    """Return the model that the field names, and its task's terms: the model reads columns as they were scaled there.
+
+    Raises:
+        Exception: As reading the field raises it.
+    """
+    fields = model.mapping(("from",), ("number",))
+    if fetch is None:
+        raise fields["from"].error("this needs the ledger: use `fabric-fl task create FILE` or `me.create_task`")
+    number = fields["number"].integer(0, 1_000_000) if "number" in fields else None
+    try:
+        committed = fetch(fields["from"].word(r".+", "the ID of a task"), number)
+    except FabricFLError as error:
+        if error.code not in ("FL-TASK-UNKNOWN", "FL-MODEL-UNKNOWN"):
+            raise
+        raise model.error(error.message) from error
+    task, spec = committed.task, committed.task.model
+    if not kind_of(spec.kind).continues:
+        raise fields["from"].error(f"{task.id} has a model of the kind {spec.kind}, which cannot be trained further")
+    # Running statistics need the server step that the earlier task was given for them.
+    has_statistics = any(name.endswith("running_var") for name in committed.tensors.names)
+    fixed = {"server": task.server.to_json()} if has_statistics else {}
+    described = ModelDescription(spec.kind, spec.architecture, spec.loss, committed.weights, fixed)
+    return described, None if task.data is None else Terms.from_text(task.data)

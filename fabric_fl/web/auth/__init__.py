@@ -1,0 +1,1 @@
+"""Log-in, sessions, passkeys and roles of the web interface."""

@@ -1,0 +1,166 @@
+"""Logging in and out."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from dataclasses import dataclass
+from urllib.parse import urlencode, urlsplit
+
+from starlette.concurrency import run_in_threadpool
+from starlette.requests import Request
+from starlette.responses import JSONResponse, RedirectResponse, Response
+from starlette.routing import Route
+
+from fabric_fl.errors import FabricFLError
+from fabric_fl.web.auth import passkeys
+from fabric_fl.web.auth.login_client import LoginError
+from fabric_fl.web.auth.middleware import Rules, cookie_name, local_user, posted
+from fabric_fl.web.auth.sessions import SESSION_SECONDS, People
+from fabric_fl.web.frame import Pages
+from fabric_fl.web.rendering import StillPage
+from fabric_fl.web.state import CopyMissing
+from fabric_fl.workspace.users import Colleague, too_old
+
+
+@dataclass(frozen=True, kw_only=True)
+class LoginPage(StillPage):
+    """The ways to log in."""
+
+    template = "login.html"
+
+    ticket: str
+    """The ticket in a link that an earlier version of `fabric-fl login` printed; "" if there is none."""
+    reads: bool
+    """Whether the reader may read the pages without logging in."""
+    address: str
+    """The address by which the browser called this page."""
+    passkeys: bool
+    """Whether browsers offer passkeys at this address."""
+    elsewhere: str
+    """Another address at which passkeys work; "" if none is needed or known."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class WelcomePage(StillPage):
+    """The page on which an invited colleague makes a passkey."""
+
+    template = "login_invited.html"
+
+    word: str
+    """The secret of the invitation."""
+    link: str
+    """The invitation's link, without its host."""
+    colleague: Colleague
+    """Who was invited."""
+    passkeys: bool
+    """Whether browsers offer passkeys at this address."""
+    elsewhere: str
+    """Another address at which passkeys work; "" if none is needed or known."""
+
+
+def invitation_path(word: str) -> str:
+    """Return a colleague's link without its host.
+
+    Browsers do not send what follows `#`, so no proxy logs it. The log-in page's script posts it instead.
+    """
+    return f"/login#/login/invited?{urlencode({'word': word})}"
+
+
+def login_routes(people: People, pages: Pages, rules: Rules) -> list[Route]:
+    """Return the addresses with which somebody logs in: by program, then by browser."""
+    cookie = cookie_name(people.organisation, rules)
+
+    def origin(request: Request) -> str:
+        return rules.origin(request.headers["host"])
+
+    async def challenge(_: Request) -> Response:
+        return JSONResponse({"challenge": people.challenge()})
+
+    async def answer(request: Request) -> Response:
+        try:
+            reply = await run_in_threadpool(people.answer, origin(request), json.loads(await request.body()))
+        except ValueError:
+            return _refused(LoginError("that is not JSON"))
+        except LoginError as error:
+            return _refused(error)
+        except CopyMissing as error:
+            return _refused(error, 503)
+        return JSONResponse(reply)
+
+    async def show(request: Request) -> Response:
+        page = LoginPage(
+            ticket=request.query_params.get("ticket", ""),
+            reads=request.state.reads,
+            address=origin(request),
+            passkeys=passkeys.works_at(origin(request)),
+            elsewhere=elsewhere(request),
+        )
+        return pages.show(request, page)
+
+    def elsewhere(request: Request) -> str:
+        here = origin(request)
+        return f"http://localhost:{urlsplit(here).port or 80}" if rules.open and not passkeys.works_at(here) else ""
+
+    def invited(request: Request) -> Response:
+        """Open a link of an earlier version. A proxy may have logged its word, so a new one replaces it."""
+        return welcome(request, people.house.exchange(request.query_params.get("word", "")))
+
+    def welcome(request: Request, word: str) -> Response:
+        colleague = people.house.invited(word)
+        if colleague is None:
+            return pages.failure(request, too_old(), 403)
+        page = WelcomePage(
+            word=word,
+            link=invitation_path(word),
+            colleague=colleague,
+            passkeys=passkeys.works_at(origin(request)),
+            elsewhere=elsewhere(request),
+        )
+        return pages.show(request, page)
+
+    async def come_in(request: Request) -> Response:
+        sent = await posted(request)
+        if "passkey" not in sent:
+            return await run_in_threadpool(welcome, request, sent.get("word", ""))
+        return await entered(request, people.come_in, sent.get("word", ""), sent.get("passkey", ""), origin(request))
+
+    async def by_passkey(request: Request) -> Response:
+        return await entered(request, people.log_in, (await posted(request)).get("passkey", ""), origin(request))
+
+    async def enter(request: Request) -> Response:
+        sent = (await posted(request)).get("ticket", "")  # without scripts, people paste the whole link
+        return await entered(request, people.redeem, sent.rpartition("=")[2].strip())
+
+    async def entered(request: Request, log_in: Callable[..., str], *answer: str) -> Response:
+        try:
+            session = await run_in_threadpool(log_in, *answer)
+        except FabricFLError as error:
+            return pages.failure(request, error, 403)
+        session = people.bind(session, await run_in_threadpool(local_user, request.scope, rules))
+        response = RedirectResponse("/", 303)
+        response.set_cookie(
+            cookie, session, max_age=SESSION_SECONDS, path="/", secure=rules.secure, httponly=True, samesite="lax"
+        )
+        return response
+
+    def leave(request: Request) -> Response:
+        people.end(request.state.session)
+        response = RedirectResponse("/login", 303)
+        response.delete_cookie(cookie, path="/", secure=rules.secure, httponly=True, samesite="lax")
+        return response
+
+    return [
+        Route("/login/challenge", challenge, methods=["POST"]),
+        Route("/login/answer", answer, methods=["POST"]),
+        Route("/login", show, methods=["GET"]),
+        Route("/login", enter, methods=["POST"]),
+        Route("/login/invited", invited, methods=["GET"]),
+        Route("/login/invited", come_in, methods=["POST"]),
+        Route("/login/passkey", by_passkey, methods=["POST"]),
+        Route("/logout", leave, methods=["POST"]),
+    ]
+
+
+def _refused(error: FabricFLError, status: int = 403) -> JSONResponse:
+    return JSONResponse({"code": error.code, "message": error.message, "remedy": error.remedy}, status)

@@ -1,0 +1,119 @@
+"""Logging in to a coordinator's page with one's Fabric identity. The key signs a challenge and goes nowhere."""
+
+from __future__ import annotations
+
+import base64
+import json
+import ssl
+import time
+import urllib.error
+import urllib.request
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+
+from fabric_fl.errors import FabricFLError
+from hlf.identity import SigningIdentity
+from hlf.osutil import http_client
+
+_SECONDS = 15.0
+_COPYING_SECONDS = 120.0  # A server that has just started may still be copying the ledger.
+_LARGEST = 1 << 20  # bytes of an answer
+
+
+class LoginError(FabricFLError):
+    """Somebody could not log in to a coordinator's page."""
+
+    code = "FL-LOGIN-REFUSED"
+    remedy = "Log in with a valid certificate of the organisation whose page it is."
+
+
+@dataclass(frozen=True)
+class Login:
+    """A log-in that was accepted.
+
+    Attributes:
+        link: Opens the page in a browser, once, within a minute.
+        token: For programs: `Authorization: Bearer …`.
+        until: When the session ends, in seconds since 1970.
+    """
+
+    link: str = field(repr=False)
+    token: str = field(repr=False)
+    until: int
+
+
+def signed_bytes(origin: str, challenge: str) -> bytes:
+    """Return what is signed: it names the page, so that no other page can pass the signature on.
+
+    A transaction's bytes never begin like this, so the signature is good for nothing else.
+    """
+    return f"fabric-fl coordinator log-in\n{origin}\n{challenge}".encode()
+
+
+def log_in(url: str, identity: SigningIdentity, authority: Path | None = None) -> Login:
+    """Log in to the page at `url`.
+
+    Args:
+        url: As the browser is to call it, such as https://fl.hospital.example:8686.
+        identity: The person's.
+        authority: PEM file of who issued the page's TLS certificate; None for those that this machine trusts.
+
+    Raises:
+        LoginError: The page cannot be reached, or refuses.
+    """
+    parts = urlsplit(url)
+    if parts.scheme not in ("http", "https") or not parts.hostname:
+        raise LoginError(f"{url!r} is not an address of a page", remedy="Give it as https://host:port.")
+    origin = f"{parts.scheme}://{parts.netloc}".lower()
+    context = None
+    if parts.scheme == "https":
+        try:
+            context = ssl.create_default_context(cafile=authority)
+        except OSError as error:
+            raise LoginError(f"{authority} holds no certificate: {error}") from error
+    deadline = time.monotonic() + _COPYING_SECONDS
+    while True:
+        try:
+            return _log_in_once(origin, identity, context)
+        except LoginError as error:
+            if error.code != "FL-COORDINATOR-COPY" or time.monotonic() > deadline:
+                raise
+        time.sleep(0.5)
+
+
+def _log_in_once(origin: str, identity: SigningIdentity, context: ssl.SSLContext | None) -> Login:
+    challenge = str(_ask(f"{origin}/login/challenge", context, {})["challenge"])
+    answer = {
+        "challenge": challenge,
+        "identity": base64.b64encode(identity.serialize()).decode(),
+        "signature": base64.b64encode(identity.sign(signed_bytes(origin, challenge))).decode(),
+    }
+    answered = _ask(f"{origin}/login/answer", context, answer)
+    return Login(f"{origin}/login#ticket={answered['ticket']}", str(answered["token"]), int(answered["until"]))
+
+
+def _ask(address: str, context: ssl.SSLContext | None, body: dict[str, str]) -> dict[str, Any]:
+    request = urllib.request.Request(  # noqa: S310 -- http or https, as was checked
+        address, json.dumps(body).encode(), {"Content-Type": "application/json"}
+    )
+    try:
+        with http_client.open_url(request, _SECONDS, context) as answer:
+            return dict(json.loads(answer.read(_LARGEST)))
+    except urllib.error.HTTPError as error:
+        raise _refusal(error) from error
+    except OSError as error:
+        message = f"{address} cannot be reached: {getattr(error, 'reason', None) or error}"
+        raise LoginError(message, code="FL-LOGIN-UNREACHABLE", remedy="Check the address, and --ca.") from error
+    except ValueError as error:
+        message = f"{address} is not a web interface of fabric-fl"
+        raise LoginError(message, code="FL-LOGIN-UNREACHABLE", remedy="Check the address.") from error
+
+
+def _refusal(error: urllib.error.HTTPError) -> LoginError:
+    try:
+        said = json.loads(error.read(_LARGEST))
+        return LoginError(str(said["message"]), code=str(said["code"]), remedy=str(said["remedy"]))
+    except (ValueError, KeyError, TypeError, OSError):
+        return LoginError(f"the page answers {error.code}")

@@ -1,0 +1,260 @@
+"""The door that every request comes through: which hosts, who, and whether another site sent it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from urllib.parse import parse_qsl
+
+from starlette.concurrency import run_in_threadpool
+from starlette.datastructures import Headers, MutableHeaders
+from starlette.requests import Request, cookie_parser
+from starlette.responses import JSONResponse, RedirectResponse, Response
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from fabric_fl.web.auth.local_user import is_forwarded, is_own, user_of
+from fabric_fl.web.auth.sessions import People, Person
+
+_SAFE = ("GET", "HEAD")
+_STATIC = "/static/"
+_LARGEST_BODY = 1 << 20
+TABLES = "/files"
+"""Where tables are sent, which may be of any size: what they are, the address itself judges while it reads them."""
+ANSWERS = "/join/answers"
+"""Where a newcomer's program sends its request, which names an invitation that nobody else knows."""
+_WITHOUT_SESSION = (ANSWERS, "/login", "/login/challenge", "/login/answer", "/login/passkey", "/login/invited")
+_METRICS = "/metrics"
+LOOPBACK = frozenset({"localhost", "127.0.0.1", "[::1]"})
+"""How somebody at this machine calls the page."""
+_STRANGERS = "`fabric-fl login URL` opens the page. Behind a proxy, start it with `--public-host NAME`."
+_HOST_REMEDY = (
+    "Use a name from its TLS certificate. For any other name, start it with `--public-host NAME`, "
+    "or `--public-host NAME:PORT` if the port is not 443."
+)
+_CONTENT = (
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self';"
+    " base-uri 'none'; frame-ancestors 'none'"
+)
+HEADERS = {
+    "Content-Security-Policy": _CONTENT,
+    "Cross-Origin-Opener-Policy": "same-origin",
+    "Cross-Origin-Resource-Policy": "same-origin",
+    "Permissions-Policy": "camera=(), geolocation=(), microphone=()",
+    "Referrer-Policy": "same-origin",
+    "X-Content-Type-Options": "nosniff",
+    "X-Frame-Options": "DENY",
+}
+
+
+@dataclass(frozen=True)
+class Rules:
+    """Who may come in.
+
+    Attributes:
+        hosts: Names under which the page is called, without port; another one in a request is another site's trick.
+        secure: Whether browsers reach it over TLS.
+        open: Whether the user who runs the page may read it without a log-in: on one's own machine alone.
+        public: The address that browsers know, where a proxy forwards to the page, such as https://fl.hospital.example.
+        owner: The number of the user who owns the organisation's folder, and may do the same.
+    """
+
+    hosts: frozenset[str]
+    secure: bool
+    open: bool
+    public: str = ""
+    owner: int | None = None
+
+    def origin(self, host: str) -> str:
+        """Return the address under which a browser called the page, given the request's Host header."""
+        return self.public or f"{'https' if self.secure else 'http'}://{host}".lower()
+
+    def accepts(self, host: str) -> bool:
+        """Return whether a Host header names this page. A certificate's `*` matches one label (RFC 9525, 6.3)."""
+        name = host_name(host)
+        label, _, domain = name.partition(".")
+        return name in self.hosts or (bool(label) and f"*.{domain}" in self.hosts)
+
+
+class Door:
+    """Middleware that refuses what must not come in, and says to browsers what they must not do.
+
+    It leaves in the scope's state `person`, or None; the text of the `session`; `form_token` for the forms of a page;
+    `reads`, whether no log-in is needed to read; and `welcome`, which answers that have no end ask from time to time
+    whether their reader may still read.
+    """
+
+    def __init__(self, app: ASGIApp, people: People, rules: Rules) -> None:
+        self._app = app
+        self._people = people
+        self._rules = rules
+        self._cookie = cookie_name(people.organisation, rules)
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["type"] != "http":
+            await self._app(scope, receive, send)
+            return
+        headers = Headers(scope=scope)
+        session, by_header = self._session(headers)
+        is_stolen = await self._is_of_another_user(scope, session)
+        session = "" if is_stolen else session
+        person = self._people.person(session) if session else None
+        reads = not scope["path"].startswith(_STATIC) and await self._reads(scope, headers, session)
+        is_free = reads or self._needs_nobody(scope["path"])
+        scope.setdefault("state", {}).update(
+            person=person,
+            session=session,
+            form_token=self._people.form_token(session) if person and session else "",
+            reads=reads,
+            welcome=lambda: is_free or self._people.person(session) is not None,
+        )
+        refusal = self._refusal(scope, headers, is_free or person is not None)
+        if is_stolen and not is_free:
+            refusal = _problem(403, "FL-PAGE-STRANGER", "another user of this computer began this session")
+        if refusal is None and scope["path"] == TABLES and scope["method"] == "PUT":
+            refusal = self._without_table(headers, person, session, by_header=by_header)
+        elif refusal is None and scope["method"] not in _SAFE:
+            body = await _body(receive)
+            if body is None:
+                refusal = _problem(413, "FL-PAGE-SIZE", "the request is too long")
+            else:
+                receive = _again(body, receive)
+                # a header that another site cannot set, or a token that it cannot know
+                if person is not None and not by_header and not self._is_own_form(headers, body, session):
+                    refusal = _problem(403, "FL-PAGE-FORM", "the form belongs to another session")
+        await (refusal or self._app)(scope, receive, self._guarded(send))
+
+    def _session(self, headers: Headers) -> tuple[str, bool]:
+        scheme, _, token = headers.get("authorization", "").partition(" ")
+        if scheme.lower() == "bearer":
+            return token.strip(), True
+        # Other programs on this host set cookies, too, and the standard library stops at one that it cannot read.
+        return cookie_parser("; ".join(headers.getlist("cookie"))).get(self._cookie, ""), False
+
+    async def _is_of_another_user(self, scope: Scope, session: str) -> bool:
+        """Return whether another user of this computer shows the session: browsers send cookies to every port."""
+        user = self._people.bound_user(session) if session else None
+        return user is not None and user != await run_in_threadpool(local_user, scope, self._rules)
+
+    def _needs_nobody(self, path: str) -> bool:
+        return path in _WITHOUT_SESSION or path.startswith(_STATIC)
+
+    async def _reads(self, scope: Scope, headers: Headers, token: str) -> bool:
+        """Return whether a request may read without a session: from this machine, where nobody has passed it on."""
+        if scope["path"] == _METRICS and self._people.is_metrics_token(token):
+            return True
+        if not self._rules.open or is_forwarded(headers) or host_name(headers.get("host", "")) not in LOOPBACK:
+            return False
+        return await run_in_threadpool(is_own, scope.get("client"), scope.get("server"), self._rules.owner)
+
+    def _refusal(self, scope: Scope, headers: Headers, is_welcome: bool) -> Response | None:
+        host = headers.get("host", "")
+        if not self._rules.accepts(host):
+            return _problem(421, "FL-PAGE-HOST", "this page does not answer to that host name", _HOST_REMEDY)
+        if scope["method"] not in _SAFE:
+            origin = headers.get("origin")
+            own = self._rules.origin(host)
+            if headers.get("sec-fetch-site", "same-origin") != "same-origin" or (origin or own).lower() != own:
+                return _problem(403, "FL-PAGE-ORIGIN", "another site sent this request")
+        if is_welcome:
+            return None  # what writes asks for a person itself
+        if "text/html" in headers.get("accept", "") and scope["method"] in _SAFE:
+            return RedirectResponse("/login", 303)
+        if self._rules.open:
+            message = "without a log-in, only the user who runs this page reads it, and not through a proxy"
+            return _problem(403, "FL-PAGE-STRANGER", message, _STRANGERS)
+        return _problem(401, "FL-PAGE-LOGIN", "nobody is logged in")
+
+    def _without_table(
+        self, headers: Headers, person: Person | None, session: str, *, by_header: bool
+    ) -> Response | None:
+        """Refuse a table before its first byte, unless somebody of this session sends it."""
+        if person is None:
+            return _problem(401, "FL-PAGE-LOGIN", "nobody is logged in")
+        if not by_header and not self._is_own_form(headers, b"", session):
+            return _problem(403, "FL-PAGE-FORM", "the table belongs to another session")
+        return None
+
+    def _is_own_form(self, headers: Headers, body: bytes, session: str) -> bool:
+        token = headers.get("x-form-token") or ""
+        if not token and headers.get("content-type", "").startswith("application/x-www-form-urlencoded"):
+            token = form(body).get("form_token", "")
+        return self._people.is_form_token(token, session)
+
+    def _guarded(self, send: Send) -> Send:
+        async def guarded(message: Message) -> None:
+            if message["type"] == "http.response.start":
+                headers = MutableHeaders(scope=message)
+                for name, value in HEADERS.items():
+                    headers[name] = value
+                headers.setdefault("Cache-Control", "no-store")
+            await send(message)
+
+        return guarded
+
+
+def cookie_name(organisation: str, rules: Rules) -> str:
+    """Return the session cookie's name: pages of several organisations may share a host.
+
+    Browsers take one that begins with __Host- from this host alone, and over TLS.
+    """
+    return f"{'__Host-' if rules.secure else ''}fabric-fl-{organisation}"
+
+
+def local_user(scope: Scope, rules: Rules) -> int | None:
+    """Return the ID of the user who sent a request to a page that serves this computer only; None if it is unknown."""
+    client, server = scope.get("client"), scope.get("server")
+    return user_of(client, server) if rules.open and client and server else None
+
+
+def host_name(host: str) -> str:
+    """Return a Host header's name without its port, in small letters."""
+    name, colon, port = host.rpartition(":")
+    return (name if colon and port.isdigit() else host).lower().rstrip(".")
+
+
+def form(body: bytes) -> Mapping[str, str]:
+    """Return a form's fields; of one that is given twice, the last."""
+    return dict(parse_qsl(body.decode("utf-8", "replace"), keep_blank_values=True, max_num_fields=10_000))
+
+
+async def posted(request: Request) -> Mapping[str, str]:
+    """Return the fields of the form that a request brings."""
+    return form(await request.body())
+
+
+async def _body(receive: Receive) -> bytes | None:
+    """Read a request's body; None where it is too long."""
+    parts: list[bytes] = []
+    more = True
+    while more:
+        message = await receive()
+        if message["type"] != "http.request":
+            return None
+        parts.append(message.get("body", b""))
+        more = message.get("more_body", False)
+        if sum(map(len, parts)) > _LARGEST_BODY:
+            return None
+    return b"".join(parts)
+
+
+def _again(body: bytes, receive: Receive) -> Receive:
+    given = False
+
+    async def again() -> Message:
+        nonlocal given
+        if given:
+            return await receive()
+        given = True
+        return {"type": "http.request", "body": body, "more_body": False}
+
+    return again
+
+
+def _problem(status: int, code: str, message: str, remedy: str = "") -> JSONResponse:
+    if not remedy:
+        remedy = (
+            "`fabric-fl login URL` opens the page."
+            if status in (401, 403)
+            else "Open the web interface at its own address."
+        )
+    return JSONResponse({"code": code, "message": message, "remedy": remedy}, status)

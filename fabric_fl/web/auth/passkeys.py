@@ -1,0 +1,169 @@
+"""Passkeys: what a colleague's device signs, and whether the signature holds.
+
+A browser gives the public key itself when a passkey is made, so that nothing here reads CBOR. Which device made it is
+nobody's business: no attestation is asked for.
+
+References:
+    Web Authentication, Level 3, sections 7.1 and 7.2. https://www.w3.org/TR/webauthn-3/
+"""
+
+from __future__ import annotations
+
+import base64
+import binascii
+import datetime
+import hashlib
+import hmac
+import ipaddress
+import json
+from typing import Any
+from urllib.parse import urlsplit
+
+from cryptography.exceptions import InvalidSignature
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
+from cryptography.hazmat.primitives.serialization import load_der_public_key
+
+from fabric_fl.errors import FabricFLError
+from fabric_fl.workspace.users import Passkey
+
+_PRESENT, _VERIFIED = 0x01, 0x04
+_HEAD = 37  # bytes before what only a new passkey brings: the page's hash, a byte of flags, the count
+_MOST = 20_000  # letters of an answer
+
+
+class PasskeyError(FabricFLError):
+    """A passkey's answer does not hold."""
+
+    code = "FL-PASSKEY"
+    remedy = "Load the page again, and use the passkey that you made for it."
+
+
+def works_at(origin: str) -> bool:
+    """Return whether browsers have passkeys for a page at this address: by a host name over TLS, or at localhost."""
+    parts = urlsplit(origin)
+    host = parts.hostname or ""
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return host == "localhost" or parts.scheme == "https"
+    return False
+
+
+def made(answer: str, origin: str, challenge: bytes) -> Passkey:
+    """Return the passkey that a device has just made.
+
+    Args:
+        answer: What the page's script sends, in JSON.
+        origin: The page's address, as its browser calls it.
+        challenge: What was asked.
+
+    Raises:
+        PasskeyError: It was made for another page, for another question, or without a look at who it was.
+    """
+    said = _read(answer)
+    _judge(said, origin, challenge, "webauthn.create")
+    key = _bytes(said, "publicKey")
+    _public_key(key)
+    today = datetime.datetime.now(datetime.UTC).date().isoformat()
+    return Passkey(_id(said), base64.b64encode(key).decode(), _count(said), today)
+
+
+def used(answer: str) -> str:
+    """Return the id of the passkey that an answer says it comes from."""
+    return _id(_read(answer))
+
+
+def challenge_of(answer: str) -> str:
+    """Return the question that an answer says it answers, where it was a text."""
+    try:
+        return _decoded(json.loads(_bytes(_read(answer), "clientDataJSON"))["challenge"]).decode()
+    except (ValueError, KeyError, TypeError, AttributeError) as error:
+        raise PasskeyError("the browser sent no valid passkey response") from error
+
+
+def signed(answer: str, passkey: Passkey, origin: str, challenge: bytes) -> int:
+    """Judge a signature. Return how often the device says it has signed.
+
+    Raises:
+        PasskeyError: The signature does not hold for this page, question and key.
+    """
+    said = _read(answer)
+    _judge(said, origin, challenge, "webauthn.get")
+    text = _bytes(said, "authenticatorData") + hashlib.sha256(_bytes(said, "clientDataJSON")).digest()
+    key, signature = _public_key(base64.b64decode(passkey.public_key)), _bytes(said, "signature")
+    try:
+        if isinstance(key, ec.EllipticCurvePublicKey):
+            key.verify(signature, text, ec.ECDSA(hashes.SHA256()))
+        elif isinstance(key, rsa.RSAPublicKey):
+            key.verify(signature, text, padding.PKCS1v15(), hashes.SHA256())
+        else:
+            key.verify(signature, text)
+    except InvalidSignature as error:
+        raise PasskeyError("the passkey's signature is not valid") from error
+    return _count(said)
+
+
+def _read(answer: str) -> dict[str, Any]:
+    try:
+        said = json.loads(answer[:_MOST])
+    except ValueError as error:
+        raise PasskeyError("the browser sent no valid passkey response") from error
+    if not isinstance(said, dict):
+        raise PasskeyError("the browser sent no valid passkey response")
+    return said
+
+
+def _judge(said: dict[str, Any], origin: str, challenge: bytes, kind: str) -> None:
+    """Refuse an answer that was given to another page or question, or without asking who is there."""
+    try:
+        client = json.loads(_bytes(said, "clientDataJSON"))
+        given = client["type"], client["origin"].lower(), _decoded(client["challenge"]), client.get("crossOrigin")
+    except (ValueError, KeyError, TypeError, AttributeError) as error:
+        raise PasskeyError("the browser sent no valid passkey response") from error
+    if given[0] != kind or given[1] != origin or given[3]:
+        raise PasskeyError(f"the passkey was used at another page than {origin}")
+    if not hmac.compare_digest(given[2], challenge):
+        raise PasskeyError("the passkey signed another challenge: the page has changed")
+    data = _bytes(said, "authenticatorData")
+    host = (urlsplit(origin).hostname or "").encode()
+    if len(data) < _HEAD or data[:32] != hashlib.sha256(host).digest():
+        raise PasskeyError(f"the passkey was made for another page than {origin}")
+    if data[32] & (_PRESENT | _VERIFIED) != _PRESENT | _VERIFIED:
+        remedy = "Set up a PIN or a fingerprint on it, and try again."
+        raise PasskeyError("the device did not verify the user", remedy=remedy)
+
+
+def _count(said: dict[str, Any]) -> int:
+    return int.from_bytes(_bytes(said, "authenticatorData")[33:_HEAD], "big")
+
+
+def _id(said: dict[str, Any]) -> str:
+    return base64.urlsafe_b64encode(_bytes(said, "id")).decode().rstrip("=")
+
+
+def _bytes(said: dict[str, Any], name: str) -> bytes:
+    try:
+        return _decoded(said[name])
+    except (KeyError, TypeError, ValueError) as error:
+        raise PasskeyError("the browser sent no valid passkey response") from error
+
+
+def _decoded(text: str) -> bytes:
+    """Read base64url without its padding, as browsers write it."""
+    try:
+        return base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
+    except binascii.Error as error:
+        raise ValueError(str(error)) from error
+
+
+def _public_key(
+    der: bytes,
+) -> ec.EllipticCurvePublicKey | rsa.RSAPublicKey | ed25519.Ed25519PublicKey:
+    try:
+        key = load_der_public_key(der)
+    except ValueError as error:
+        raise PasskeyError("the browser sent no public key") from error
+    if isinstance(key, ec.EllipticCurvePublicKey | rsa.RSAPublicKey | ed25519.Ed25519PublicKey):
+        return key
+    raise PasskeyError("the passkey is of a kind that this page does not know", remedy="Make one with another device.")

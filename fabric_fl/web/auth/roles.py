@@ -1,0 +1,85 @@
+"""What each role opens: an address that needs one says so where it is listed among the routes."""
+
+from __future__ import annotations
+
+import functools
+import inspect
+from collections.abc import Awaitable, Callable
+from typing import Any, cast
+
+from starlette.concurrency import run_in_threadpool
+from starlette.requests import Request
+from starlette.responses import Response
+
+from fabric_fl.errors import FabricFLError
+from fabric_fl.web.auth.sessions import Person
+from fabric_fl.web.backend import Organisation
+from fabric_fl.workspace.users import READER, ROLES, role_name
+
+Endpoint = Callable[[Request], Any]
+
+
+class RoleMissing(FabricFLError):  # noqa: N818 -- what it is
+    """Somebody may not do on a page what he asked for."""
+
+    code = "FL-PAGE-ROLE"
+    remedy = "Ask an administrator of your organisation for the role. Administrators assign roles under More, People."
+
+
+def held(request: Request) -> frozenset[str]:
+    """Return the roles of who asks. Whom the door lets in without a log-in reads, and no more."""
+    who: Person | None = getattr(request.state, "person", None)
+    return who.may if who is not None else frozenset({READER})
+
+
+def for_role(
+    role: str | tuple[str, ...], endpoint: Endpoint, *, local: bool = False
+) -> Callable[[Request], Awaitable[Response]]:
+    """Return the endpoint for people with a role, or with one of several. All others are told what they lack.
+
+    Args:
+        role: Of `fabric_fl.workspace.users.ROLES`.
+        endpoint: What answers.
+        local: Whether it answers also whom the door lets in without a log-in: the user who runs the page.
+
+    Raises:
+        ValueError: There is no such role.
+    """
+    roles = (role,) if isinstance(role, str) else role
+    if not roles or not set(roles) <= set(ROLES):
+        raise ValueError(f"{role!r} is not a role")
+
+    @functools.wraps(endpoint)
+    async def guarded(request: Request) -> Response:
+        is_local = local and getattr(request.state, "person", None) is None
+        if held(request).isdisjoint(roles) and not is_local:
+            raise _refused(request, roles)
+        if inspect.iscoroutinefunction(endpoint):
+            return cast(Response, await endpoint(request))
+        return cast(Response, await run_in_threadpool(endpoint, request))
+
+    vars(guarded)["roles"] = (*roles, *["local"] * local)  # for the table of all routes
+    return guarded
+
+
+def require_signing(organisation: Organisation, code: str = "FL-PAGE-SIGN") -> None:
+    """Refuse to sign on a page that only shows.
+
+    Raises:
+        FabricFLError: The page was not started with `--sign`.
+    """
+    if not organisation.signs:
+        raise FabricFLError(
+            "this web interface cannot sign for your organisation",
+            code=code,
+            remedy="Start it with `fabric-fl coordinator serve --sign`.",
+        )
+
+
+def _refused(request: Request, roles: tuple[str, ...]) -> RoleMissing:
+    needed = " or ".join(map(role_name, roles))
+    who: Person | None = getattr(request.state, "person", None)
+    if who is None:
+        remedy = f"Log in: `fabric-fl login {request.url.scheme}://{request.url.netloc}` prints a link."
+        return RoleMissing(f"this is for people with the role {needed}, and you are not logged in", remedy=remedy)
+    return RoleMissing(f"this is for people with the role {needed}, which {who.name} does not have")

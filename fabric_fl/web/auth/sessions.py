@@ -1,0 +1,380 @@
+"""Who somebody is: a log-in by a signed challenge, and the session that follows from it.
+
+A session is a signed text that its owner keeps. The server keeps none, so it survives a restart and holds for a second
+page of the same organisation; and its certificate is judged anew with each request. Of those that were ended by logging
+out, it keeps a hash beside the key.
+"""
+
+from __future__ import annotations
+
+import base64
+import binascii
+import datetime
+import hashlib
+import os
+import secrets
+import threading
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from itsdangerous import BadData, Signer, URLSafeTimedSerializer
+
+from fabric_fl.errors import FabricFLError
+from fabric_fl.web.auth import passkeys
+from fabric_fl.web.auth.login_client import LoginError, signed_bytes
+from fabric_fl.web.state import CopyMissing
+from fabric_fl.workspace.users import CERTIFICATE, READER, Actor, Colleague, House, PeopleError, roles_of
+from fl_chaincode.caller import Caller
+from hlf.identity import InvalidIdentity
+from hlf.msp import Identity, MSPManager
+
+SESSION_SECONDS = 4 * 3600
+METRICS_TOKEN = "metrics.token"  # noqa: S105 -- a file's name
+_CHALLENGE_SECONDS = 60
+_PASSKEY_SECONDS = 600
+"""Browsers allow five minutes to find and unlock a device, and some take that as a hint only."""
+_TICKET_SECONDS = 60
+_KEY_BYTES = 32
+_COLLEAGUE = "colleague:"  # what no certificate in base64 begins with
+_USER = "@"  # in a session, before the ID of the user to whom it is bound
+
+
+@dataclass(frozen=True)
+class Person:
+    """Somebody who is logged in.
+
+    Attributes:
+        roles: On the ledger, as the certificate says.
+        may: On the pages, of `fabric_fl.workspace.users.ROLES`.
+        id: Of a colleague whom an administrator has let in; "" of whoever has a certificate.
+        linked_by: See `Actor`.
+    """
+
+    msp_id: str
+    name: str
+    roles: tuple[str, ...]
+    may: frozenset[str] = frozenset({READER})
+    id: str = ""
+    linked_by: tuple[str, ...] = ()
+
+    @property
+    def actor(self) -> Actor:
+        """Who this is, for what they own and decide. A renewed certificate stays the same person."""
+        return Actor(self.name, self.id or CERTIFICATE + self.name, self.linked_by)
+
+
+class People:
+    """Judge log-ins and sessions.
+
+    Args:
+        organisation: MSP id of the organisation whose page it is: only its own people log in.
+        key: File with the key that signs sessions; made where there is none. The folder `ended` beside it has
+            those that were ended early, and the file `metrics.token` what a monitor shows to read the metrics.
+        msps: Returns who vouches for certificates on the channel now.
+        house: The colleagues who log in with a passkey; None where nobody does.
+    """
+
+    def __init__(
+        self, organisation: str, key: Path, msps: Callable[[], MSPManager], house: House | None = None
+    ) -> None:
+        self.organisation = organisation
+        self._house = house
+        self._msps = msps
+        secret = _kept(key, lambda: secrets.token_bytes(_KEY_BYTES))
+        self._metrics_token = _kept(key.with_name(METRICS_TOKEN), lambda: secrets.token_urlsafe(_KEY_BYTES).encode())
+        self._sessions = URLSafeTimedSerializer(secret, salt=f"session of {organisation}")
+        self._ended = EndedSessions(key.with_name("ended"), SESSION_SECONDS)
+        self._forms = Signer(secret, salt="form")
+        self._approvals = URLSafeTimedSerializer(secret, salt="approval")
+        # with a key of this process's own, so that no challenge is good for two of them
+        self._challenges = URLSafeTimedSerializer(secrets.token_bytes(_KEY_BYTES), salt="challenge")
+        self._answered = Brief()
+        self._tickets = Brief()
+
+    def challenge(self) -> str:
+        """Return what is to be signed; it costs no memory until somebody has."""
+        return str(self._challenges.dumps(secrets.token_hex(16)))
+
+    def answer(self, origin: str, answer: Any) -> dict[str, Any]:
+        """Return a session, and a ticket with which a browser gets it.
+
+        Raises:
+            LoginError: The answer is not valid, or its identity is not one that may log in.
+        """
+        try:
+            challenge = str(answer["challenge"])
+            identity = Identity.deserialize(base64.b64decode(answer["identity"], validate=True))
+            signature = base64.b64decode(answer["signature"], validate=True)
+        except (KeyError, TypeError, ValueError, binascii.Error) as error:
+            raise LoginError("that is not an answer to a challenge") from error
+        if not self._is_fresh(challenge, _CHALLENGE_SECONDS):
+            raise LoginError("the challenge is not one of this page's, or too old")
+        self._judge(identity)
+        if not identity.verify(signed_bytes(origin, challenge), signature):
+            raise LoginError(f"the signature is not over this challenge of {origin}")
+        self._use_up(challenge)
+        token = self._session(base64.b64encode(identity.serialize()).decode())
+        ticket = secrets.token_urlsafe(24)
+        self._tickets.put(ticket, token, _TICKET_SECONDS)
+        return {"token": token, "ticket": ticket, "until": int(time.time()) + SESSION_SECONDS}
+
+    def come_in(self, word: str, answer: str, origin: str) -> str:
+        """Return a session for a colleague who has a link of the administrator's, and has just made a passkey.
+
+        Raises:
+            FabricFLError: The link was used, or is too old; or the passkey is not one for this page.
+        """
+        challenge = passkeys.challenge_of(answer)
+        self._require_fresh(challenge)
+        passkey = passkeys.made(answer, origin, challenge.encode())
+        colleague = self.house.accept(word, passkey)
+        self._use_up(challenge)
+        return self._colleague_session(colleague, colleague.passkeys[0].id)
+
+    def log_in(self, answer: str, origin: str) -> str:
+        """Return a session for a colleague whose passkey has signed a challenge.
+
+        Raises:
+            FabricFLError: Nobody who is let in has this passkey, or its signature does not hold.
+        """
+        used, challenge = passkeys.used(answer), passkeys.challenge_of(answer)
+        self._require_fresh(challenge)
+        for colleague in self.house.colleagues():
+            for passkey in colleague.passkeys:
+                if passkey.id == used:
+                    count = passkeys.signed(answer, passkey, origin, challenge.encode())
+                    self._use_up(challenge)
+                    self.house.count(colleague.id, used, count)
+                    return self._colleague_session(colleague, used)
+        remedy = "Ask your administrator for a link, with which you make a new one."
+        raise LoginError("no colleague has this passkey", remedy=remedy)
+
+    def number(self) -> str:
+        """Return a random number for one approval: another page of the organisation knows it, too."""
+        return str(self._approvals.dumps(secrets.token_hex(8)))
+
+    def keys(self, who: Person) -> list[str]:
+        """Return the ids of a colleague's passkeys."""
+        colleague = self.house.colleague(who.id)
+        return [] if colleague is None else [passkey.id for passkey in colleague.passkeys]
+
+    def signed(self, who: Person, answer: str, origin: str, challenge: bytes, number: str) -> str:
+        """Return the public key with which a colleague has signed an approval, in base64 of its DER.
+
+        Raises:
+            FabricFLError: The signature does not hold, or the page was loaded too long ago.
+        """
+        try:
+            self._approvals.loads(number, max_age=SESSION_SECONDS)
+        except BadData as error:
+            raise passkeys.PasskeyError("the page was loaded too long ago") from error
+        used, colleague = passkeys.used(answer), self.house.colleague(who.id)
+        for passkey in colleague.passkeys if colleague else ():
+            if passkey.id == used:
+                self.house.count(who.id, used, passkeys.signed(answer, passkey, origin, challenge))
+                return passkey.public_key
+        raise passkeys.PasskeyError(f"this is not a passkey of {who.name}")
+
+    @property
+    def house(self) -> House:
+        """Return the colleagues who are let in.
+
+        Raises:
+            LoginError: Nobody is let in at this page but with a certificate.
+        """
+        if self._house is None:
+            raise LoginError("no colleagues have been invited here")
+        return self._house
+
+    def _is_fresh(self, challenge: str, seconds: int) -> bool:
+        try:
+            self._challenges.loads(challenge, max_age=seconds)
+        except BadData:
+            return False
+        return True
+
+    def _require_fresh(self, challenge: str) -> None:
+        if not self._is_fresh(challenge, _PASSKEY_SECONDS):
+            message = "the passkey took more than ten minutes to answer, or the web interface was restarted"
+            raise passkeys.PasskeyError(message, remedy="Open the page or your link again, and press the button.")
+
+    def _use_up(self, challenge: str) -> None:
+        """Remember that a challenge was answered, and rightly: what strangers send costs no memory."""
+        if not self._answered.put(challenge, "", _PASSKEY_SECONDS + 1):
+            raise LoginError("the challenge was answered before")
+
+    def _colleague_session(self, colleague: Colleague, passkey: str) -> str:
+        return self._session(f"{_COLLEAGUE}{colleague.id}:{passkey}")
+
+    def _session(self, who: str) -> str:
+        # the random part tells apart sessions that one person starts in the same second
+        return str(self._sessions.dumps(f"{secrets.token_hex(8)}.{who}"))
+
+    def _colleague(self, id_: str, passkey: str) -> Person | None:
+        """Return a colleague as he is let in now; None for one who is not any more, or has another passkey."""
+        colleague = None if self._house is None else self._house.colleague(id_)
+        if colleague is None or passkey not in (key.id for key in colleague.passkeys):
+            return None
+        return Person(
+            self.organisation, colleague.name, (), frozenset(colleague.roles), colleague.id, colleague.linked_by
+        )
+
+    def redeem(self, ticket: str) -> str:
+        """Return the session that a ticket stands for, once.
+
+        Raises:
+            LoginError: It is not valid, is too old, or was used.
+        """
+        token = self._tickets.take(ticket)
+        if token is None:
+            raise LoginError("the link was used before, or is too old", remedy="`fabric-fl login URL` makes a new one.")
+        return token
+
+    def bind(self, token: str, user: int | None) -> str:
+        """Return the same session for one user of this computer only; unchanged if the user is unknown."""
+        return token if user is None else str(self._sessions.dumps(f"{self._opened(token)[0]}{_USER}{user}"))
+
+    def bound_user(self, token: str) -> int | None:
+        """Return the ID of the only user of this computer who may show a session; None if anyone may."""
+        try:
+            return self._opened(token)[1]
+        except BadData:
+            return None
+
+    def _opened(self, token: str) -> tuple[str, int | None]:
+        """Return a session's text and the user to whom it is bound."""
+        said, _, user = self._sessions.loads(token, max_age=SESSION_SECONDS).partition(_USER)
+        return said, int(user) if user else None
+
+    def person(self, token: str) -> Person | None:
+        """Return whose session it is; None for one that does not hold (any more)."""
+        try:
+            said, _ = self._opened(token)
+            if said in self._ended:
+                return None
+            who = said.rpartition(".")[2]
+            if who.startswith(_COLLEAGUE):
+                return self._colleague(*who.removeprefix(_COLLEAGUE).split(":"))
+            serialized = base64.b64decode(who)
+            identity = Identity.deserialize(serialized)
+            self._judge(identity)
+            caller = Caller.from_creator(serialized)
+        except (BadData, CopyMissing, LoginError, InvalidIdentity, PeopleError, ValueError):
+            return None
+        return Person(identity.msp_id, identity.common_name, caller.roles, roles_of(caller.roles))
+
+    def end(self, token: str) -> None:
+        """End a session, also for whoever has copied it.
+
+        Raises:
+            FabricFLError: It cannot be written down.
+        """
+        try:
+            # what it says, not the token: the last letter of a signature can be written in several ways
+            self._ended.add(self._opened(token)[0])
+        except BadData:
+            return  # it holds no longer
+
+    def form_token(self, session: str) -> str:
+        """Return what the forms of a session carry, which no other site can know."""
+        return self._forms.get_signature(session).decode()
+
+    def is_form_token(self, token: str, session: str) -> bool:
+        return self._forms.verify_signature(session, token)
+
+    def is_metrics_token(self, token: str) -> bool:
+        """Return whether this token opens the metrics. It is valid as long as the file that holds it exists."""
+        return bool(token) and secrets.compare_digest(token.encode(), self._metrics_token.strip())
+
+    def _judge(self, identity: Identity) -> None:
+        if identity.msp_id != self.organisation:
+            raise LoginError(f"this is the page of {self.organisation}, and {identity.msp_id} has its own")
+        try:
+            self._msps()[identity.msp_id].validate(identity)
+        except InvalidIdentity as error:
+            raise LoginError(str(error)) from error
+        now, certificate = datetime.datetime.now(datetime.UTC), identity.certificate
+        if not certificate.not_valid_before_utc <= now <= certificate.not_valid_after_utc:
+            raise LoginError("the certificate has expired", remedy="`fabric-fl enroll ENROLLMENT_ID` gets a new one.")
+
+
+class Brief:
+    """Texts that are kept for some seconds. Only somebody who has logged in can add one."""
+
+    def __init__(self) -> None:
+        self._kept: dict[str, tuple[str, float]] = {}
+        self._lock = threading.Lock()
+
+    def put(self, name: str, text: str, seconds: float) -> bool:
+        """Keep a text; return False where there is one of this name."""
+        now = time.monotonic()
+        with self._lock:
+            self._kept = {token: kept for token, kept in self._kept.items() if kept[1] > now}
+            if name in self._kept:
+                return False
+            self._kept[name] = text, now + seconds
+            return True
+
+    def take(self, name: str) -> str | None:
+        """Return a text and forget it; None where there is none (any more)."""
+        with self._lock:
+            text, until = self._kept.pop(name, ("", 0.0))
+        return text if until > time.monotonic() else None
+
+
+def _kept(path: Path, make: Callable[[], bytes]) -> bytes:
+    """Read a secret, or make it; of two processes that make it at once, both take the first one's."""
+    path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+    made = path.with_name(f".{secrets.token_hex(8)}-{path.name}")
+    if not path.exists():
+        descriptor = os.open(made, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+        with os.fdopen(descriptor, "wb") as file:
+            file.write(make())
+        try:
+            os.link(made, path)
+        except FileExistsError:
+            pass
+        finally:
+            made.unlink()
+    return path.read_bytes()
+
+
+class EndedSessions:
+    """Remember in a folder which sessions have ended, for every process that signs sessions with the key beside it.
+
+    Args:
+        folder: An empty file for each session, by the hash of what it says; made when the first one ends.
+        seconds: How long a session would have held: after that nobody needs to remember it.
+    """
+
+    def __init__(self, folder: Path, seconds: int) -> None:
+        self._folder = folder
+        self._seconds = seconds
+
+    def add(self, session: str) -> None:
+        """End a session.
+
+        Raises:
+            FabricFLError: The folder cannot be written, so that the session would go on.
+        """
+        try:
+            self._folder.mkdir(parents=True, exist_ok=True, mode=0o700)
+            self._path(session).touch(mode=0o600)
+            for path in self._folder.iterdir():
+                if path.stat().st_mtime < time.time() - self._seconds:
+                    path.unlink(missing_ok=True)
+        except FileNotFoundError:
+            return  # another process has just forgotten an old one
+        except OSError as error:
+            message = f"the session cannot be ended: {self._folder}: {error.strerror}"
+            remedy = "Free some space there, or delete session.key beside it, which ends all sessions."
+            raise FabricFLError(message, code="FL-PAGE-SESSION", remedy=remedy) from error
+
+    def __contains__(self, session: str) -> bool:
+        return self._path(session).exists()
+
+    def _path(self, session: str) -> Path:
+        return self._folder / hashlib.sha256(session.encode()).hexdigest()

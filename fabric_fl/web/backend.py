@@ -1,0 +1,191 @@
+"""What the page's own organisation does with its connection; the command that serves the page hands it in."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Protocol
+
+from fabric_fl.aggregation import ModelBlob
+from fabric_fl.devices import Device, LastRound
+from fabric_fl.tasks.taskfile import TaskDraft
+from fabric_fl.workspace.actions import Connected
+from fl_chaincode.records import Motion, Task
+
+
+@dataclass(frozen=True)
+class Recomputed:
+    """One round, computed again.
+
+    Attributes:
+        committed: The model's digest on the ledger; "" where the round committed none.
+        recomputed: The digest that came out; "" where there is none.
+        outcome: identical, differs, or not recomputed; of an uncommitted round its state.
+        said: What does not hold, and who dissented.
+    """
+
+    number: int
+    committed: str
+    recomputed: str
+    outcome: str
+    said: tuple[str, ...]
+
+
+@dataclass(frozen=True)
+class Devices:
+    """An organisation's own machines.
+
+    Attributes:
+        all: By name.
+        last: The last round that they had a part in; None before the first.
+    """
+
+    all: Sequence[Device] = ()
+    last: LastRound | None = None
+
+
+class Invitation(Protocol):
+    """A file that invites one organisation."""
+
+    @property
+    def ends(self) -> datetime.date: ...
+
+    def to_bytes(self) -> bytes: ...
+
+
+class Called(Protocol):
+    """An address that the own programs will call."""
+
+    @property
+    def what(self) -> str: ...
+
+    @property
+    def address(self) -> str: ...
+
+    @property
+    def inside(self) -> bool: ...
+
+    @property
+    def is_unknown(self) -> bool: ...
+
+
+class MemberQuestion(Protocol):
+    """Whether an organisation is to join, or to go."""
+
+    @property
+    def motion(self) -> Motion | None: ...
+
+    @property
+    def motion_id(self) -> str: ...
+
+    @property
+    def subject(self) -> str: ...
+
+    @property
+    def name(self) -> str: ...
+
+    @property
+    def words(self) -> Sequence[str]: ...
+
+    @property
+    def addresses(self) -> Sequence[Called]: ...
+
+    @property
+    def needed(self) -> int: ...
+
+
+class Members(Protocol):
+    """What `fabric_fl.network` does for the organisation about who belongs to the network."""
+
+    def invite(self, guest: str, contact: str = "", *, model: bytes = b"", page: str = "") -> Invitation:
+        """Return an invitation, with a model to try, and the page to which the newcomer's program answers."""
+        ...
+
+    def asked(self, content: str | bytes, *, by_stranger: bool = False) -> MemberQuestion:
+        """Return what a newcomer's file asks."""
+        ...
+
+    def unanswered(self, motions: Iterable[Motion]) -> Sequence[MemberQuestion]:
+        """Return the requests to join that none of these motions is about."""
+        ...
+
+    def question(self, who: str) -> MemberQuestion:
+        """Return the newest question about somebody."""
+        ...
+
+    def agree(self, question: Any, *, inside: bool = False) -> Motion:
+        """Vote for it, with the administrator's signature."""
+        ...
+
+    def dismiss(self, msp_id: str) -> Motion:
+        """Vote that somebody is no longer a member."""
+        ...
+
+    def runs_orderers(self) -> bool:
+        """Return whether this organisation runs orderers, which others must take over before it leaves."""
+        ...
+
+    def leave(self) -> None:
+        """Vote that one is no longer a member oneself."""
+        ...
+
+
+class Organisation(Protocol):
+    """The organisation's own connection."""
+
+    signs: bool
+    """Whether people who are logged in may have it sign: create tasks, vote, declare."""
+
+    private: Path | None
+    """Its private folder; None where the pages do not show what it holds."""
+
+    members: Members | None
+    """Changes who belongs to the network; None where the network was not started from here."""
+
+    @property
+    def connected(self) -> Connected:
+        """Return its connection, for what people decide."""
+        ...
+
+    def recompute(self, task: str, number: int | None) -> Iterator[Recomputed]:
+        """Compute one round again, or all of them, and say of each what came out."""
+        ...
+
+    def export(self, task: str, file: Path, *, blobs: bool) -> None:
+        """Write all that an audit of the task needs."""
+        ...
+
+    def initial(self, task: Task) -> bytes:
+        """Return the model that a task started from."""
+        ...
+
+    def model(self, task: Task, number: int) -> ModelBlob:
+        """Return a task's committed model; 0 is the one that it started from."""
+        ...
+
+    def not_created(self, task: str) -> str:
+        """Return why a task could not be created after its initial counts; "" if nothing has failed."""
+        ...
+
+    def compared(self, task: str) -> str:
+        """Return what the organisation found when it compared a task's model with its own; "" where it has not."""
+        ...
+
+    @property
+    def has_devices(self) -> bool:
+        """Whether machines take part for the organisation."""
+        ...
+
+    def devices(self) -> Devices:
+        """Return these machines."""
+        ...
+
+    def decline(self, task: str) -> str:
+        """Tell the others that the organisation does not take part in a task. Return what they know now."""
+        ...
+
+    def create(self, draft: TaskDraft) -> Task:
+        """Create a task in the organisation's name."""
+        ...

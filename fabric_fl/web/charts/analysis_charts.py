@@ -1,0 +1,372 @@
+"""The pictures of an analysis. Places are in percent of the width, so that letters keep their size on any screen."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import accumulate, groupby
+from typing import Any
+
+from fabric_fl.analyses.findings import Comparison, Curve, Curves, Estimate, Findings, Group, Time
+from fabric_fl.analyses.kinds.comparative import Comparing
+from fabric_fl.analyses.kinds.sentences import Scale, duration, who
+from fabric_fl.analyses.presentation import Analysis, Headline, Picture
+from fabric_fl.analyses.report import Report
+from fabric_fl.data.labels import spoken
+from fabric_fl.ledger.display_names import capitalised
+from fabric_fl.web.charts.line_charts import round_numbers
+from fabric_fl.web.queries.results import WIDTH, Row, shown
+
+_TICK_GAP = 17
+"""Percent of the width between two labelled times: numbers of four digits must fit side by side on a phone."""
+_STYLES = ("line-0", "line-1", "line-2", "line-5", "line-4", "line-6")
+
+
+@dataclass(frozen=True)
+class Mark:
+    """A place on an axis, in percent, with its text."""
+
+    at: float
+    text: str
+
+
+@dataclass(frozen=True)
+class Table:
+    """A table as people read it, with sentences below it."""
+
+    header: tuple[str, ...]
+    rows: tuple[tuple[str, ...], ...]
+    notes: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class RiskLine:
+    """One group's risk over time.
+
+    Attributes:
+        name: Who is in the group.
+        style: The class of its colour.
+        points: Its corners in percent, from the left and from the top.
+        at_risk: About how many people were still observed at each mark of the time axis; "" after its end.
+        horizon: Its height and its risk at the time horizon; None without one.
+    """
+
+    name: str
+    style: str
+    points: str
+    at_risk: tuple[str, ...]
+    horizon: Mark | None
+
+
+@dataclass(frozen=True)
+class RiskCurves:
+    """The risk of an event up to each time.
+
+    Attributes:
+        title: What is drawn.
+        aloud: The picture in a sentence, for screen readers.
+        lines: The highest first.
+        across: The marks of the time axis.
+        up: Those of the risks, from the top.
+        horizon: The place of the time at which the groups are compared; None without one.
+        numbers: The same as a table.
+    """
+
+    title: str
+    aloud: str
+    lines: tuple[RiskLine, ...]
+    across: tuple[Mark, ...]
+    up: tuple[Mark, ...]
+    horizon: float | None
+    numbers: Table
+
+
+@dataclass(frozen=True)
+class DotGroup:
+    """A group's risk as a hundred dots, of which `dots` are coloured; `interval` is "" if it has none."""
+
+    name: str
+    risk: str
+    dots: int
+    interval: str
+
+
+@dataclass(frozen=True)
+class Dots:
+    """Risks side by side."""
+
+    title: str
+    groups: tuple[DotGroup, ...]
+
+
+@dataclass(frozen=True)
+class ForestRow:
+    """One estimate.
+
+    Attributes:
+        name: The column, or its level.
+        detail: What it is compared with, or the amount that it is for.
+        estimate: As text, or why there is none.
+        interval: As text; "" if there is none.
+        places: Of the interval's lower end, the estimate and the upper end; None if it is not drawn.
+        is_clear: Whether the result names this column.
+    """
+
+    name: str
+    detail: str
+    estimate: str
+    interval: str
+    places: tuple[float, float, float] | None
+    is_clear: bool
+
+
+@dataclass(frozen=True)
+class Forest:
+    """A forest plot.
+
+    Attributes:
+        effect: What the estimates are called.
+        groups: Rows below their headings; the heading is "" for columns with one row.
+        nothing: The place of no difference.
+        ticks: The marks of the axis.
+    """
+
+    effect: str
+    groups: tuple[tuple[str, tuple[ForestRow, ...]], ...]
+    nothing: float
+    ticks: tuple[Mark, ...]
+
+
+@dataclass(frozen=True)
+class Pictures:
+    """All that can be drawn of a result.
+
+    Attributes:
+        main: Which picture comes first: curves, dots, forest, calculator, bars or table.
+        table: The results table.
+        curves: For a time to event.
+        dots: For a yes-or-no outcome that is compared between groups.
+        forest: For a regression.
+        bars: For trees: the length of a bar for each row of the table, in percent.
+        calibration: For a prediction: expected and observed risks.
+    """
+
+    main: Picture
+    table: Table
+    curves: RiskCurves | None = None
+    dots: Dots | None = None
+    forest: Forest | None = None
+    bars: tuple[float, ...] = ()
+    calibration: Table | None = None
+
+
+def pictures(analysis: Analysis | None, report: Report, headline: Headline, beside: Report | None = None) -> Pictures:
+    """Return the pictures of a result.
+
+    Args:
+        analysis: What was computed; None for a task that is no analysis, but has a results table.
+        report: Its results.
+        headline: The same in words, which decide what may be shown and what is emphasised.
+        beside: The survival curves that an earlier version computed in a second task.
+    """
+    table = Table(report.header, tuple(report.lines), report.notes)
+    if analysis is None or not report.records:
+        return Pictures(Picture.TABLE, table)
+    main, drawn = analysis.picture(report), shown(report)
+    findings = analysis.findings(report) if isinstance(analysis, Comparing) else None
+    column = None if findings is None or headline.shows_ratio else findings.column
+    hidden = {effect.label for effect in column.effects if effect.estimate is not None} if column else set()
+    rows = [row for row in drawn.rows if row.cells[0] not in hidden]
+    made = Pictures(main, table, bars=tuple(_percent(row.high) for row in rows) if main == Picture.BARS else ())
+    if drawn.nothing is not None:
+        groups = _forest_groups(rows, findings, headline)
+        ticks = tuple(Mark(_percent(tick.at), tick.text) for tick in drawn.ticks)
+        forest = Forest(capitalised(report.header[1]), groups, _percent(drawn.nothing), ticks)
+        made = replace(made, forest=forest if groups else None)
+    if isinstance(analysis, Comparing) and findings is not None:
+        curves = findings.curves or _pooled(report) or _pooled(beside)
+        groups_of = _Groups(analysis, findings, headline)
+        made = replace(made, calibration=_calibration(findings), curves=groups_of.curves(curves) if curves else None)
+        if main == Picture.DOTS and findings.comparison is not None:
+            made = replace(made, dots=groups_of.dots(findings.comparison))
+        if analysis.is_timed:  # One hazard ratio would mislead, so no table has it.
+            made = replace(made, table=replace(table, rows=tuple(row.cells for row in rows)))
+    if made.curves is not None:
+        return replace(made, main=Picture.CURVES)
+    is_missing = main == Picture.CURVES or (main == Picture.FOREST and made.forest is None)
+    return replace(made, main=Picture.TABLE) if is_missing else made
+
+
+@dataclass(frozen=True)
+class _Groups:
+    """Draws the groups of the column in question, with the names and the rounding that the sentences have."""
+
+    analysis: Comparing
+    findings: Findings
+    headline: Headline
+
+    def dots(self, comparison: Comparison) -> Dots:
+        scale, groups = self._scale(comparison), comparison.groups
+        return Dots(
+            capitalised(self.analysis.measure.subject(comparison)),
+            tuple(
+                DotGroup(self._name(group), scale.value(risk.value), round(100 * risk.value), _interval(scale, risk))
+                for group in (groups[::-1] if len(groups) == 2 else groups)
+                for risk in (group.estimate,)
+            ),
+        )
+
+    def curves(self, curves: Curves) -> RiskCurves:
+        times, comparison = curves.times, None if curves.is_pooled else self.findings.comparison
+        horizon = None if comparison is None else comparison.time
+        highest = max(1 - min(curve.survival) for curve in curves.curves)
+        scale = Scale.of_risks([highest]) if comparison is None else self._scale(comparison)
+        levels = round_numbers(0, max(highest, 0.001), 3)
+        marked = _marked(times, horizon)
+
+        def x(time: Time) -> float:
+            return round(100 * time.value / (times[-1].value or 1), 2)
+
+        def y(risk: float) -> float:
+            return round(100 - 100 * risk / levels[-1], 2)
+
+        risks = {(group.level, group.number): group.estimate.value for group in comparison.groups} if comparison else {}
+        lines = []
+        for index, curve in sorted(enumerate(curves.curves), key=lambda each: each[1].survival[-1]):
+            risk = risks.get((curve.level, curve.number))
+            line = RiskLine(
+                name=self._name(curve),
+                style=_STYLES[index % len(_STYLES)],
+                points=" ".join(
+                    f"{x(time)},{y(1 - share)}" for time, share in zip(times, curve.survival, strict=False)
+                ),
+                at_risk=tuple(f"{curve.at_risk[place]:,}" if place < len(curve.at_risk) else "" for place in marked),
+                horizon=None if risk is None else Mark(y(risk), scale.digits(risk)),
+            )
+            lines.append(line)
+        title = f"{capitalised(self.analysis.measure.subject())} up to each time, in {scale.base:,}"
+        compared = [f"{line.horizon.text} {line.name.lower()}" for line in lines if line.horizon]
+        said = f" Within {duration(horizon)}: {', '.join(compared)}." if horizon and compared else ""
+        rows = tuple(
+            (
+                capitalised(duration(time)),
+                *(
+                    scale.digits(1 - each.survival[place]) if place < len(each.survival) else ""
+                    for each in curves.curves
+                ),
+            )
+            for place, time in enumerate(times)
+            if place and (place in marked or len(times) <= 25)
+        )
+        return RiskCurves(
+            title=title,
+            aloud=f"{title}.{said} A table below has the numbers.",
+            lines=tuple(lines),
+            across=tuple(Mark(x(times[place]), _tick(times[place], times[marked[-1]])) for place in marked),
+            up=tuple(Mark(y(level), f"{round(level * scale.base, 6):,g}") for level in reversed(levels)),
+            horizon=None if horizon is None else x(horizon),
+            numbers=Table(("Within", *map(self._name, curves.curves)), rows, (f"{title}.",)),
+        )
+
+    def _scale(self, comparison: Comparison) -> Scale:
+        return self.analysis.measure.scale(comparison, difference=comparison.difference, is_shown=self.headline.claims)
+
+    def _name(self, group: Group | Curve) -> str:
+        if not group.level and group.number is None:
+            return "All patients"
+        if not self.findings.about:
+            return capitalised(group.level)
+        column = self.analysis.terms.schema.column(self.findings.about)
+        return capitalised(who(column, Group(group.level, group.number, Estimate(0.0))))
+
+
+def _pooled(report: Report | None) -> Curves | None:
+    """Return the curves of an analysis by an earlier version; None if it has none."""
+    if report is None or report.picture != "curves" or not report.records:
+        return None
+    if report.findings is not None and report.findings.curves is not None:
+        return report.findings.curves if report.findings.curves.is_pooled else None
+    unit, times = report.header[-1].partition(", ")[2], sorted({0.0, *(record["time"] for record in report.records)})
+    groups: dict[str, list[Mapping[str, Any]]] = {}
+    for record in report.records:
+        groups.setdefault(record["group"].partition(": ")[2], []).append(record)
+
+    def curve(level: str, steps: Sequence[Mapping[str, Any]]) -> Curve:
+        shares, known = {step["time"]: step["survival"] for step in steps}, [step["time"] for step in steps]
+        own = [time for time in times if time <= known[-1]]
+        survival = accumulate(own[1:], lambda before, time: shares.get(time, before), initial=1.0)
+        return Curve(level, None, tuple(survival), tuple(steps[bisect_left(known, time)]["at_risk"] for time in own))
+
+    curves = tuple(curve(level, steps) for level, steps in groups.items())
+    return Curves(tuple(Time(time, time, unit) for time in times), curves, is_pooled=True)
+
+
+def _marked(times: Sequence[Time], horizon: Time | None) -> list[int]:
+    """Return the indices of the times that get a label: the start, the time horizon, and round ones that have room."""
+    gap = times[-1].value * _TICK_GAP / 100
+
+    def rank(place: int) -> tuple[bool, ...]:
+        time = times[place]
+        is_whole = time.count == int(time.count)
+        return place == 0, time == horizon, is_whole and time.unit == "years", place == len(times) - 1, is_whole
+
+    marked: list[int] = []
+    for place in sorted(range(len(times)), key=rank, reverse=True):
+        room = gap if _tick(times[place], times[-1])[-1].isdigit() else 1.8 * gap  # A unit makes a label wider.
+        if all(abs(times[place].value - times[other].value) >= room for other in marked):
+            marked.append(place)
+    return sorted(marked)
+
+
+def _tick(time: Time, last: Time) -> str:
+    """Return a label of the time axis. Only the last names its unit, and any that is no round number in that unit."""
+    count = round(time.value * last.count / (last.value or 1), 2)
+    if time != last and (time.unit == last.unit or count % 0.5 == 0):
+        return f"{count:,g}"
+    return f"{time.count:,g} {time.unit.removesuffix('s') if time.count == 1 else time.unit}".rstrip()
+
+
+def _interval(scale: Scale, risk: Estimate) -> str:
+    return "" if risk.low is None or risk.high is None else f"{scale.digits(risk.low)} to {scale.digits(risk.high)}"
+
+
+def _calibration(findings: Findings) -> Table | None:
+    ranges = () if findings.prediction is None else findings.prediction.calibration
+    if not ranges:
+        return None
+    scale = Scale.of_risks([each.expected for each in ranges[len(ranges) // 2 :]])
+    rows = ((scale.digits(each.expected), scale.digits(each.observed), f"{each.people:,}") for each in ranges)
+    return Table((f"Predicted, in {scale.base:,}", f"Observed, in {scale.base:,}", "People"), tuple(rows))
+
+
+def _forest_groups(
+    rows: Sequence[Row], findings: Findings | None, headline: Headline
+) -> tuple[tuple[str, tuple[ForestRow, ...]], ...]:
+    groups = groupby(_forest_rows(rows, findings, headline), key=lambda each: each[0])
+    return tuple((heading, tuple(row for _, row in members)) for heading, members in groups)
+
+
+def _forest_rows(rows: Sequence[Row], findings: Findings | None, headline: Headline) -> Iterator[tuple[str, ForestRow]]:
+    """Yield each row with its heading. The levels of a category have one; any other row names its column itself."""
+    columns = () if findings is None else findings.columns
+    effects = {effect.label: (column, effect) for column in columns for effect in column.effects}
+    clear = {*headline.associated, *([findings.about] if findings and headline.claims else [])}
+    for row in rows:
+        label, estimate, interval = (*row.cells, "", "")[:3]
+        if label == "intercept":
+            continue
+        heading, name, detail, is_clear = "", label, "", False
+        if label in effects:
+            column, effect = effects[label]
+            name, is_clear = spoken(column.name), column.name in clear
+            detail = label.removeprefix(column.name).removeprefix(":" if effect.level else ",").strip()
+            if len(column.effects) > 1 and effect.against and detail == f"{effect.level}, against {effect.against}":
+                heading, name, detail = f"{capitalised(name)}, compared with {effect.against}", effect.level, ""
+        places = None if row.at is None else (_percent(row.low), _percent(row.at), _percent(row.high))
+        detail = "" if detail in ("yes", "yes, against no") else detail.replace(", against ", ", compared with ")
+        yield heading, ForestRow(capitalised(name), detail, estimate, interval, places, is_clear)
+
+
+def _percent(place: float) -> float:
+    return round(100 * place / WIDTH, 2)

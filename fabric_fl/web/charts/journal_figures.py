@@ -1,0 +1,85 @@
+"""A study's pictures as journals print them: each a file of its own, with all that is needed to read it."""
+
+from __future__ import annotations
+
+import base64
+import textwrap
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any
+from xml.etree import ElementTree
+
+from fabric_fl.analyses.report import Report
+from fabric_fl.data.labels import spoken
+from fabric_fl.ledger.display_names import capitalised
+from fabric_fl.web.queries.results import Row, shown
+from fabric_fl.web.rendering import environment
+
+_LABEL = 42  # letters in a line beside a forest plot
+_LINE, _GAP = 15, 11
+_TOP = 34
+
+
+@dataclass(frozen=True)
+class Figure:
+    """One picture, as SVG."""
+
+    name: str
+    caption: str
+    svg: str
+
+    width = 640
+    """In pixels, as a page of A4 has room for it."""
+
+    @property
+    def height(self) -> int:
+        """Return how high it is at that width."""
+        root = ElementTree.fromstring(self.svg)  # noqa: S314 -- our own template
+        return round(self.width * float(root.attrib["height"]) / float(root.attrib["width"]))
+
+    @property
+    def data(self) -> str:
+        """Return it as an address that holds the picture: a link would be lost when a word processor saves the page."""
+        return "data:image/svg+xml;base64," + base64.b64encode(self.svg.encode()).decode()
+
+
+@dataclass(frozen=True)
+class _Effect:
+    """A row of a forest plot: its label in lines, where it stands, and its numbers."""
+
+    label: tuple[str, ...]
+    y: int
+    row: Row
+    numbers: str
+
+
+def figures(report: Report, target: str) -> Iterator[tuple[str, str]]:
+    """Yield caption and SVG of each picture: a forest plot or curves, and how well risks agree with what came.
+
+    Args:
+        report: What a study has found.
+        target: The name of its outcome.
+    """
+    drawn, templates, name = shown(report), environment(), spoken(target)
+    if drawn.nothing is not None:
+        effect = capitalised(report.header[1])
+        rows = list(_effects([row for row in drawn.rows if row.at is not None]))
+        values: dict[str, Any] = {"it": drawn, "rows": rows, "effect": effect}
+        values["bottom"] = rows[-1].y + _LINE * len(rows[-1].label) if rows else _TOP
+        yield f"{effect}s of {name}, with 95% intervals", templates.get_template("figure_forest.svg").render(values)
+    if drawn.lines:
+        values = {"it": drawn, "unit": report.header[-1].partition(", ")[2], "target": name}
+        intervals = ", with 95% intervals" * any(line.band for line in drawn.lines)
+        caption = f"The share without {name}{intervals}, and how many were still observed"
+        yield caption, templates.get_template("figure_curves.svg").render(values)
+    if report.calibration:
+        caption = f"Calibration: of people with similar risk, how many had {name}, with 95% intervals"
+        yield caption, templates.get_template("figure_calibration.svg").render(tenths=report.calibration, target=name)
+
+
+def _effects(rows: list[Row]) -> Iterator[_Effect]:
+    y = _TOP
+    for row in rows:
+        label = tuple(textwrap.wrap(row.cells[0].replace("_", " "), _LABEL)) or ("",)
+        yield _Effect(label, y, row, f"{row.cells[1]} ({row.cells[2]})")
+        y += _LINE * len(label) + _GAP

@@ -1,0 +1,140 @@
+"""How the pages say what the ledger says in codes and numbers."""
+
+from __future__ import annotations
+
+import datetime
+import json
+import re
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from markupsafe import Markup, escape
+
+from fabric_fl.aggregation.millionths import NUM_EXAMPLES
+from fabric_fl.ledger.display_names import named as names_in
+from fabric_fl.reporting.model_quality import decimals
+from fabric_fl.reporting.task_text import thousands
+from fabric_fl.web.queries import Wait
+
+NOTHING = "\N{EN DASH}"
+"""Stands where there is no value."""
+_TONES = {
+    "good": ("finished", "committed", "active", "identical", "settled", "included", "confirmed"),
+    "busy": ("running", "open", "sealed", "created", "waiting", "placed", "taken"),
+    "bad": ("disputed", "aborted", "suspended", "cancelled", "differs"),
+}
+_TONE = {word: tone for tone, words in _TONES.items() for word in words}
+_WAITS = {
+    "update": "an update",
+    "exchange": "the next message",
+    "reveal": "the published update",
+    "result": "the recomputed result",
+}
+_ROUND = {
+    "waiting": "It starts when all trainers have joined.",
+    "open": "Training: updates come in.",
+    "sealed": "Checking: no more updates; the validators recompute the model.",
+    "disputed": "The validators got different results, and none has a quorum yet.",
+    "committed": "A quorum computed the same model, and it was committed.",
+    "aborted": "The round ended without a model; the next one tries again.",
+}
+
+
+def tone(state: str) -> str:
+    """Return good, busy, bad or plain: how a state is shown."""
+    return _TONE.get(state.partition(":")[0], "plain")
+
+
+def wait_for(wait: Wait) -> str:
+    return _WAITS.get(wait.what, wait.what)
+
+
+def round_state(status: str) -> str:
+    return _ROUND.get(status, status)
+
+
+def pay_rule(scoring: Mapping[str, Any]) -> str:
+    """Return for what a task pays."""
+    if scoring["rule"] == "none":
+        return "Its scoring rule is none, so it pays for nothing."
+    if scoring["rule"] == "leave-one-out":
+        return "It pays for what the model loses without an update."
+    return (
+        f"{scoring.get('checking_percent') or 0}% of each round's tokens are for checking, and the others for training."
+    )
+
+
+def coded(text: str) -> Markup:
+    """Return a sentence whose commands, which it has between backticks, are set as code."""
+    return Markup(re.sub("`([^`]+)`", r"<code>\1</code>", str(escape(text))))  # noqa: S704 -- it is escaped
+
+
+def measured(value: int, metrics: Mapping[str, int]) -> str:
+    """Return a metric with as many decimals as the records carry on which it was measured."""
+    examples = metrics.get(NUM_EXAMPLES)
+    return f"{value / 1e6:.{decimals(None if examples is None else examples // 10**6)}f}"
+
+
+def signed(value: int | None) -> str:
+    """Return a score with its sign."""
+    return NOTHING if value is None else f"{value / 1e6:+.4f}".replace("-", "\N{MINUS SIGN}")
+
+
+def named(text: str, names: Mapping[str, str]) -> str:
+    """Return a text in which organisations have their names instead of MSP ids."""
+    return names_in(text, names, ids=False)
+
+
+def between(ends: tuple[int, int] | None, write: Callable[[int], str] = thousands) -> str:
+    """Return the lowest and the highest of some numbers, or one number where they are the same."""
+    if ends is None:
+        return NOTHING
+    low, high = map(write, ends)
+    return low if low == high else f"{low} to {high}"
+
+
+def marks_between(ends: tuple[int, int] | None) -> str:
+    """Return the lowest and the highest mark."""
+    return between(ends, signed)
+
+
+def moment(time_ms: int | None) -> str:
+    """Return a time of day in UTC."""
+    if time_ms is None:
+        return NOTHING
+    try:
+        then = datetime.datetime.fromtimestamp(time_ms / 1000, datetime.UTC)
+    except (OverflowError, ValueError, OSError):
+        return NOTHING  # a client may say anything
+    return then.strftime("%Y-%m-%d %H:%M:%S UTC")
+
+
+def day(time_ms: int | None) -> str:
+    """Return a date in UTC."""
+    return moment(time_ms).partition(" ")[0]
+
+
+def local_time(seconds: float) -> datetime.datetime:
+    """Return seconds since 1970 as this computer's time."""
+    return datetime.datetime.fromtimestamp(seconds).astimezone()
+
+
+def duration(seconds: float | None) -> str:
+    """Return a time span as people say it: "40 s", "3 min", "2 h 5 min", "4 days"."""
+    if seconds is None:
+        return NOTHING
+    if seconds < 10:
+        return f"{seconds:.1f} s"
+    if seconds < 100:
+        return f"{seconds:.0f} s"
+    minutes = round(seconds / 60)
+    if minutes < 100:
+        return f"{minutes} min"
+    if minutes < 48 * 60:
+        return f"{minutes // 60} h {minutes % 60} min"
+    return f"{round(minutes / 60 / 24)} days"
+
+
+def pretty(value: Any) -> str:
+    """Return a record as the ledger has it, for people."""
+    return json.dumps(value, indent=2, sort_keys=True, ensure_ascii=False)

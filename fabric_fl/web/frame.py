@@ -1,0 +1,192 @@
+"""What all pages share: the frame around them, their addresses, and who is reading."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Hashable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any
+
+from starlette.concurrency import run_in_threadpool
+from starlette.requests import Request
+from starlette.responses import HTMLResponse, Response
+from starlette.routing import Route
+
+from fabric_fl.analyses.text.headline import Headline
+from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger.mirror import Following, Reading, mirrored_ledger
+from fabric_fl.tasks.taskgroup import Question
+from fabric_fl.web import queries
+from fabric_fl.web.auth.sessions import Person
+from fabric_fl.web.backend import Organisation
+from fabric_fl.web.rendering import Page, Remembered, StillPage, environment
+from fabric_fl.web.results import Results
+from fabric_fl.web.state import CopyMissing, Service
+from fabric_fl.web.views.actions import Outcomes, may_decide
+from fabric_fl.workspace.actions import Done
+
+_MAX_NUMBER = 99_999_999
+
+
+@dataclass(frozen=True, kw_only=True)
+class Frame:
+    """What every template can use, beside the fields of its `Page`."""
+
+    path: str
+    """The page's address, with its query."""
+    section: str
+    """The first part of that address, which chooses the entry of the menu."""
+    organisation: str
+    """The MSP ID of the organisation whose pages these are."""
+    names: Mapping[str, str]
+    """The name of each organisation, by MSP ID."""
+    us: str
+    """This organisation's name."""
+    has_devices: bool
+    """Whether devices take part for it."""
+    profile: str
+    """Its folder, quoted for a shell; "" if readers may not know it."""
+    signs: bool
+    """Whether the pages can sign in its name."""
+    person: Person | None
+    """Who is logged in."""
+    form_token: str
+    """What this session's forms must send."""
+    may_decide: Callable[[str], bool]
+    """Returns whether the reader can make a decision here, given its name."""
+    done: Done[Any] | None
+    """The outcome of the button that the reader has just pressed."""
+    following: Following
+    """How far the copy of the ledger is."""
+    news: int
+    """The number of the last change that the page includes."""
+    counts_for: Callable[[str], str | None]
+    """Returns the question whose initial counts a task collects; None for any other task."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class ErrorPage(StillPage):
+    """What went wrong, and what to do."""
+
+    template = "error.html"
+
+    error: FabricFLError
+    """The cause and the remedy."""
+    again: bool
+    """Whether trying again may help."""
+
+
+class Pages:
+    """Renders pages inside their frame.
+
+    Args:
+        service: Where the reports come from.
+        organisation: Fetches models, for the kinds that show more of them than metrics; None where nobody can.
+    """
+
+    def __init__(self, service: Service, organisation: Organisation | None = None) -> None:
+        self._service = service
+        self._organisation = organisation
+        self.results = Results(organisation)
+        self._templates = environment()
+        self._remembered = Remembered()
+        self.outcomes = Outcomes()
+
+    def show(self, request: Request, page: Page, status: int = 200) -> Response:
+        """Return a page inside the frame that all pages share."""
+        return HTMLResponse(self._render(request, page), status)
+
+    def _render(self, request: Request, page: Page) -> str:
+        return self._templates.get_template(page.template).render(vars(self._frame(request)) | page.values())
+
+    def _frame(self, request: Request) -> Frame:
+        service, organisation, names = self._service, self._organisation, self._names()
+        return Frame(
+            path=request.url.path + (f"?{request.url.query}" if request.url.query else ""),
+            section=request.url.path.split("/")[1],
+            organisation=service.caller.msp_id,
+            names=names,
+            us=names.get(service.caller.msp_id, service.caller.msp_id),
+            has_devices=organisation is not None and organisation.has_devices,
+            profile=shlex.quote(service.profile) if service.profile else "",
+            signs=organisation is not None and organisation.signs,
+            person=person(request),
+            form_token=form_token(request),
+            may_decide=lambda decision: may_decide(request, organisation, decision),
+            done=self.outcomes.of(request),
+            following=service.following,
+            news=service.news.number,
+            counts_for=self._counts_for,
+        )
+
+    def _counts_for(self, task: str) -> str | None:
+        with self._service.reading() as reading:
+            return queries.counts_for(reading, task)
+
+    def _names(self) -> dict[str, str]:
+        """Return what organisations are called; nobody has a name while the copy is being made."""
+        with suppress(CopyMissing), self._service.reading() as reading:
+            return queries.names(reading)
+        return {}
+
+    def failure(self, request: Request, error: FabricFLError, status: int) -> Response:
+        """Return a page that says what went wrong, and what to do."""
+        response = self.show(request, ErrorPage(error=error, again=status == 503), status)
+        if status == 503:
+            response.headers["Retry-After"] = "1"
+        return response
+
+    def route(
+        self,
+        path: str,
+        make: Callable[[Reading, Request], Page],
+        beside: Callable[[Request], Hashable] = lambda _: None,
+    ) -> Route:
+        """Return the address of a page that is made again only when something has changed.
+
+        Args:
+            path: The address.
+            make: Returns what the page shows.
+            beside: Returns all that the page shows which is not on the ledger.
+        """
+
+        def text(request: Request) -> str:
+            with self._service.reading() as reading:
+                page = make(reading, request)
+            return self._render(request, page)
+
+        async def endpoint(request: Request) -> Response:
+            news, local = self._service.news.number, await run_in_threadpool(beside, request)
+            key = (request.url.path, request.url.query, news, form_token(request), local)
+            return HTMLResponse(await self._remembered.get(key, lambda: text(request)))
+
+        return Route(path, endpoint)
+
+    def answer(self, reading: Reading, name: str) -> Headline | None:
+        """Return a question's result in words; None while it has none."""
+        return self.results.of(reading, Question(mirrored_ledger(reading), name), is_brief=True).headline
+
+
+def person(request: Request) -> Person | None:
+    """Return who is logged in."""
+    who: Person | None = getattr(request.state, "person", None)
+    return who
+
+
+def logged_in(request: Request) -> Person:
+    """Return who is logged in, where `for_role` has let nobody else through."""
+    who = person(request)
+    assert who is not None
+    return who
+
+
+def form_token(request: Request) -> str:
+    """Return what the forms of this session carry; "" where nobody is logged in."""
+    return str(getattr(request.state, "form_token", ""))
+
+
+def before(request: Request) -> int | None:
+    """Return where a page of a long list begins, as its link says; anything else is the first page."""
+    text = request.query_params.get("before", "")
+    return min(int(text), _MAX_NUMBER) if text.isascii() and text.isdigit() and len(text) <= 9 else None

@@ -1,0 +1,88 @@
+"""What Prometheus collects: heights, rounds, how long they took, what is the matter."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from prometheus_client import CollectorRegistry, Metric, generate_latest
+from prometheus_client.core import GaugeMetricFamily, SummaryMetricFamily
+from prometheus_client.exposition import CONTENT_TYPE_LATEST
+from prometheus_client.registry import Collector
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
+
+from fabric_fl.ledger.mirror import Reading
+from fabric_fl.web.rendering import Remembered
+from fabric_fl.web.state import Service
+from fl_chaincode.records import Head, Round
+from fl_chaincode.state import span
+
+
+class LedgerCollector(Collector):
+    """Read the numbers from the copy when they are asked for."""
+
+    def __init__(self, service: Service) -> None:
+        self._service = service
+
+    def collect(self) -> Iterator[Metric]:
+        following = self._service.following
+        yield _gauge("fabric_fl_ledger_height", "Blocks that were read.", following.height)
+        yield _gauge("fabric_fl_ledger_behind", "Blocks that are still to be read.", following.behind)
+        yield _gauge("fabric_fl_ledger_reachable", "Whether the ledger answers.", int(not following.problem))
+        checks = [finding.what for finding in self._service.findings if finding.problem]
+        yield _gauge("fabric_fl_network_problems", "What `fabric-fl doctor` finds.", len(checks))
+        about = "Jobs that have ended while their task runs, and tasks that cannot continue."
+        yield _gauge("fabric_fl_job_problems", about, checks.count("jobs"))
+        with self._service.reading() as reading:
+            yield from _rounds(reading)
+
+
+def metrics(service: Service) -> Route:
+    """Return the address that Prometheus reads."""
+    registry = CollectorRegistry(auto_describe=False)
+    registry.register(LedgerCollector(service))
+    remembered = Remembered(1)
+
+    async def endpoint(_: Request) -> Response:
+        text = await remembered.get(service.news.number, lambda: generate_latest(registry))
+        return Response(text, headers={"Content-Type": CONTENT_TYPE_LATEST})
+
+    return Route("/metrics", endpoint)
+
+
+def _gauge(name: str, about: str, value: float) -> Metric:
+    return GaugeMetricFamily(name, about, value=value)
+
+
+def _rounds(reading: Reading) -> Iterator[Metric]:
+    models = GaugeMetricFamily("fabric_fl_models", "Models that a task has committed.", labels=["task"])
+    query = "SELECT json_extract(value, '$.task'), json_extract(value, '$.j') FROM record WHERE key >= ? AND key < ?"
+    for task, count in reading.rows(query, *span(Head)):
+        models.add_metric([task], count)
+    yield models
+    about = "Rounds of a task, by status."
+    rounds = GaugeMetricFamily("fabric_fl_rounds", about, labels=["task", "status"])
+    former = GaugeMetricFamily(
+        "fabric_fl_rounds_total", "The former name of fabric_fl_rounds.", labels=["task", "status"]
+    )
+    query = (
+        "SELECT json_extract(value, '$.task'), json_extract(value, '$.status'), count(*) FROM record"
+        " WHERE key >= ? AND key < ? GROUP BY 1, 2"
+    )
+    for task, status, count in reading.rows(query, *span(Round)):
+        rounds.add_metric([task, status], count)
+        former.add_metric([task, status], count)
+    yield rounds
+    yield former
+    seconds = SummaryMetricFamily(
+        "fabric_fl_round_seconds", "From a round's first transaction to its model.", labels=["task"]
+    )
+    query = (
+        "SELECT task, count(*), sum(lasted) FROM (SELECT task, max(time_ms) - min(time_ms) AS lasted,"
+        " max(function = 'rounds:Commit') AS ended FROM call WHERE task IS NOT NULL"
+        " AND function NOT IN ('rounds:Settle', 'scores:Open') GROUP BY task, round) WHERE ended GROUP BY task"
+    )
+    for task, count, lasted in reading.rows(query):
+        seconds.add_metric([task], count, lasted / 1000)
+    yield seconds

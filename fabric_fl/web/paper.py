@@ -1,0 +1,247 @@
+"""All that a journal asks for of a study, from committed models and the ledger: tables, figures and how it was done."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import cache
+from typing import Any
+
+from fabric_fl.analyses.presentation import Undescribed
+from fabric_fl.analyses.report import Report
+from fabric_fl.analyses.text.headline import Headline, analysis_in
+from fabric_fl.analyses.text.paper_text import Described, variables
+from fabric_fl.analyses.text.related_tasks import context_of
+from fabric_fl.data import Terms
+from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.data.formats.export import csv_line
+from fabric_fl.errors import FabricFLError
+from fabric_fl.learning import TrainingTask
+from fabric_fl.learning.registry import kind_of, part_of
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.display_names import capitalised, in_words, listed, named
+from fabric_fl.models import CommittedModels
+from fabric_fl.reporting.retraction import Validities, Validity
+from fabric_fl.tasks.taskgroup import BENEFIT, Question, name_of
+from fabric_fl.web.charts.journal_figures import Figure, figures
+from fabric_fl.web.rendering import environment
+from fabric_fl.web.tables import Table, compared, findings, people, typeset
+from fl_chaincode.records import Head, Model, Reveal, Task
+
+
+@dataclass(frozen=True)
+class Paper:
+    """What is written into the folder.
+
+    Attributes:
+        title: The question, or the task's name.
+        answer: In a sentence; None where the study has none.
+        tables: In their order.
+        figures: Likewise.
+        methods: How it was done: headings and paragraphs.
+        limits: What may be wrong with it.
+        open: What only the authors know.
+        trial: Whether groups were randomised.
+        covariance: Of the coefficients.
+        warning: That the result was withdrawn or replaced; "" if it is valid.
+    """
+
+    title: str
+    answer: Headline | None
+    tables: Sequence[Table]
+    figures: Sequence[Figure]
+    methods: Sequence[tuple[str, str]]
+    limits: Sequence[str] = ()
+    open: Sequence[str] = ()
+    trial: bool = False
+    covariance: Sequence[Sequence[float]] = ()
+    warning: str = ""
+
+    def contents(self) -> dict[str, str]:
+        """Return each file's text by its name."""
+        templates = environment()
+        templates.filters["typeset"] = typeset
+        page = templates.get_template("paper.html").render(it=self)
+        tables = {f"{table.name}.csv": table.to_csv() for table in self.tables}
+        if self.covariance:
+            tables["covariance.csv"] = "".join(csv_line(*row) for row in self.covariance)
+        return {"paper.html": page, **tables, **{f"{it.name}.svg": it.svg for it in self.figures}}
+
+    def sheets(self) -> dict[str, Sequence[Sequence[object]]]:
+        """Return the rows of each table by its name, for a workbook."""
+        tables: dict[str, Sequence[Sequence[object]]] = {"warning": [[self.warning]]} if self.warning else {}
+        tables |= {table.name: table.cells for table in self.tables}
+        return tables | ({"covariance": self.covariance} if self.covariance else {})
+
+
+def paper_of(ledger: FLLedger, name: str, models: Callable[[Task], CommittedModels]) -> Paper:
+    """Write the paper of a study. No data are needed: whoever may read the models can do so.
+
+    Args:
+        ledger: The contract.
+        name: The study's id.
+        models: Returns the committed models of a task.
+
+    Raises:
+        FabricFLError: There is no such study, or it has not settled yet.
+    """
+    task = ledger.task(name)
+    report = _report(ledger, task, models)
+    if report is None or not report.records:
+        raise FabricFLError(
+            f"{name} has no table yet" if report is None else report.title,
+            code="FL-STUDY-OPEN",
+            remedy="`fabric-fl task show TASK` shows what it is waiting for. "
+            "The paper can be written once the fit has converged.",
+        )
+    studies = _Studies(ledger)
+    described = studies.described(task, report)
+    terms, plan = described.analysis.terms, described.analysis.plan
+    target = terms.schema.target
+    own = findings(report, target, name="ratios" if "crude" in report.records[-1] else "results")
+    beside = [
+        (other, more, findings(more, target, name=f"{other.model.kind}-{other.id}"), place)
+        for other, place in studies.beside(task)
+        if (more := _report(ledger, other, models)) is not None and more.records
+    ]
+    tables = [*people(report), *(_baseline(table, plan) for *_, table, place in beside if place < 0)]
+    tables += [*compared(described.analysis, report), own, *(table for *_, table, place in beside if place > 0)]
+    tables.append(Table("variables", "What each column means", ("", "values"), list(variables(terms))))
+    drawn = [picture for each in (report, *(more for _, more, *_ in beside)) for picture in figures(each, target)]
+    methods = [*described.methods(f"Table {len(tables)}")]
+    methods.append(("Other studies", " ".join(_others(studies, task, [other for other, *_ in beside], tables))))
+    return Paper(
+        title=plan.question or name,
+        answer=described.answer,
+        tables=tables,
+        figures=[Figure(f"figure-{number}", *picture) for number, picture in enumerate(drawn, 1)],
+        methods=methods,
+        limits=list(described.limits()),
+        open=list(described.open()),
+        trial=plan.trial,
+        covariance=report.covariance,
+        warning=named(studies.validity(task).notice, studies.names, ids=False),
+    )
+
+
+def _baseline(table: Table, plan: Plan) -> Table:
+    """Return a Table 1. CONSORT allows no tests of randomised groups, even if its own task had no plan."""
+    if not plan.trial or table.header[-1] != "p" or not table.header[1].startswith(f"{plan.about}: "):
+        return table
+    return replace(
+        table,
+        header=table.header[:-1],
+        rows=[row[:-1] for row in table.rows],
+        notes=[note for note in table.notes if not note.startswith("Tests: ")],
+        records=[{**record, "p": None, "rank_p": None} for record in table.records],
+    )
+
+
+def _report(ledger: FLLedger, task: Task, models: Callable[[Task], CommittedModels]) -> Report | None:
+    """Return what a study has found; None before its first model."""
+    newest = ledger.latest_model(task.id).j
+    shows = part_of(task.model.kind, "results", task.model.architecture)
+    if not newest:
+        return None
+    report: Report = shows(TrainingTask.from_spec(task), models(task).read(newest))
+    return report
+
+
+class _Studies:
+    """What the ledger knows of a study and of others over the same tables.
+
+    Args:
+        ledger: The contract.
+    """
+
+    def __init__(self, ledger: FLLedger) -> None:
+        self._ledger, self._validities = ledger, Validities(ledger)
+        self.names = {participant.msp_id: participant.name for participant in ledger.participants()}
+        self.written_ms = cache(self._written_ms)
+
+    def _written_ms(self, key: str) -> int:
+        """Return when a record was written first: milliseconds since 1970, by its writer's clock."""
+        return min(version.timestamp_ms for version in self._ledger.history(key))
+
+    def _day(self, key: str) -> datetime.date:
+        return datetime.datetime.fromtimestamp(self.written_ms(key) / 1000, datetime.UTC).date()
+
+    def described(self, task: Task, report: Report) -> Described:
+        head = self.head(task)
+        analysis = analysis_in(task) or Undescribed(task.model.kind, {}, Terms.from_text(task.data or ""))
+        return Described(
+            task=task,
+            head=head,
+            analysis=analysis,
+            report=report,
+            context=context_of(self._ledger, task),
+            names=[self.names.get(msp_id, msp_id) for msp_id in task.trainers],
+            planned=self._day(Task.key_of(task.id)),
+            ended=self._day(Model.key_of(task.id, head.j)),
+        )
+
+    def validity(self, task: Task) -> Validity:
+        return self._validities.of(Question.of(self._ledger, task))
+
+    def head(self, task: Task) -> Head:
+        return Head.from_json(self._ledger.record(Head.key_of(task.id)))
+
+    def beside(self, task: Task) -> Iterator[tuple[Task, int]]:
+        """Yield the newest analysis of each kind that accompanies this one, with its `Analysis.companion`.
+
+        It has the same columns and organisations. If it is of another question, that one is still valid.
+        """
+        newest: dict[str, tuple[Task, int]] = {}
+        others = [other for other in self._ledger.tasks() if other.id != task.id and other.trainers == task.trainers]
+        for other in sorted(others, key=lambda other: self.written_ms(Task.key_of(other.id))):
+            analysis = analysis_in(other)
+            if analysis is None or not analysis.companion or analysis.kind != other.model.kind:
+                continue
+            if _columns(other) != _columns(task) or not self.head(other).j:
+                continue
+            if name_of(other) == name_of(task) or self.validity(other).is_valid:
+                newest[other.model.kind] = other, analysis.companion
+        return iter(newest.values())
+
+    def earlier(self, task: Task) -> Iterator[Task]:
+        """Yield the studies that have read these organisations' tables before, even if only in one round."""
+        created = self.written_ms(Task.key_of(task.id))
+        for other in self._ledger.tasks():
+            if other.id == task.id or other.data is None or not set(other.trainers) & set(task.trainers):
+                continue
+            if not kind_of(other.model.kind).answers or other.model.kind == BENEFIT:
+                continue
+            if self.written_ms(Task.key_of(other.id)) < created and self._has_read(other):
+                yield other
+
+    def _has_read(self, task: Task) -> bool:
+        return next(iter(self._ledger.records(Reveal, {"task": task.id})), None) is not None
+
+
+def _columns(task: Task) -> list[Any]:
+    schema = Terms.from_text(task.data or "").schema
+    return [column.to_json() for column in schema.columns]
+
+
+def _others(studies: _Studies, task: Task, beside: Sequence[Task], tables: Sequence[Table]) -> Iterator[str]:
+    """Yield of which studies tables beside the own ones are, and how many have read these organisations' tables."""
+    numbers = {table.name: number for number, table in enumerate(tables, 1)}
+    for other in beside:
+        number = numbers[f"{other.model.kind}-{other.id}"]
+        digest = studies.head(other).model
+        yield f"Table {number} comes from the analysis {other.id}, computed in the same way (model SHA-256 {digest})."
+    earlier = list(studies.earlier(task))
+    if not earlier:
+        yield "No earlier analysis has used these organisations' tables."
+        return
+    target = Terms.from_text(task.data or "").schema.target
+    same = [other.id for other in earlier if Terms.from_text(other.data or "").schema.target == target]
+    have = "study has" if len(earlier) == 1 else "studies have"
+    told = f"{capitalised(in_words(len(earlier)))} earlier {have} read these organisations' tables"
+    if len(same) == len(earlier):
+        yield f"{told}, with the same outcome: {listed(same)}."
+    elif same:
+        yield f"{told}, {in_words(len(same))} with the same outcome: {listed(same)}."
+    else:
+        yield f"{told}, none with the same outcome."

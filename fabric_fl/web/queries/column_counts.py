@@ -1,0 +1,160 @@
+"""What is in everybody's tables, in words and in the totals that they counted together."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from fabric_fl.data import Terms
+from fabric_fl.data.labels import spoken
+from fabric_fl.data.schema import CELLS, Category, Column, Number
+from fabric_fl.tasks.taskgroup import has_rounded_counts
+
+_BARS = 32
+"""As many bars as a number's counts are drawn in, at most."""
+
+
+@dataclass(frozen=True)
+class Bar:
+    """A part of a column's values: `count` records, `share` of them all, `height` beside the highest bar."""
+
+    label: str
+    count: int
+    share: float
+    height: float
+
+
+@dataclass(frozen=True)
+class CountedColumn:
+    """One column.
+
+    Attributes:
+        about: What it holds, in words.
+        said: What the totals say; "" where nobody has counted.
+        missing: How many lack a value, in words.
+        number: Whether its bars lie on a scale from `low` to `high`.
+    """
+
+    name: str
+    target: bool
+    about: str
+    said: str
+    missing: str
+    number: bool
+    bars: tuple[Bar, ...]
+    low: str = ""
+    high: str = ""
+
+
+def counted_columns(terms: Terms) -> tuple[CountedColumn, ...]:
+    """Return the columns: first what is predicted, then the others as the schema has them."""
+    if terms.policy is not None:
+        return tuple(_column(terms, column) for column in terms.schema.columns)
+    target = terms.schema.column(terms.schema.target)
+    return tuple(_column(terms, column) for column in (target, *terms.schema.features))
+
+
+def question(terms: Terms) -> str:
+    """Return what a task's models answer, from which columns."""
+    if terms.plan is not None:
+        return terms.plan.question
+    if terms.policy is not None:
+        *others, last = terms.policy.actions
+        return f"Decides between {', '.join(others)} and {last}."
+    names, target = [spoken(column.name) for column in terms.schema.features], spoken(terms.schema.target)
+    if len(names) > 6:
+        return f"Predicts {target} from {len(names)} columns."
+    last = names.pop()
+    return f"Predicts {target} from {', '.join(names)}{' and ' if names else ''}{last}."
+
+
+def _column(terms: Terms, column: Column) -> CountedColumn:
+    counts = terms.counts[column.name] if terms.counts is not None else ()
+    target = column.name == terms.schema.target and terms.policy is None
+    told = bool(counts) and terms.policy is None  # a log says of each step what was done
+    threes = has_rounded_counts(terms.counted)
+    missing = _missing(column, counts[0], terms.schema.least, target=target, threes=threes) if told else ""
+    if isinstance(column, Number):
+        unit = f" {column.unit}" if column.unit else ""
+        usual = ", usually {} to {}".format(*column.usual) if column.usual else ""
+        dates = f", counted {column.between}" if column.between else ""
+        about = f"A number from {column.low} to {column.high}{unit}{usual}{dates}"
+        bars, low, high = _scale(column, counts[1:])
+        return CountedColumn(column.name, target, about, _spread(column, counts[1:]), missing, True, bars, low, high)
+    if isinstance(column, Category):
+        about = f"One of {len(column.levels)} kinds" + ("" if counts else f": {', '.join(column.answers)}")
+    else:
+        about = "Yes or no"
+    names = [*["others, counted together"] * column.joins_rare, *column.answers]
+    return CountedColumn(column.name, target, about, "", missing, False, _levels(names, counts[1:], fewest(terms)))
+
+
+def fewest(terms: Terms) -> int:
+    """Return of how many records the smallest count is that people read."""
+    return terms.schema.least * (1 + has_rounded_counts(terms.counted))
+
+
+def _missing(column: Column, count: int, least: int, *, target: bool, threes: bool) -> str:
+    if threes:
+        return f"About {count:,} lack a value" if count >= 2 * least else f"Fewer than {2 * least} lack a value"
+    if target or column.needs_value:
+        return "Records without it were excluded, and not counted."
+    few = f"at most {least - 1} missing in each organisation" if least > 1 else "none missing"
+    return f"{count:,} missing" if count else few.capitalize()
+
+
+def _levels(names: list[str], counts: tuple[int, ...], fewest: int) -> tuple[Bar, ...]:
+    total, highest = sum(counts), max(counts, default=0)
+    counts = tuple(count if count >= fewest else 0 for count in counts)
+    return tuple(
+        Bar(name, count, count / total, count / highest)
+        for name, count in zip(names, counts, strict=False)
+        if total and (count or name != "others, counted together")
+    )
+
+
+def _scale(column: Number, cells: tuple[int, ...]) -> tuple[tuple[Bar, ...], str, str]:
+    """Return the counts in fewer bars, without the empty ends of the plausible range, and where they begin and end."""
+    filled = [index for index, count in enumerate(cells) if count]
+    each = 1 if filled and filled[-1] - filled[0] < _BARS else CELLS // _BARS
+    joined = [sum(cells[index : index + each]) for index in range(0, len(cells), each)]
+    told = [index for index, count in enumerate(joined) if count]
+    if not told:
+        return (), "", ""
+    total, highest, first, last = sum(joined), max(joined), told[0], told[-1]
+
+    def at(bar: int) -> str:
+        return _plain(column, (bar * each) / CELLS)
+
+    bars = tuple(
+        Bar(f"{at(bar)} to {at(bar + 1)}", joined[bar], joined[bar] / total, joined[bar] / highest)
+        for bar in range(first, last + 1)
+    )
+    return bars, at(first), at(last + 1)
+
+
+def _spread(column: Number, cells: tuple[int, ...]) -> str:
+    """Return between which values the middle half lies."""
+    total = sum(cells)
+    if not total:
+        return ""
+
+    def quantile(share: float) -> str:
+        seen = 0
+        for index, count in enumerate(cells):
+            if count and seen + count >= share * total:
+                return _plain(column, (index + (share * total - seen) / count) / CELLS)
+            seen += count
+        return column.high
+
+    unit = f" {column.unit}" if column.unit else ""
+    return f"Half of them are between about {quantile(0.25)} and {quantile(0.75)}{unit}"
+
+
+def _plain(column: Number, share: float) -> str:
+    """Return the value at a share of the plausible range, with as many digits as a cell is wide."""
+    low, high = float(column.low), float(column.high)
+    value, cell = low + share * (high - low), (high - low) / CELLS
+    digits = 0
+    while cell < 1 and digits < min(column.decimals, 6):
+        cell, digits = cell * 10, digits + 1
+    return f"{value:,.{digits}f}"

@@ -1,0 +1,63 @@
+"""Questions on pages: one line for all their tasks, and how far their initial counts are."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from typing import Any
+
+from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.waiting import declined, missing
+from fabric_fl.tasks.taskgroup import Question, follows_result, name_of
+from fabric_fl.web.queries.records import find_record
+from fabric_fl.web.queries.tasks import TaskLine
+from fl_chaincode.caller import Caller
+from fl_chaincode.records import Task
+
+
+@dataclass(frozen=True)
+class BeingCounted:
+    """A task that is not on the ledger yet, because its data is counted first.
+
+    Attributes:
+        task: The counting task, as it stands on the ledger.
+        missing: Whose participant is not there yet.
+        counted: Whether the totals are there.
+        declined: Who of them has said that it does not take part.
+        has_ended: Whether it was ended before the totals were there.
+    """
+
+    task: dict[str, Any]
+    missing: tuple[str, ...]
+    counted: bool
+    declined: tuple[str, ...] = ()
+    has_ended: bool = False
+
+
+def counts_for(reading: Reading, task: str) -> str | None:
+    """Return the name of the question whose initial counts this task collects; None for any other task."""
+    record = find_record(reading, Task, task)
+    return None if record is None or follows_result(record) or name_of(record) == task else name_of(record)
+
+
+def as_people_see(reading: Reading, lines: Iterable[TaskLine]) -> tuple[TaskLine, ...]:
+    """Return one line for each question, with its name and state."""
+    ledger = mirrored_ledger(reading)
+    questions = ((line, Question.of(ledger, line.id)) for line in lines)
+    return tuple(
+        replace(line, id=question.name, state=question.state)
+        for line, question in questions
+        if question.exists and question.current.id == line.id
+    )
+
+
+def being_counted(reading: Reading, caller: Caller, task: str) -> BeingCounted | None:
+    """Return how far a question's initial counts are; None if it has none, or its own task exists."""
+    ledger = mirrored_ledger(reading, caller)
+    question = Question(ledger, task)
+    if question.task is not None or question.counts is None:
+        return None
+    status = ledger.status(question.counts.id)
+    if question.has_ended:
+        return BeingCounted(status.task.to_json(), (), counted=False, has_ended=True)
+    return BeingCounted(status.task.to_json(), missing(status), status.head.j > 0, declined(ledger, status))

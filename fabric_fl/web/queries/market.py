@@ -1,0 +1,71 @@
+"""Tokens, and what they are traded for."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from typing import Any
+
+from fabric_fl.ledger.mirror import Reading
+from fabric_fl.web.queries.records import find_record, records_under, under
+from fl_chaincode.codec import Record
+from fl_chaincode.records import Entry, Escrow, Issue, Lock, Offer, Order, Participant, PriceList, Supply
+from fl_chaincode.state import span
+
+_SHOWN = 100
+"""Orders and offers that are shown: those that are open, then others."""
+
+
+@dataclass(frozen=True)
+class Market:
+    """Tokens, prices, orders and offers.
+
+    Attributes:
+        balances: Unspent tokens of every participant, by MSP id.
+        locked: Tokens that tasks, orders and offers hold.
+        issues: Votes for new tokens that have no majority yet.
+    """
+
+    supply: int
+    balances: dict[str, int]
+    locked: int
+    issues: tuple[dict[str, Any], ...]
+    prices: tuple[dict[str, Any], ...]
+    orders: tuple[dict[str, Any], ...]
+    offers: tuple[dict[str, Any], ...]
+
+
+def market(reading: Reading) -> Market:
+    """Return who holds what, and what is traded."""
+    balances = {participant.msp_id: 0 for participant in records_under(reading, Participant)}
+    balances |= dict(
+        reading.rows(
+            "SELECT json_extract(value, '$.owner'), sum(json_extract(value, '$.amount')) FROM record"
+            " WHERE key >= ? AND key < ? GROUP BY 1",
+            *span(Entry),
+        )
+    )
+    supply = find_record(reading, Supply)
+    return Market(
+        supply=supply.supply if supply else 0,
+        balances=balances,
+        locked=_sum(reading, Escrow) + _sum(reading, Lock),
+        issues=tuple(issue for issue in under(reading, Issue) if not issue["issued"]),
+        prices=tuple(under(reading, PriceList)),
+        orders=_open_first(reading, Order, ("placed", "placed")),
+        offers=_open_first(reading, Offer, ("open", "taken")),
+    )
+
+
+def _sum(reading: Reading, kind: type[Record]) -> int:
+    query = "SELECT coalesce(sum(json_extract(value, '$.amount')), 0) FROM record WHERE key >= ? AND key < ?"
+    return int(reading.rows(query, *span(kind))[0][0])
+
+
+def _open_first(reading: Reading, kind: type[Record], states: tuple[str, str]) -> tuple[dict[str, Any], ...]:
+    rows = reading.rows(
+        "SELECT value FROM record WHERE key >= ? AND key < ?"
+        " ORDER BY json_extract(value, '$.status') NOT IN (?, ?), key LIMIT ?",
+        *(*span(kind), *states, _SHOWN),
+    )
+    return tuple(json.loads(value) for (value,) in rows)

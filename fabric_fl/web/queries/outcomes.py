@@ -1,0 +1,64 @@
+"""Was it worth it? What a task's models are worth, from the copy of the ledger."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any
+
+from fabric_fl.learning.registry import kind_of
+from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.mirror.records import typed
+from fabric_fl.reporting import best_model
+from fabric_fl.reporting.model_quality import Outcome, outcome
+from fabric_fl.web.queries.records import needed_record, records_under
+from fl_chaincode.records import Opening, Round, Task
+
+
+@dataclass(frozen=True)
+class TaskOutcome:
+    """How good a task's models are.
+
+    Attributes:
+        outcome: By the median of what everybody measured.
+        best: The number of the best model.
+        later: How many models came after it, none of which was better.
+        worse: Organisations on whose own records the newest model is worse than the first one.
+    """
+
+    outcome: Outcome
+    best: int
+    later: int
+    worse: tuple[str, ...]
+
+
+def task_outcome(reading: Reading, task: dict[str, Any]) -> TaskOutcome | None:
+    """Return how good the models of a task are, whose record is given; None before the first, and of a study."""
+    spec = typed(Task, task)
+    if kind_of(spec.model.kind).answers:
+        return None
+    name = spec.id
+    settled = medians(reading, name)
+    result = outcome(spec.model.loss, spec.data, settled)
+    if result is None:
+        return None
+    number, newest = (needed_record(reading, Round, name, round_).j for round_ in (result.best, result.last))
+    first, last = _losses(reading, name, min(settled)), _losses(reading, name, result.last)
+    members = dict.fromkeys((*spec.validators, *spec.trainers))
+    worse = tuple(msp_id for msp_id in members if msp_id in first and msp_id in last and last[msp_id] > first[msp_id])
+    return TaskOutcome(result, number, newest - number, worse)
+
+
+def number_to_use(reading: Reading, task: dict[str, Any]) -> int:
+    """Return the number of the model that people should use, as `reporting.best_model.number_to_use` does."""
+    return best_model.number_to_use(mirrored_ledger(reading), task["id"])
+
+
+def medians(reading: Reading, task: str) -> dict[int, dict[str, int]]:
+    """Return a task's metrics in millionths, by round: the medians of what the validators measured."""
+    rounds = mirrored_ledger(reading).scores(task).rounds
+    return {each.round: dict(each.settlement.metrics) for each in rounds if each.settlement and each.settlement.metrics}
+
+
+def _losses(reading: Reading, task: str, round_: int) -> dict[str, int]:
+    openings = records_under(reading, Opening, task, round_)
+    return {opening.organisation: opening.metrics["loss"] for opening in openings if "loss" in opening.metrics}

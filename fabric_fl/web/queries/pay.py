@@ -1,0 +1,208 @@
+"""Who contributed what, and was paid what for it?"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.status import Contribution, ScoreBoard
+from fabric_fl.reporting.contributions import Contributions, contributions
+from fabric_fl.reporting.pay import pay_rounds
+from fabric_fl.reporting.pay_sentences import explain
+from fabric_fl.reporting.round_scores import Worth, worth
+from fabric_fl.web.queries.records import find_record, needed
+from fl_chaincode.caller import Caller
+from fl_chaincode.records import Escrow, Settlement, Task
+from fl_chaincode.state import span
+
+_EXPLAINED = 30
+"""Rounds whose calculation a page shows; the command line shows any number."""
+_DRAWN = 200
+"""The newest settled rounds that a page reads for contributions, so that it stays fast in a long task."""
+_NO_PART = Contribution(0, 0, 0, 0, 0)
+PAGE = 25
+"""Settled rounds on a page."""
+
+
+@dataclass(frozen=True)
+class Share:
+    """An organisation's part in a task, in numbers of rounds.
+
+    Attributes:
+        score: The sum of its marks, in millionths; None where it has none.
+        paid: In tokens.
+    """
+
+    msp_id: str
+    selected: int
+    accepted: int
+    refused: int
+    missed: int
+    score: int | None
+    paid: int
+
+
+@dataclass(frozen=True)
+class PaidRound:
+    """What a round paid, as it stands on the ledger, and what the work of each was worth."""
+
+    number: int
+    worth: dict[str, Worth]
+    settlement: dict[str, Any]
+
+
+@dataclass(frozen=True)
+class Pay:
+    """What a task has paid so far.
+
+    Attributes:
+        scoring: The task's rule, as it stands on the ledger.
+        unpaid: What is left of the budget.
+        older: The number below which the next page of rounds begins; None on the last.
+    """
+
+    task: str
+    budget: int
+    unpaid: int
+    scoring: dict[str, Any]
+    shares: tuple[Share, ...]
+    rounds: tuple[PaidRound, ...]
+    older: int | None
+
+
+@dataclass(frozen=True)
+class SpanPart:
+    """What one organisation got in each of some rounds: the lowest and the highest number; marks in millionths."""
+
+    msp_id: str
+    paid: tuple[int, int]
+    marks: tuple[int, int] | None
+    grades: tuple[int, int] | None
+
+
+@dataclass(frozen=True)
+class PaidSpan:
+    """Rounds one after the other that paid everybody the same, but for a token that division leaves over."""
+
+    first: int
+    last: int
+    share: int
+    parts: tuple[SpanPart, ...]
+    scorers: tuple[str, ...]
+
+    @property
+    def paid(self) -> tuple[int, int]:
+        return sum(part.paid[0] for part in self.parts), sum(part.paid[1] for part in self.parts)
+
+
+def paid_spans(rounds: Sequence[PaidRound]) -> tuple[PaidSpan, ...]:
+    """Return rounds, the newest first, with those that paid the same as one."""
+    spans: list[list[PaidRound]] = []
+    for round_ in rounds:
+        if spans and _alike(spans[-1][0], round_):
+            spans[-1].append(round_)
+        else:
+            spans.append([round_])
+    return tuple(_span(span) for span in spans)
+
+
+def _alike(before: PaidRound, after: PaidRound) -> bool:
+    first, second = before.settlement["payments"], after.settlement["payments"]
+    return first.keys() == second.keys() and all(abs(first[msp_id] - second[msp_id]) <= 1 for msp_id in first)
+
+
+def _span(rounds: Sequence[PaidRound]) -> PaidSpan:
+    everybody = dict.fromkeys(msp_id for round_ in rounds for msp_id in (*round_.worth, *round_.settlement["payments"]))
+
+    def ends(values: Iterable[int | None]) -> tuple[int, int] | None:
+        known = [value for value in values if value is not None]
+        return (min(known), max(known)) if known else None
+
+    parts = tuple(
+        SpanPart(
+            msp_id,
+            ends(round_.settlement["payments"].get(msp_id, 0) for round_ in rounds) or (0, 0),
+            ends(round_.worth.get(msp_id, Worth()).mark for round_ in rounds),
+            ends(round_.worth.get(msp_id, Worth()).grade for round_ in rounds),
+        )
+        for msp_id in everybody
+    )
+    newest = rounds[0].settlement
+    return PaidSpan(rounds[-1].number, rounds[0].number, newest["share"], parts, tuple(newest["scorers"]))
+
+
+def explained(reading: Reading, caller: Caller, task: str, msp_id: str) -> tuple[str, ...] | None:
+    """Return the calculation of an organisation's pay in sentences; None where they would fill a book.
+
+    Raises:
+        LedgerRefused: There is no such task.
+    """
+    ledger = mirrored_ledger(reading, caller)
+    record = ledger.task(task)
+    settled = len(reading.newest(*span(Settlement, task), _EXPLAINED + 1))
+    if record.scoring.rule == "none" or settled > _EXPLAINED:
+        return None
+    return tuple(explain(record, msp_id, tuple(pay_rounds(ledger, record, msp_id))))
+
+
+def recent_contributions(reading: Reading, task: str) -> Contributions:
+    """Return the contributions in a task's newest rounds. Its payments cover only those; `pay` has the totals.
+
+    Raises:
+        LedgerRefused: There is no such task.
+    """
+    settled = reversed(reading.newest(*span(Settlement, task), _DRAWN))
+    return contributions(Task.from_json(needed(reading, Task, task)), [*map(Settlement.from_json, settled)])
+
+
+def unpaid(reading: Reading, task: str) -> int:
+    """Return what is left of a task's budget."""
+    escrow = find_record(reading, Escrow, task)
+    return escrow.amount if escrow else 0
+
+
+def pay(reading: Reading, task: str, before: int | None = None, limit: int = PAGE) -> Pay:
+    """Return who earned what, and the newest rounds that were paid, or the newest before one of them.
+
+    Raises:
+        LedgerRefused: There is no such task.
+    """
+    spec = needed(reading, Task, task)
+    specification = Task.from_json(spec)
+    start, end = span(Settlement, task)
+    settled = reading.newest(start, Settlement.key_of(task, before) if before else end, limit + 1)
+    shown = settled[:limit]
+    rounds = tuple(_paid(specification, settlement) for settlement in shown)
+    return Pay(
+        task=task,
+        budget=specification.budget,
+        unpaid=unpaid(reading, task),
+        scoring=spec["scoring"],
+        shares=_shares(specification, mirrored_ledger(reading).scores(task)),
+        rounds=rounds,
+        older=rounds[-1].number if len(settled) > limit else None,
+    )
+
+
+def _shares(task: Task, board: ScoreBoard) -> tuple[Share, ...]:
+    scores: dict[str, int] = {}
+    paid: Counter[str] = Counter()
+    for settlement in (scored.settlement for scored in board.rounds if scored.settlement is not None):
+        paid.update(settlement.payments)
+        for msp_id, work in worth(task, settlement).items():
+            if work.mark is not None:
+                scores[msp_id] = scores.get(msp_id, 0) + work.mark
+    # Validators that do not train are paid, too.
+    parts = {**board.participants} | {who: _NO_PART for who in sorted(paid) if who not in board.participants}
+    return tuple(
+        Share(who, part.selected, part.accepted, part.refused, part.missed, scores.get(who), paid[who])
+        for who, part in parts.items()
+    )
+
+
+def _paid(task: Task, settlement: dict[str, Any]) -> PaidRound:
+    record = Settlement.from_json(settlement)
+    return PaidRound(record.round, worth(task, record), settlement)

@@ -1,0 +1,128 @@
+"""Which questions have been asked, and where does each one stand?"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.display_names import Sentence, all_of
+from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.waiting import Standstill, declined, missing, waits_or_stop
+from fabric_fl.reporting.model_quality import terms_of
+from fabric_fl.reporting.retraction import Validity
+from fabric_fl.tasks.taskgroup import COUNTING, Question
+from fabric_fl.web.queries.column_counts import question as what_it_predicts
+from fl_chaincode import records
+
+WAITING, STOPPED, RUNNING, ANSWERED, LAPSED, ENDED = "waiting", "stopped", "running", "answered", "lapsed", "ended"
+"""The stages of a question. It waits for organisations to join; if it has stopped, waiting does not help."""
+
+
+@dataclass(frozen=True)
+class Progress:
+    """Where a question stands.
+
+    Attributes:
+        stage: One of waiting, stopped, running, answered, lapsed and ended (without a result).
+        missing: The organisations that have not joined.
+        declined: Those of them that have said that they do not take part.
+        why: Why it has stopped, as a sentence; "" in any other stage.
+    """
+
+    stage: str
+    missing: tuple[str, ...] = ()
+    declined: tuple[str, ...] = ()
+    why: str = ""
+
+    @property
+    def is_open(self) -> bool:
+        """Whether a result can still come."""
+        return self.stage in (WAITING, STOPPED, RUNNING)
+
+
+@dataclass(frozen=True)
+class QuestionLine:
+    """What every page says about a question.
+
+    Attributes:
+        name: Its name in addresses and commands.
+        text: The question in words; "" if the task does not say what its data mean.
+        is_planned: Whether a person wrote those words in a plan.
+        patients: Who the patients are; "" if its plan does not say.
+        message: What its creator wrote to the others.
+        until: The last day on which an organisation can join, as 2026-01-31; "" for any day.
+        progress: Where it stands.
+        validity: Who asked it, and whether it was withdrawn or replaced.
+        asked_ms: When it was asked, as its creator's computer said: milliseconds since 1970.
+        answered_ms: When its newest model was committed; None before the first.
+    """
+
+    name: str
+    text: str
+    is_planned: bool
+    patients: str
+    message: str
+    until: str
+    progress: Progress
+    validity: Validity
+    asked_ms: int | None
+    answered_ms: int | None
+
+
+def questions(reading: Reading) -> Iterator[Question]:
+    """Yield all questions, the one that was asked last first."""
+    ledger = mirrored_ledger(reading)
+    query = "SELECT task FROM call WHERE function = 'tasks:Create' ORDER BY block DESC, position DESC"
+    for task in dict.fromkeys(task for (task,) in reading.rows(query)):
+        question = Question.of(ledger, task)
+        if question.exists and question.tasks[0].id == task:
+            yield question
+
+
+def question_line(reading: Reading, ledger: FLLedger, question: Question, validity: Validity) -> QuestionLine:
+    """Return what every page says about a question.
+
+    Raises:
+        LedgerRefused: It has not been asked.
+    """
+    terms = terms_of(question.current.data)
+    plan = (terms and terms.plan) or Plan("")
+    return QuestionLine(
+        name=question.name,
+        text=plan.question or ("" if terms is None else what_it_predicts(terms)),
+        is_planned=bool(plan.question),
+        patients="" if plan.population is None else plan.population.name,
+        message=plan.message,
+        until=plan.until,
+        progress=_progress(ledger, question, plan),
+        validity=validity,
+        asked_ms=times_of(reading, question.tasks[0].id)[0],
+        answered_ms=times_of(reading, question.name)[1],
+    )
+
+
+def times_of(reading: Reading, task: str) -> tuple[int | None, int | None]:
+    """Return when a task was created and when its newest model was committed, in milliseconds since 1970."""
+    ended = reading.rows(
+        "SELECT time_ms FROM call WHERE task = ? AND function = 'rounds:Commit' ORDER BY round DESC LIMIT 1", task
+    )
+    return mirrored_ledger(reading).created_ms(task) or None, ended[0][0] if ended else None
+
+
+def _progress(ledger: FLLedger, question: Question, plan: Plan) -> Progress:
+    if question.state not in (COUNTING, records.RUNNING):
+        return Progress(ANSWERED if question.task is not None and ledger.head(question.name).j else ENDED)
+    status = ledger.status(question.current.id)
+    absent = missing(status) if question.task is None or status.round.status == records.WAITING else ()
+    refusing = declined(ledger, status)
+    if absent and plan.has_lapsed and question.task is None:
+        return Progress(LAPSED, absent, refusing)
+    for wait in waits_or_stop(ledger, status):
+        if isinstance(wait, Standstill):
+            return Progress(STOPPED, absent, refusing, Sentence("The question ") + wait.told + ".")
+    if absent and refusing:
+        why = all_of(refusing) + f" {'does' if len(refusing) == 1 else 'do'} not take part."
+        return Progress(STOPPED, absent, refusing, why)
+    return Progress(WAITING if absent else RUNNING, absent)

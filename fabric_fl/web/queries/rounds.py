@@ -1,0 +1,260 @@
+"""What happened in a round?"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Any
+
+from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.mirror.records import typed
+from fabric_fl.ledger.refusals import refusals
+from fabric_fl.reporting.round_scores import Worth, worth
+from fabric_fl.web.queries.records import find, find_record, needed, records_under, under
+from fl_chaincode.records import (
+    COMMITTED,
+    OPEN,
+    Attestation,
+    Model,
+    Reveal,
+    Round,
+    Settlement,
+    Task,
+    Update,
+    Vote,
+)
+from fl_chaincode.state import span
+
+PAGE = 25
+"""Rounds on a page."""
+_CALLS = 500
+"""Transactions that one round shows."""
+
+
+@dataclass(frozen=True)
+class RoundLine:
+    """A round among others.
+
+    Attributes:
+        model: The number of the model that it is to make.
+        included: Whose updates went into it; empty before.
+        metrics: In millionths, the median of what the validators found; empty before they are opened.
+        ended_ms: When its last transaction was made, as its client says: milliseconds since 1970.
+        seconds: From its first transaction to the last.
+        checks: For each validator, and any other organisation that recomputed the round: whether it got the
+            committed result; None if it gave none. Empty unless the round made a model.
+    """
+
+    number: int
+    model: int
+    status: str
+    selected: tuple[str, ...]
+    included: tuple[str, ...]
+    missed: tuple[str, ...]
+    digest: str | None
+    metrics: dict[str, int]
+    ended_ms: int | None
+    seconds: float | None
+    checks: dict[str, bool | None] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class Part:
+    """What one organisation did in a round.
+
+    Attributes:
+        update: Its update's commitment; None where it sent none.
+        digest: Of the update's blob, once it was revealed.
+        examples: How many it says that it trained on.
+        outcome: included, refused with a code, missed, or "" before that is decided.
+        result: What it got when it recomputed the round; None where it did not.
+        agrees: Whether that is what was committed; None before.
+        score: What the others found its update to be worth, in millionths; None where it has no mark.
+        paid: In tokens.
+    """
+
+    msp_id: str
+    update: str | None
+    digest: str | None
+    examples: int | None
+    outcome: str
+    result: str | None
+    agrees: bool | None
+    score: int | None
+    paid: int | None
+
+
+@dataclass(frozen=True)
+class Transaction:
+    """One call of the contract in a round."""
+
+    id: str
+    block: int
+    function: str
+    msp_id: str
+    name: str
+    endorsers: tuple[str, ...]
+    time_ms: int
+
+
+@dataclass(frozen=True)
+class RoundReport:
+    """All about a round.
+
+    Attributes:
+        record: The round as it stands on the ledger.
+        model: The model that it committed, as it stands there.
+        settlement: What it paid, as it stands there.
+        votes: Who voted to go on without waiting, or to give up.
+        results: Which organisations got which result.
+        refusals: Whose updates were refused, and why, in sentences.
+    """
+
+    task: str
+    number: int
+    status: str
+    parts: tuple[Part, ...]
+    results: dict[str, tuple[str, ...]]
+    votes: tuple[dict[str, Any], ...]
+    transactions: tuple[Transaction, ...]
+    more_transactions: bool
+    record: dict[str, Any]
+    model: dict[str, Any] | None
+    settlement: dict[str, Any] | None
+    last: int
+    refusals: tuple[str, ...] = ()
+
+
+def round_lines(reading: Reading, task: str, before: int | None = None, limit: int = PAGE) -> tuple[RoundLine, ...]:
+    """Return a task's newest rounds, or the newest before one of them."""
+    start, end = span(Round, task)
+    lines = reading.newest(start, Round.key_of(task, before) if before else end, limit)
+    return tuple(_line(reading, task, _as_it_stands(reading, line)) for line in lines)
+
+
+def _as_it_stands(reading: Reading, record: dict[str, Any]) -> Round:
+    """Return a round as the contract reports it: a record that says open is sealed once all updates are in."""
+    round_ = typed(Round, record)
+    return mirrored_ledger(reading).status(round_.task).round if round_.status == OPEN else round_
+
+
+def round_report(reading: Reading, task: str, number: int) -> RoundReport:
+    """Return all about a round.
+
+    Raises:
+        LedgerRefused: There is no such task or round.
+    """
+    specification = Task.from_json(needed(reading, Task, task))
+    record = needed(reading, Round, task, number)
+    round_ = _as_it_stands(reading, record)
+    model = find(reading, Model, task, round_.j) if round_.status == COMMITTED else None
+    committed = typed(Model, model) if model else None
+    settlement = find(reading, Settlement, task, number)
+    settled = typed(Settlement, settlement) if settlement else None
+    attestations = {
+        attestation.organisation: attestation for attestation in records_under(reading, Attestation, task, number)
+    }
+    results: dict[str, tuple[str, ...]] = {}
+    for msp_id, attestation in attestations.items():
+        if attestation.attempt == round_.attempt:
+            results[attestation.result] = (*results.get(attestation.result, ()), msp_id)
+    calls = reading.rows(
+        "SELECT id, block, function, msp_id, name, endorsers, time_ms FROM call WHERE task = ? AND round = ?"
+        " ORDER BY block, position LIMIT ?",
+        *(task, number, _CALLS + 1),
+    )
+    last = reading.newest(*span(Round, task), 1)
+    return RoundReport(
+        task=task,
+        number=number,
+        status=round_.status,
+        parts=_parts(reading, specification, round_, committed, settled, attestations),
+        results=results,
+        votes=tuple(under(reading, Vote, task, number)),
+        transactions=tuple(
+            Transaction(id_, block, function, msp_id, name, tuple(endorsers.split(",")), time_ms)
+            for id_, block, function, msp_id, name, endorsers, time_ms in calls[:_CALLS]
+        ),
+        more_transactions=len(calls) > _CALLS,
+        record=record,
+        model=model,
+        settlement=settlement,
+        last=last[0]["number"],
+        refusals=tuple(refusal.reason for refusal in refusals(number, _refused(round_, committed))),
+    )
+
+
+def _parts(
+    reading: Reading,
+    specification: Task,
+    round_: Round,
+    model: Model | None,
+    settlement: Settlement | None,
+    attestations: dict[str, Attestation],
+) -> tuple[Part, ...]:
+    task, number = round_.task, round_.number
+    updates = {update.participant: update for update in records_under(reading, Update, task, number)}
+    reveals = {reveal.participant: reveal for reveal in records_under(reading, Reveal, task, number)}
+    worths = worth(specification, settlement) if settlement else {}
+
+    def part(participant: str) -> Part:
+        update, reveal = updates.get(participant), reveals.get(participant)
+        attestation = attestations.get(participant)
+        return Part(
+            msp_id=participant,
+            update=update.commitment if update else None,
+            digest=reveal.digest if reveal else None,
+            examples=reveal.num_examples if reveal else None,
+            outcome=_outcome(participant, round_, model),
+            result=attestation.result if attestation else None,
+            agrees=attestation.result == model.result if model and attestation else None,
+            score=worths.get(participant, Worth()).mark,
+            paid=settlement.payments.get(participant, 0) if settlement else None,
+        )
+
+    return tuple(map(part, dict.fromkeys((*round_.selected, *round_.validators, *attestations))))
+
+
+def _refused(round_: Round, model: Model | None) -> dict[str, str]:
+    return {**round_.refused, **(model.refused if model else {})}
+
+
+def _outcome(msp_id: str, round_: Round, model: Model | None) -> str:
+    refused = _refused(round_, model)
+    if msp_id in refused:
+        return f"refused: {refused[msp_id]}"
+    if model and msp_id in model.included:
+        return "included"
+    return "missed" if msp_id in round_.missed else ""
+
+
+def _line(reading: Reading, task: str, round_: Round) -> RoundLine:
+    number = round_.number
+    model = find_record(reading, Model, task, round_.j) if round_.status == COMMITTED else None
+    settlement = find_record(reading, Settlement, task, number)
+    ((first, last),) = reading.rows(
+        "SELECT min(time_ms), max(CASE WHEN function IN ('rounds:Commit', 'rounds:Abort') THEN time_ms END)"
+        " FROM call WHERE task = ? AND round = ?",
+        *(task, number),
+    )
+    return RoundLine(
+        number=number,
+        model=round_.j,
+        status=round_.status,
+        selected=round_.selected,
+        included=model.included if model else (),
+        missed=round_.missed,
+        digest=model.digest if model else None,
+        metrics=dict(settlement.metrics) if settlement else {},
+        ended_ms=last,
+        seconds=(last - first) / 1000 if last and first else None,
+        checks={} if model is None else _checks(reading, round_, model),
+    )
+
+
+def _checks(reading: Reading, round_: Round, model: Model) -> dict[str, bool | None]:
+    results = {
+        attestation["organisation"]: attestation["result"] == model.result
+        for attestation in under(reading, Attestation, round_.task, round_.number)
+        if attestation["attempt"] == model.attempt
+    }
+    return {**dict.fromkeys(round_.validators), **results}

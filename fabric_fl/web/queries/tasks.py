@@ -1,0 +1,212 @@
+"""Which tasks are there, and how is one doing?"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any
+
+from fabric_fl.learning.registry import kind_of
+from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.mirror.database import MEDIAN
+from fabric_fl.ledger.waiting import Wait, declined, waits_or_stop
+from fabric_fl.tasks.taskgroup import Question
+from fabric_fl.web.queries.pay import unpaid
+from fabric_fl.web.queries.records import find_record, needed, needed_record
+from fabric_fl.web.queries.rounds import PAGE as ROUNDS
+from fabric_fl.web.queries.rounds import RoundLine, round_lines
+from fl_chaincode.caller import Caller
+from fl_chaincode.records import RUNNING, Head, Settlement, Task
+
+PAGE = 50
+"""Tasks on a page."""
+_POINTS = 400
+"""Points of a curve, at most: a screen shows no more."""
+_LINES = 16
+"""Organisations whose own curves are shown."""
+_PACE = 20
+"""Rounds by which the time that is left is estimated."""
+
+
+@dataclass(frozen=True)
+class TaskLine:
+    """A task among others.
+
+    Attributes:
+        models: How many are committed.
+        rounds: How many there will be at most.
+        metrics: Of the newest settled round, in millionths; none of a study.
+    """
+
+    id: str
+    state: str
+    models: int
+    rounds: int
+    sponsor: str
+    budget: int
+    metrics: dict[str, int]
+    created_ms: int
+
+
+@dataclass(frozen=True)
+class TaskList:
+    """Tasks, the newest first; `older` is where the next page begins."""
+
+    tasks: tuple[TaskLine, ...]
+    older: int | None
+
+
+@dataclass(frozen=True)
+class Curve:
+    """A metric over the rounds.
+
+    Attributes:
+        msp_id: Whose; "" for the median of all that opened one.
+        points: (round, value in millionths).
+    """
+
+    metric: str
+    msp_id: str
+    points: tuple[tuple[int, int], ...]
+
+
+@dataclass(frozen=True)
+class TaskReport:
+    """How a task is doing.
+
+    Attributes:
+        task: The specification as it stands on the ledger.
+        head: Where it stands, as the ledger says it.
+        waits: What its present round waits for.
+        seconds_left: By the pace so far, until it has all its models; None where nothing tells.
+        unpaid: What is left of the budget.
+        older: The number below which the next page of rounds begins; None on the last.
+        declined: Who has said that it does not take part.
+    """
+
+    task: dict[str, Any]
+    head: dict[str, Any]
+    state: str
+    waits: tuple[Wait, ...]
+    ending: bool
+    cancel_wanted_by: tuple[str, ...]
+    seconds_left: float | None
+    unpaid: int
+    curves: tuple[Curve, ...]
+    rounds: tuple[RoundLine, ...]
+    older: int | None
+    declined: tuple[str, ...] = ()
+
+
+def task_list(reading: Reading, before: int | None = None, limit: int = PAGE) -> TaskList:
+    """Return the tasks that were created last, or last before a block."""
+    created = reading.rows(
+        "SELECT block, task, time_ms FROM call WHERE function = 'tasks:Create' AND block < ?"
+        " ORDER BY block DESC, position DESC LIMIT ?",
+        *(before if before is not None else reading.height + 1, limit + 1),
+    )
+    shown = created[:limit]
+    if len(created) > limit:  # a block is never divided between two pages
+        shown = [curve for curve in shown if curve[0] != created[limit][0]] or shown
+    lines = tuple(_line(reading, task, time_ms) for _, task, time_ms in shown)
+    return TaskList(lines, shown[-1][0] if len(created) > len(shown) else None)
+
+
+def has_ended(reading: Reading, task: str) -> bool:
+    """Return whether a question needs no more data: all of its tasks have ended, and none is still to be created."""
+    return Question(mirrored_ledger(reading), task).has_ended
+
+
+def task_report(
+    reading: Reading, caller: Caller, task: str, before: int | None = None, limit: int = ROUNDS
+) -> TaskReport:
+    """Return how a task is doing, with its newest rounds, or the newest before one of them.
+
+    Raises:
+        LedgerRefused: There is no such task.
+    """
+    ledger = mirrored_ledger(reading, caller)
+    status = ledger.status(task)
+    rounds = round_lines(reading, task, before, limit)
+    return TaskReport(
+        task=needed(reading, Task, task),
+        head=needed(reading, Head, task),
+        state=status.state,
+        waits=waits_or_stop(ledger, status),
+        ending=status.ending and not status.finished,
+        cancel_wanted_by=status.cancel_wanted_by,
+        seconds_left=None if status.finished else _seconds_left(reading, task, status.task.rounds - status.head.j),
+        unpaid=unpaid(reading, task),
+        curves=curves(reading, task),
+        rounds=rounds,
+        older=rounds[-1].number if rounds and rounds[-1].number > 1 else None,
+        declined=declined(ledger, status),
+    )
+
+
+def curves(reading: Reading, task: str) -> tuple[Curve, ...]:
+    """Return each metric over the rounds: the median, then the organisations' own, of those who shared most."""
+    found_ = reading.rows(
+        "SELECT name, msp_id, count(*), max(round) FROM metric WHERE task = ? GROUP BY name, msp_id"
+        " ORDER BY name, msp_id != '', count(*) DESC, msp_id",
+        task,
+    )
+    chosen: dict[str, list[tuple[str, int]]] = {}
+    for name, msp_id, count, _ in found_:
+        of_metric = chosen.setdefault(name, [])
+        if len(of_metric) <= _LINES:
+            of_metric.append((msp_id, count))
+    return tuple(
+        Curve(name, msp_id, _points(reading, task, name, msp_id, count))
+        for name, lines in chosen.items()
+        for msp_id, count in lines
+    )
+
+
+def _points(reading: Reading, task: str, name: str, msp_id: str, count: int) -> tuple[tuple[int, int], ...]:
+    every = -(-count // _POINTS)
+    rows = reading.rows(
+        "SELECT round, value FROM metric WHERE task = ? AND name = ? AND msp_id = ? ORDER BY round", task, name, msp_id
+    )
+    # the newest is always among them
+    return tuple((round_, value) for round_, value in rows[::-1][::every][::-1])
+
+
+def _line(reading: Reading, task: str, created_ms: int) -> TaskLine:
+    spec, head = needed_record(reading, Task, task), needed_record(reading, Head, task)
+    newest = reading.rows("SELECT max(round) FROM metric WHERE task = ? AND msp_id = ?", task, MEDIAN)[0][0]
+    settlement = find_record(reading, Settlement, task, newest) if newest else None
+    return TaskLine(
+        id=task,
+        state=head.status,
+        models=head.j,
+        rounds=spec.rounds,
+        sponsor=spec.sponsor,
+        budget=spec.budget,
+        metrics=dict(settlement.metrics) if settlement and not kind_of(spec.model.kind).answers else {},
+        created_ms=created_ms,
+    )
+
+
+def running(reading: Reading, limit: int) -> list[str]:
+    """Return the tasks that are not over, the newest first."""
+    rows = reading.rows(
+        "SELECT call.task FROM call JOIN record ON record.key = ? || '/' || call.task"
+        " WHERE function = 'tasks:Create' AND json_extract(record.value, '$.status') = ?"
+        " ORDER BY block DESC, position DESC LIMIT ?",
+        *(Head.PREFIX, RUNNING, limit),
+    )
+    return [task for (task,) in rows]
+
+
+def _seconds_left(reading: Reading, task: str, models: int) -> float | None:
+    times: list[int] = [
+        time_ms
+        for (time_ms,) in reading.rows(
+            "SELECT max(time_ms) FROM call WHERE task = ? AND function = 'rounds:Commit' GROUP BY round"
+            " ORDER BY round DESC LIMIT ?",
+            *(task, _PACE + 1),
+        )
+    ]
+    if len(times) < 2:
+        return None
+    return max(0.0, (times[0] - times[-1]) / 1000 / (len(times) - 1) * models)

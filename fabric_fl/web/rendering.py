@@ -1,0 +1,122 @@
+"""Templates, and pages that are made once for everybody who looks at the same thing."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import OrderedDict
+from collections.abc import Callable, Hashable
+from dataclasses import dataclass, field, fields
+from pathlib import Path
+from typing import Any, ClassVar
+
+import jinja2
+from markupsafe import Markup
+from starlette.concurrency import run_in_threadpool
+
+from fabric_fl.analyses.participant_flow import NOT_RECORDED, ROUNDING
+from fabric_fl.data.labels import spoken
+from fabric_fl.ledger.display_names import all_of, capitalised, date_in_words, in_words, listed, organisations
+from fabric_fl.reporting.actions import revoke
+from fabric_fl.reporting.caveat import NOT_PROVEN
+from fabric_fl.reporting.disclosure_log import on_days
+from fabric_fl.reporting.task_text import sentences, thousands
+from fabric_fl.web import filters
+from fabric_fl.workspace import table_store
+from fabric_fl.workspace.users import role_name
+
+_FOLDER = Path(__file__).parent
+STATIC = _FOLDER / "static"
+
+
+@dataclass(frozen=True)
+class Page:
+    """What one page shows. Its template can use these fields and those of `site.Frame`, and nothing else.
+
+    Each page is a frozen dataclass that names its template and has a docstring below each field. A test compares
+    the fields with the names that the template uses.
+    """
+
+    template: ClassVar[str]
+    __pydantic_config__: ClassVar = {"use_attribute_docstrings": True}  # so that the JSON API has the same help
+
+    live: bool = field(default=True, kw_only=True)
+    """Whether the page refreshes itself when the ledger changes."""
+
+    def values(self) -> dict[str, Any]:
+        """Return the fields by name."""
+        return {each.name: getattr(self, each.name) for each in fields(self)}
+
+
+@dataclass(frozen=True)
+class StillPage(Page):
+    """A page that does not refresh itself, because that would undo what people type."""
+
+    live: bool = field(default=False, kw_only=True)
+
+
+def environment() -> jinja2.Environment:
+    """Return the templates. All that they are given is text: none of it becomes markup."""
+    made = jinja2.Environment(
+        loader=jinja2.FileSystemLoader(_FOLDER / "templates"),
+        autoescape=True,
+        undefined=jinja2.StrictUndefined,
+        trim_blocks=True,
+        lstrip_blocks=True,
+    )
+    functions = (
+        *(
+            filters.between,
+            filters.coded,
+            filters.day,
+            filters.duration,
+            filters.marks_between,
+            filters.measured,
+        ),
+        *(filters.moment, filters.named, filters.pay_rule, filters.pretty, filters.round_state),
+        *(all_of, in_words, listed, role_name, spoken),
+        *(date_in_words, organisations, sentences, filters.signed, thousands, filters.tone, filters.wait_for),
+    )
+    made.globals |= {"not_proven": NOT_PROVEN, "not_recorded": NOT_RECORDED, "rounding": ROUNDING}
+    made.filters |= {function.__name__: function for function in functions} | {"python": repr, "sentence": capitalised}
+    made.filters |= {
+        "file_size": table_store.spoken,
+        "local_time": filters.local_time,
+        "on_days": on_days,
+        "revoke": revoke,
+    }
+    return made
+
+
+def styles(*sheets: str) -> Markup:
+    """Return style sheets for a page that stands alone; that of all pages unless others are named."""
+    texts = [(STATIC / name).read_text(encoding="utf-8") for name in sheets or ("page.css",)]
+    return Markup("\n".join(texts))  # noqa: S704 -- our own files
+
+
+class Remembered:
+    """Answers by what they depend on. Of many who ask for the same at once, one has it made.
+
+    Args:
+        size: How many are kept.
+    """
+
+    def __init__(self, size: int = 128) -> None:
+        self._size = size
+        self._answers: OrderedDict[Hashable, asyncio.Future[Any]] = OrderedDict()
+
+    async def get(self, key: Hashable, make: Callable[[], Any]) -> Any:
+        """Return what `make` gives for this key; it runs in a thread."""
+        pending = self._answers.get(key)
+        if pending is None:
+            pending = asyncio.ensure_future(run_in_threadpool(make))
+            self._answers[key] = pending
+            pending.add_done_callback(lambda done: self._forget_failure(key, done))
+            if len(self._answers) > self._size:
+                self._answers.popitem(last=False)
+        else:
+            self._answers.move_to_end(key)
+        return await asyncio.shield(pending)  # if one reader leaves, the others still get the answer
+
+    def _forget_failure(self, key: Hashable, done: asyncio.Future[Any]) -> None:
+        if (done.cancelled() or done.exception() is not None) and self._answers.get(key) is done:
+            del self._answers[key]

@@ -1,0 +1,163 @@
+"""The results of questions, read from their committed models."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import lru_cache
+from typing import Any
+
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.jobs.external_validation import can_be_checked
+from fabric_fl.analyses.presentation import Context, Headline
+from fabric_fl.analyses.report import Report
+from fabric_fl.analyses.text.headline import headline, prediction_headline
+from fabric_fl.analyses.text.related_tasks import context_of, look_of
+from fabric_fl.analyses.text.validation_text import checked_by_others
+from fabric_fl.errors import FabricFLError
+from fabric_fl.learning import TrainingTask
+from fabric_fl.learning.models.model_file import example_record, predicts
+from fabric_fl.learning.plugins import AddedKindError
+from fabric_fl.learning.registry import kind_of, part_of
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.reporting.best_model import number_to_use
+from fabric_fl.reporting.model_quality import terms_of
+from fabric_fl.tasks.taskgroup import Question
+from fabric_fl.web.backend import Organisation
+from fabric_fl.web.queries import task_outcome
+from fabric_fl.web.views.downloads import file_name
+from fl_chaincode.records import Task
+
+_KEPT = 128
+"""Models whose results are remembered: a committed model never changes."""
+
+
+@dataclass(frozen=True)
+class Result:
+    """What a question has found so far.
+
+    Attributes:
+        headline: In words; None if there is nothing to say yet.
+        report: The results table of an analysis.
+        curves: That of the survival curves which an earlier version computed in a second task.
+        benefit: That of the comparison of the common model with each organisation's own.
+        problem: Why a model cannot be fetched or read; "" if all were.
+        is_unreachable: Whether fetching has failed, so that other models may fail, too.
+    """
+
+    headline: Headline | None = None
+    report: Report | None = None
+    curves: Report | None = None
+    benefit: Report | None = None
+    problem: str = ""
+    is_unreachable: bool = False
+
+
+class Results:
+    """Reads the results of questions, and remembers them.
+
+    Args:
+        organisation: Fetches models; None if these pages have no connection.
+    """
+
+    def __init__(self, organisation: Organisation | None) -> None:
+        self.organisation = organisation
+        self._remembered = lru_cache(_KEPT)(self._read)
+
+    def of(self, reading: Reading, question: Question, *, is_brief: bool = False) -> Result:
+        """Return what a question has found so far.
+
+        Args:
+            reading: One moment of the copy.
+            question: The question.
+            is_brief: Leaves out the cautions that depend on earlier questions, which are slow to find.
+        """
+        ledger, task = mirrored_ledger(reading), question.task
+        if task is None:
+            return Result()
+        report = curves = benefit = None
+        problem, is_unreachable = "", False
+        try:
+            report = self._report(ledger, task)
+            curves, benefit = self._report(ledger, question.curves), self._report(ledger, question.benefit)
+        except FabricFLError as error:
+            problem = f"The newest model cannot be shown: {error.message}. {error.remedy}"
+            is_unreachable = not isinstance(error, StudyError | AddedKindError)
+        said: Headline | None
+        if report is not None:
+            context = Context(curves, look=look_of(ledger, task)) if is_brief else context_of(ledger, task, curves)
+            said = headline(task, report, context) or Headline(f"{report.title.rstrip('.')}.")
+        elif (measured := task_outcome(reading, task.to_json())) is None:
+            said = None
+        elif (terms := terms_of(task.data)) is None or terms.policy is not None:
+            said = Headline(measured.outcome.sentence)
+        else:
+            said = prediction_headline(terms, measured.outcome, benefit)
+        return Result(said, report, curves, benefit, problem, is_unreachable)
+
+    def compared(self, task: str) -> str:
+        """Return what this organisation found when it compared a task's model with its own; "" if it has not."""
+        return "" if self.organisation is None else self.organisation.compared(task)
+
+    def not_created(self, question: str) -> str:
+        """Return why a question's task could not be created after its initial counts; "" if nothing has failed."""
+        return "" if self.organisation is None else self.organisation.not_created(question)
+
+    def _report(self, ledger: FLLedger, task: Task | None) -> Report | None:
+        if task is None or not kind_of(task.model.kind).results:
+            return None
+        head = ledger.head(task.id)
+        return self._remembered(task.encode(), head.j, head.model) if head.j else None
+
+    def _read(self, record: bytes, number: int, _digest: str) -> Report | None:
+        if self.organisation is None:
+            return None
+        task = Task.decode(record)
+        model = self.organisation.model(task, number)
+        report: Report = part_of(task.model.kind, "results")(TrainingTask.from_spec(task), model)
+        return report
+
+
+@dataclass(frozen=True)
+class Usage:
+    """How programs use a task's model.
+
+    Attributes:
+        command: Uses the model, or exports it.
+        file: The name of its file; "" unless it predicts for single records.
+        example: A record for which it can predict; None without a file.
+        validated: A sentence about the other organisations that have checked it; "" if it cannot be checked.
+    """
+
+    command: str
+    file: str
+    example: Any
+    validated: str
+
+
+def usage(ledger: FLLedger, task: Task) -> Usage | None:
+    """Return how programs use the model of a task; None before its first."""
+    if not ledger.head(task.id).j:
+        return None
+    record, model = task.to_json(), ledger.model(task.id, number_to_use(ledger, task.id))
+    return Usage(
+        command=use_command(record),
+        file=file_name(task.id, model.j) if predicts(record) else "",
+        example=example_record(record) if predicts(record) else None,
+        validated=checked_by_others(task, model.digest, ledger.validations(task.id)) if can_be_checked(record) else "",
+    )
+
+
+def use_command(task: Mapping[str, Any]) -> str:
+    """Return the command that uses a model, or take it out for other programs or as a spreadsheet's formula."""
+    name, kind = task["id"], kind_of(task["model"]["kind"])
+    if predicts(task) and not kind.results:
+        return f"fabric-fl models predict {name} --data FILE.csv --out predictions.csv"
+    useful = {name: form for name, form in kind.exports.items() if not form.code and (name != "file" or predicts(task))}
+    suffix = next((form.suffix for form in useful.values() if form.suffix), "")
+    if suffix:
+        return f"fabric-fl models export {name} --out {name}{suffix}"
+    if kind.results:
+        return f"fabric-fl results {name} --format {'formula' if kind.outputs else 'csv'}"
+    return f"fabric-fl models fetch {name} --out {name}.safetensors"

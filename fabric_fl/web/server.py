@@ -1,0 +1,214 @@
+"""Where the page listens, and serving it until the process is told to end."""
+
+from __future__ import annotations
+
+import errno
+import getpass
+import ipaddress
+import logging
+import os
+import re
+import socket
+import ssl
+from dataclasses import dataclass
+from pathlib import Path
+
+import uvicorn
+from cryptography import x509
+from starlette.types import ASGIApp
+
+from fabric_fl.errors import FabricFLError
+from fabric_fl.web.auth.middleware import LOOPBACK, Rules, host_name
+from hlf.osutil import webserver
+from hlf.osutil.portability import allow_most_files
+
+logger = logging.getLogger(__name__)
+
+_MAX_CONNECTIONS = 2000
+_NICE = 5
+_TICKS = 10  # uvicorn ticks ten times a second
+_PORT_REMEDIES: dict[int | None, str] = {
+    errno.EADDRINUSE: "Another program uses this port, perhaps another web interface. Choose a free one with --port.",
+    errno.EACCES: "Only root may use ports below 1024. Choose a higher one with --port, or use a proxy.",
+}
+_PUBLIC_HOST = re.compile(r"([A-Za-z0-9](?:[A-Za-z0-9.-]*[A-Za-z0-9])?|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?")
+
+
+class ListeningError(FabricFLError):
+    """The page cannot be served there."""
+
+    code = "FL-COORDINATOR-LISTEN"
+    remedy = "Pass an address of this computer with --host, or omit --host to serve this computer only."
+
+
+@dataclass(frozen=True)
+class Listening:
+    """A socket that listens, and the rules that hold there."""
+
+    socket: socket.socket
+    url: str
+    rules: Rules
+    certificate: Path | None
+    key: Path | None
+    tls: ssl.SSLContext | None = None
+
+
+def settle(
+    host: str,
+    port: int,
+    certificate: Path | None = None,
+    key: Path | None = None,
+    public_host: str = "",
+    folder: Path | None = None,
+) -> Listening:
+    """Listen where it was asked for.
+
+    Args:
+        host: The address to listen on.
+        port: The port; 0 takes any free one.
+        certificate: The page's own TLS certificate, in PEM.
+        key: Its key.
+        public_host: The name by which browsers call a proxy that serves TLS and forwards to the page.
+        folder: The organisation's. Its owner reads the page on this machine, whoever runs it.
+
+    Raises:
+        ListeningError: Others could reach it, and there is no TLS certificate; or the address cannot be had.
+    """
+    public = _public(public_host)
+    if (certificate is None) != (key is None):
+        raise ListeningError("a TLS certificate needs its key", remedy="Give --certificate and --key together.")
+    local = _is_loopback(host)
+    if not local and certificate is None:
+        message = f"{host} can be reached by others, who could read everything and take over sessions"
+        raise ListeningError(message, remedy="Give --certificate and --key, or leave --host out.")
+    hosts = (LOOPBACK if local else frozenset({_bracketed(host)})) | _names(certificate)
+    if public:
+        hosts |= {host_name(public)}
+    tls = None if certificate is None or key is None else load_tls(certificate, key)
+    listener = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
+    try:
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        listener.bind((host, port))
+        listener.listen()  # whoever is quicker than the server waits
+    except OSError as error:
+        listener.close()
+        message = f"cannot listen on {host}:{port}: {error.strerror or error}"
+        raise ListeningError(message, remedy=_PORT_REMEDIES.get(error.errno)) from error
+    scheme = "http" if certificate is None else "https"
+    url = f"{scheme}://{_bracketed(host)}:{listener.getsockname()[1]}/"
+    rules = Rules(
+        hosts,
+        secure=bool(certificate or public),
+        open=local and not public,
+        public=f"https://{public}" if public else "",
+        owner=None if folder is None else folder.stat().st_uid,
+    )
+    return Listening(listener, url, rules, certificate, key, tls)
+
+
+def load_tls(certificate: Path, key: Path, password: str | None = None) -> ssl.SSLContext:
+    """Return what serves a TLS certificate. Without `password`, an encrypted key asks for one at the terminal.
+
+    Raises:
+        ListeningError: A file cannot be read, or the key does not belong to the certificate.
+    """
+    for file in (certificate, key):
+        try:
+            file.read_bytes()
+        except OSError as error:
+            raise ListeningError(
+                f"the user {getpass.getuser()} cannot read {file}: {error.strerror}",
+                remedy="Check the path. If only root may read the file, give this user a private copy.",
+            ) from error
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    try:
+        context.load_cert_chain(certificate, key, password)
+    except OSError as error:
+        raise ListeningError(
+            f"{key} is not the private key of the certificate {certificate}, or it is encrypted",
+            remedy="Pass both in PEM format, with the server's own certificate first in its file.",
+        ) from error
+    return context
+
+
+def serve(app: ASGIApp, listening: Listening) -> None:
+    """Answer until the process gets SIGINT or SIGTERM. It lets whatever trains on the same machine go first."""
+    if hasattr(os, "nice"):  # not on Windows
+        os.nice(_NICE)
+    allow_most_files()  # each open page is one
+    server(app, listening).run([listening.socket])
+
+
+def server(app: ASGIApp, listening: Listening) -> uvicorn.Server:
+    """Return the server. Events would keep it from ending for ever, so that answers which run get a second."""
+    configuration = webserver.configuration(app, limit_concurrency=_MAX_CONNECTIONS)
+    configuration.load()
+    configuration.ssl = listening.tls
+    return _Renewing(configuration, listening)
+
+
+class _Renewing(uvicorn.Server):
+    """A server that uses a renewed TLS certificate without a restart."""
+
+    def __init__(self, configuration: uvicorn.Config, listening: Listening) -> None:
+        super().__init__(configuration)
+        self._listening = listening
+        self._stamps = self._read_stamps()
+
+    async def on_tick(self, counter: int) -> bool:
+        if counter % _TICKS == 0:
+            self._renew()
+        return await super().on_tick(counter)
+
+    def _renew(self) -> None:
+        tls, certificate, key = self._listening.tls, self._listening.certificate, self._listening.key
+        if tls is None or certificate is None or key is None or (stamps := self._read_stamps()) == self._stamps:
+            return
+        self._stamps = stamps
+        try:
+            load_tls(certificate, key, password="")  # a pair that does not fit would break the context in use
+            tls.load_cert_chain(certificate, key, password="")
+        except (ListeningError, OSError) as error:
+            logger.warning("the earlier TLS certificate stays in use: %s", error)
+
+    def _read_stamps(self) -> list[tuple[int, int]]:
+        """Return values that change when either file is written, replaced or made readable."""
+        try:
+            statuses = [file.stat() for file in (self._listening.certificate, self._listening.key) if file]
+        except OSError:
+            return []
+        return [(status.st_ino, status.st_ctime_ns) for status in statuses]
+
+
+def _public(host: str) -> str:
+    """Return a public host as browsers write it in an address."""
+    if host and not _PUBLIC_HOST.fullmatch(host):
+        message = f"--public-host {host!r} is not a host name"
+        raise ListeningError(message, remedy="Write it as fl.hospital.example, or fl.hospital.example:8443.")
+    return host.lower().removesuffix(":443")
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
+
+
+def _bracketed(host: str) -> str:
+    return f"[{host}]" if ":" in host else host.lower()
+
+
+def _names(certificate: Path | None) -> frozenset[str]:
+    """Return the names that a TLS certificate vouches for: under these the page may be called."""
+    if certificate is None:
+        return frozenset()
+    try:
+        parsed = x509.load_pem_x509_certificate(certificate.read_bytes())
+        names = parsed.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except x509.ExtensionNotFound:
+        return frozenset()
+    except (OSError, ValueError) as error:
+        raise ListeningError(f"{certificate} is not a certificate: {error}", remedy="Give a file in PEM.") from error
+    addresses = (_bracketed(str(address)) for address in names.get_values_for_type(x509.IPAddress))
+    return frozenset({*(name.lower() for name in names.get_values_for_type(x509.DNSName)), *addresses})

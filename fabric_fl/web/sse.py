@@ -1,0 +1,174 @@
+"""Server-sent events: a nudge for pages that are open, and the contract's events for programs."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import random
+import time
+from collections.abc import AsyncIterator, Callable
+
+from starlette.requests import Request
+from starlette.responses import StreamingResponse
+from starlette.routing import Route
+
+from fabric_fl.web.rendering import Remembered
+from fabric_fl.web.state import CopyMissing, Service
+
+_QUIET_SECONDS = 15.0
+"""After so long without an event, an empty line keeps the connection open."""
+_PAUSE_SECONDS = 1.0
+"""The time between two messages that something has changed: nobody reads faster."""
+_NUDGES = 10.0
+"""How many such messages all open pages get in a second: after each one a page is made and sent."""
+_NO_MORE = ": \n\n"
+"""A line that means nothing: that was all for now, and the connection stays."""
+_BATCH = 200
+"""Events that are read from the copy at once."""
+_KEPT = 32
+"""How many of these batches are kept for other readers who need the same events."""
+_GATHER_SECONDS = 0.2
+"""How long events are gathered before a reader gets them."""
+_TELLINGS = 50.0
+"""How many batches all programs get in a second: each costs the same, however many events it has."""
+_WELCOME_SECONDS = 10.0
+"""How often to check whether a reader's session is still valid."""
+EVENT_STREAM = "text/event-stream"
+_AT_ONCE = {"Cache-Control": "no-store, no-transform", "X-Accel-Buffering": "no"}
+"""Tell proxies to hand on each event as it comes."""
+Position = tuple[int, int]
+"""A block and a transaction in it."""
+_LAST = 999_999_999
+"""A transaction's number that no block reaches."""
+
+
+def event_stream(events: AsyncIterator[str]) -> StreamingResponse:
+    """Return the answer that brings events as long as there are any."""
+    return StreamingResponse(events, media_type=EVENT_STREAM, headers=_AT_ONCE)
+
+
+class Reader:
+    """A reader of a stream, and until when the session lasts."""
+
+    def __init__(self, request: Request) -> None:
+        self._welcome: Callable[[], bool] = request.state.welcome
+        self._asked = time.monotonic()
+
+    def stays(self) -> bool:
+        """Return whether the stream goes on; it ends soon after its reader's session has."""
+        if time.monotonic() - self._asked < _WELCOME_SECONDS:
+            return True
+        self._asked = time.monotonic()
+        return self._welcome()
+
+
+class Crowd:
+    """The readers of one kind of stream. The more there are, the longer each waits, so that training goes on.
+
+    Args:
+        least: Seconds that a reader waits after he was told something.
+        together: How often all of them together are told something in a second.
+    """
+
+    def __init__(self, least: float, together: float) -> None:
+        self._least = least
+        self._together = together
+        self._count = 0
+
+    def __enter__(self) -> None:
+        self._count += 1
+
+    def __exit__(self, *_: object) -> None:
+        self._count -= 1
+
+    async def pause(self) -> None:
+        """Wait, each reader a little longer or shorter, or all of them would come back at once."""
+        seconds = max(self._least, self._count / self._together)
+        await asyncio.sleep(seconds * random.uniform(0.5, 1.5))  # noqa: S311 -- spreads readers, guards nothing
+
+
+def changes(service: Service) -> Route:
+    """Tell open pages that something is new; they ask for themselves what it is."""
+    crowd = Crowd(_PAUSE_SECONDS, _NUDGES)
+
+    async def told(seen: int, reader: Reader) -> AsyncIterator[str]:
+        with crowd:
+            while reader.stays():
+                number = await service.news.after(seen, _QUIET_SECONDS)
+                if number == seen:
+                    yield _NO_MORE
+                    continue
+                seen = number
+                yield f"event: changed\nid: {number}\ndata: {json.dumps({'height': service.following.height})}\n\n"
+                await crowd.pause()
+
+    async def endpoint(request: Request) -> StreamingResponse:
+        seen = request.headers.get("last-event-id") or request.query_params.get("seen", "")
+        number = int(seen) if seen.isascii() and seen.isdigit() and len(seen) < 19 else -1
+        return event_stream(told(number, Reader(request)))
+
+    return Route("/changes", endpoint)
+
+
+def position(identifier: str | None) -> Position | None:
+    """Return the position that an event id encodes, or None if the id is not valid."""
+    block, _, index = (identifier or "").partition("-")
+    if not (identifier and identifier.isascii() and block.isdigit() and index.isdigit() and len(identifier) < 26):
+        return None
+    return int(block), int(index)
+
+
+class Calls:
+    """Every call of the contract as an event.
+
+    They are read from the copy when their reader is ready for them, so that a slow one costs no memory and misses none.
+    Readers who need the same events share what is read from the copy.
+    """
+
+    def __init__(self, service: Service) -> None:
+        self._service = service
+        self._read = Remembered(_KEPT)
+        self._crowd = Crowd(_GATHER_SECONDS, _TELLINGS)
+
+    async def stream(self, reader: Reader, task: str | None, after: Position | None) -> AsyncIterator[str]:
+        """Yield the events after a position, or from now on, for ever."""
+        seen, number = after, -1
+        with self._crowd:
+            while reader.stays():
+                number = await self._service.news.after(number, _QUIET_SECONDS)
+                more = True
+                while more:
+                    try:
+                        seen, more, news = await self._after(number, task, seen)
+                    except CopyMissing:
+                        await asyncio.sleep(_PAUSE_SECONDS)
+                        more, news = False, _NO_MORE
+                    yield news
+                await self._crowd.pause()
+
+    async def _after(self, number: int, task: str | None, seen: Position | None) -> tuple[Position, bool, str]:
+        news: tuple[Position, bool, str] = await self._read.get(
+            (number, task, seen), lambda: _calls_after(self._service, task, seen)
+        )
+        return news
+
+
+def _calls_after(service: Service, task: str | None, after: Position | None) -> tuple[Position, bool, str]:
+    """Return where the next events end, whether there are more, and them; without a beginning, the ledger's end.
+
+    The ledger's end is told as an id without an event: a reader who comes back before the first event has it to show.
+    """
+    with service.reading() as reading:
+        if after is None:
+            end = max(reading.height - 1, 0), _LAST
+            return end, False, f"id: {end[0]}-{end[1]}\n\n"
+        rows = reading.rows(
+            "SELECT block, position, id, function, msp_id, task, round, time_ms FROM call"
+            " WHERE (block, position) > (?, ?) AND (? IS NULL OR task = ?) ORDER BY block, position LIMIT ?",
+            *(*after, task, task, _BATCH),
+        )
+    names = ("block", "position", "transaction", "function", "msp_id", "task", "round", "time_ms")
+    events = [f"id: {row[0]}-{row[1]}\ndata: {json.dumps(dict(zip(names, row, strict=True)))}\n\n" for row in rows]
+    if len(events) == _BATCH:
+        return rows[-1][:2], True, "".join(events)
+    return (rows[-1][:2] if rows else after), False, "".join([*events, _NO_MORE])  # one answer costs less than two

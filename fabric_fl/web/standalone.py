@@ -1,0 +1,43 @@
+"""Pages as single files, which need nothing else: they work without a network, and send nothing."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import json
+from collections.abc import Mapping
+from typing import Any
+
+from markupsafe import Markup
+
+from fabric_fl.web.rendering import STATIC, environment, styles
+
+
+def alone(template: str, script: str, data: Any, values: Mapping[str, Any]) -> str:
+    """Return a page with its style, one of our scripts, and the data that this reads.
+
+    Its own content policy lets a browser run this script and nothing else, and load nothing.
+
+    Args:
+        template: Extends `alone.html`.
+        script: The name of a file in `static`.
+        data: Is read by the script as JSON.
+        values: For the template.
+    """
+    code, style = (STATIC / script).read_text(encoding="utf-8"), styles("page.css", "more.css")
+    policy = (
+        f"default-src 'none'; script-src {_digest(code)}; style-src {_digest(style)}; base-uri 'none'; "
+        "form-action 'none'"
+    )
+    shared = {"styles": style, "script": Markup(code), "policy": policy, "data": embedded(data)}  # noqa: S704 -- our own file
+    return environment().get_template(template).render(dict(values) | shared)
+
+
+def embedded(data: Any) -> Markup:
+    """Return data as JSON that can stand in a page whatever it holds."""
+    text = json.dumps(data, ensure_ascii=False, separators=(",", ":"))
+    return Markup(text.replace("&", "\\u0026").replace("<", "\\u003c").replace(">", "\\u003e"))  # noqa: S704 -- no markup is left
+
+
+def _digest(text: str) -> str:
+    return f"'sha256-{base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()}'"

@@ -1,0 +1,209 @@
+"""What pages and API share: the copy, the one subscription, and what was found out about the network."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import logging
+import sqlite3
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+
+from fabric_protos.common import common_pb2
+
+from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger.mirror import Follower, Following, Mirror, Reading
+from fabric_fl.ledger.mirror.follower import Blocks
+from fabric_fl.web.queries import Finding, has_ended
+from fl_chaincode.caller import Caller
+from fl_chaincode.codec import Record
+from hlf.channel.channelconfig import ChannelConfig
+from hlf.msp import MSPManager
+
+_log = logging.getLogger(__name__)
+_HEALTH_SECONDS = 30.0
+_NEWS_SECONDS = 1.0
+_COPY_SECONDS = 5.0
+
+Health = Callable[[], Sequence[Finding]]
+"""Looks after the network; may take seconds."""
+
+
+class CopyMissing(FabricFLError):  # noqa: N818 -- what it is
+    """The copy of the ledger is being made."""
+
+    code = "FL-COORDINATOR-COPY"
+    remedy = "Ask again in a moment."
+
+
+class Service:
+    """One coordinator process.
+
+    Args:
+        network: The channel that is followed.
+        chaincode: The contract's name.
+        caller: The organisation's own identity, in whose name the contract is asked.
+        mirror: Where the copy lies.
+        health: Looks after the network every half a minute; None where nobody does.
+        profile: The organisation's folder, for the commands that pages show; "" where readers sit at other machines.
+    """
+
+    def __init__(
+        self,
+        network: Blocks,
+        chaincode: str,
+        caller: Caller,
+        mirror: Mirror,
+        health: Health | None = None,
+        profile: str = "",
+    ) -> None:
+        self.profile = profile
+        self.caller = caller
+        self.mirror = mirror
+        self.findings: tuple[Finding, ...] = ()
+        self.news = News(_NEWS_SECONDS)
+        self._health = health
+        self._msps: tuple[int, MSPManager] | None = None
+        self._follower = Follower(network, chaincode, mirror, lambda _: self.news.tell())
+        self._closed = threading.Event()
+        self._looking = threading.Thread(target=self._look, name="health", daemon=True)
+
+    @property
+    def following(self) -> Following:
+        return self._follower.following
+
+    def start(self) -> None:
+        self._follower.start()
+        if self._health is not None:
+            self._looking.start()
+
+    def close(self) -> None:
+        self._closed.set()
+        self._follower.close()
+
+    @contextlib.contextmanager
+    def reading(self) -> Iterator[Reading]:
+        """Lend one moment of the copy.
+
+        Raises:
+            CopyMissing: It is being made.
+        """
+        try:
+            with self.mirror.reading() as reading:
+                yield reading
+        except sqlite3.OperationalError as error:
+            if not self.following.problem:
+                self._follower.renew()
+            raise CopyMissing(f"the copy of the ledger cannot be read: {error}") from error
+
+    def has_ended(self, task: str) -> bool:
+        """Return whether a question has ended, as far as the copy knows."""
+        with contextlib.suppress(CopyMissing), self.reading() as reading:
+            return has_ended(reading, task)
+        return False
+
+    def await_copy(self, record: Record) -> None:
+        """Return when the copy has a record that was written just now, so that the next page shows it."""
+        deadline, wanted = time.monotonic() + _COPY_SECONDS, record.encode()
+        while time.monotonic() < deadline:
+            with self.reading() as reading:
+                if reading.get(record.key) == wanted:
+                    return
+            time.sleep(0.05)
+
+    def msps(self) -> MSPManager:
+        """Return who vouches for certificates, by the channel's newest configuration.
+
+        Raises:
+            CopyMissing: It has not been copied yet, or is still from before this organisation joined.
+        """
+        with self.reading() as reading:
+            number = reading.meta("configured")
+            if number is None:
+                raise CopyMissing("the channel's configuration has not been read yet")
+            if self._msps is None or self._msps[0] != number:
+                block = common_pb2.Block.FromString(reading.meta("configuration"))
+                self._msps = number, ChannelConfig.from_block(block).msps
+        msps, following = self._msps[1], self.following
+        if self.caller.msp_id not in msps.msps and (following.behind or not following.height):
+            raise CopyMissing("the copy of the ledger has not reached the block that admitted this organisation")
+        return msps
+
+    def _look(self) -> None:
+        health = self._health
+        while health is not None and not self._closed.is_set():
+            try:
+                findings = tuple(health())
+            except Exception as error:  # noqa: BLE001 -- the page goes on and says so
+                _log.warning("the network cannot be examined: %s", error)
+                findings = (Finding("network", str(error), "`fabric-fl doctor` says more."),)
+            if findings != self.findings:
+                self.findings = findings
+                self.news.tell()
+            self._closed.wait(_HEALTH_SECONDS)
+
+
+class News:
+    """Wake everybody who waits for something new. Nothing is stored for them, however many wait.
+
+    Changes that come soon after one another are one piece of news, so that each page is made once for all of them.
+
+    Args:
+        seconds: Between two pieces of news, at least.
+    """
+
+    def __init__(self, seconds: float = 0.0) -> None:
+        self._seconds = seconds
+        self._numbers = itertools.count(1)
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._changed = asyncio.Event()
+        self._lock = threading.Lock()
+        self._told = -seconds
+        self._late: threading.Timer | None = None
+        self.number = 0
+
+    def tell(self, *, at_once: bool = False) -> None:
+        """Say, from any thread, that something has changed; at once where somebody waits for what he asked for."""
+        with self._lock:
+            wait = 0.0 if at_once else self._told + self._seconds - time.monotonic()
+            if wait <= 0:
+                self._advance()
+            elif self._late is None:
+                self._late = threading.Timer(wait, self.tell, kwargs={"at_once": True})
+                self._late.daemon = True
+                self._late.start()
+
+    def _advance(self) -> None:
+        if self._late is not None:
+            self._late.cancel()
+            self._late = None
+        self._told = time.monotonic()
+        self.number = next(self._numbers)
+        loop = self._loop
+        if loop is not None:
+            with contextlib.suppress(RuntimeError):  # the server has just ended
+                loop.call_soon_threadsafe(self._wake)
+
+    async def after(self, number: int, seconds: float) -> int:
+        """Return the number of the newest change as soon as there is one after `number`, or when time is up."""
+        self._loop = asyncio.get_running_loop()
+        changed = self._changed
+        if self.number == number:
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(changed.wait(), seconds)
+        return self.number
+
+    def _wake(self) -> None:
+        changed, self._changed = self._changed, asyncio.Event()
+        changed.set()
+
+
+def status_of(error: FabricFLError) -> int:
+    """Return the HTTP status that says the same as an error."""
+    if isinstance(error, CopyMissing):
+        return 503
+    if error.code == "FL-PAGE-ROLE":
+        return 403
+    return 404 if error.code.endswith("-UNKNOWN") else 422

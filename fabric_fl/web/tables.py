@@ -1,0 +1,161 @@
+"""A study's tables as journals print them, and with all digits for spreadsheets and programs."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from fabric_fl.analyses.kinds.comparative import Comparing
+from fabric_fl.analyses.kinds.sentences import p_text, who, with_level
+from fabric_fl.analyses.participant_flow import ROUNDING, Flow
+from fabric_fl.analyses.presentation import Analysis
+from fabric_fl.analyses.report import Report, measured, p_value
+from fabric_fl.analyses.report import ratio as short
+from fabric_fl.data.formats.export import csv_line
+from fabric_fl.data.labels import spoken
+from fabric_fl.ledger.display_names import capitalised, listed
+
+_UNBROKEN = re.compile(r"[-\d][^a-z]*( to [^a-z]*)?")
+_SIGNS = re.compile(r"(?<=\d) (?=%)|(?<=\S) (?=[=<] ?\d)|(?<=[=<]) (?=\d)")
+_PERCENT = re.compile(r"(?<=\d)%")
+_NO_BREAK = "\N{NO-BREAK SPACE}"
+_NOTHING = "\N{EN DASH}"
+
+
+@dataclass(frozen=True)
+class Table:
+    """One table of the paper.
+
+    Attributes:
+        name: Of its file.
+        caption: What it shows.
+        header: Of its columns.
+        rows: Its cells.
+        notes: Below it.
+        records: The same with all digits, for the file.
+    """
+
+    name: str
+    caption: str
+    header: Sequence[str]
+    rows: Sequence[Sequence[str]]
+    notes: Sequence[str] = ()
+    records: Sequence[Mapping[str, Any]] = ()
+
+    @property
+    def cells(self) -> list[Sequence[object]]:
+        """Return its header and rows for spreadsheets and programs: with all digits if there are any."""
+        if self.records:
+            return [[*self.records[0]], *([*record.values()] for record in self.records)]
+        return [self.header, *self.rows]
+
+    def to_csv(self) -> str:
+        """Return it as a CSV file."""
+        return "\ufeff" + "".join(csv_line(*row) for row in self.cells)  # tells Excel that it is UTF-8
+
+
+def typeset(text: str) -> str:
+    """Return a text of a table as it is printed: names without underscores, and no number broken over two lines."""
+    text = _PERCENT.sub(" %", text.replace("_", " "))
+    return text.replace(" ", _NO_BREAK) if _UNBROKEN.fullmatch(text) else _SIGNS.sub(_NO_BREAK, text)
+
+
+def people(report: Report) -> Iterator[Table]:
+    """Yield who was left out of a regression, and who took part."""
+    flow, title = report.flow, "People available, excluded and analysed"
+    if isinstance(flow, Flow):
+        note = ROUNDING if flow.is_recorded and flow.exclusions else flow.sentence
+        yield Table("flow", title, ("", "people"), [*flow.lines], (note,))
+    elif flow:  # from another package's analysis
+        yield Table("flow", title, ("", "records"), [(label, f"{number:,}") for label, number in flow], ())
+    if report.people:
+        note = "Numbers: mean (standard deviation). Others: how many (share)."
+        header = ("", f"{round(report.facts['records']):,} records")
+        yield Table("people", "Those who took part", header, report.people, (note,))
+
+
+def compared(analysis: Analysis, report: Report) -> Iterator[Table]:
+    """Yield the risks or means of the groups in question, with their difference: overall, and in each subgroup."""
+    numbers = report.findings
+    if not isinstance(analysis, Comparing) or numbers is None or numbers.comparison is None or not numbers.about:
+        return
+    measure, schema, subgroups = analysis.measure, analysis.terms.schema, numbers.subgroups
+    comparisons, notes = {"all": numbers.comparison}, []
+    if subgroups is not None and subgroups.interaction_p is not None:
+        comparisons |= {with_level(schema.column(subgroups.column), level): it for level, it in subgroups.comparisons}
+        notes.append(f"Planned interaction with {spoken(subgroups.column)}: {p_text(subgroups.interaction_p)}.")
+    scale, rows = measure.scale(*comparisons.values(), difference=numbers.comparison.difference), []
+    for name, comparison in comparisons.items():
+        apart = comparison.difference
+        difference = f"{scale.gap(comparison)} ({scale.span(apart)})" if apart and apart.low is not None else _NOTHING
+        rows.append((name, *(scale.value(group.estimate.value) for group in comparison.groups), difference))
+    groups = (who(schema.column(numbers.about), group) for group in numbers.comparison.groups)
+    caption = capitalised(measure.subject(numbers.comparison))
+    yield Table("groups", caption, ("", *groups, "difference (95% interval)"), rows, notes)
+
+
+def findings(report: Report, target: str, *, name: str) -> Table:
+    """Return what a study has found: for a regression, each estimate without and with the other columns.
+
+    Args:
+        report: Of the study.
+        target: The name of its outcome.
+        name: Of the table's file.
+    """
+    if not report.lines or all(record.get("crude") is None for record in report.records):
+        lines, reasons = _without_reasons([(row, "") for row in report.lines])
+        notes = [*reasons, *(note.replace("--format csv", f"{name}.csv") for note in report.notes)]
+        return Table(name, report.title, report.header, lines, notes, report.records)
+    effect, rows = report.header[1], []
+    told = {cells[0] for cells in report.lines}
+    for record in report.records:
+        if record["label"] in told:
+            crude = _interval(record, "crude", "crude_low", "crude_high")
+            value = "coefficient" if record["ratio"] is None else "ratio"
+            adjusted = record["answers"] or _interval(record, value, "low", "high")
+            ps = [p_value(record[of]) for of in ("crude_p", "p", "organisations_p")]
+            cells = (crude, ps[0], adjusted, *ps[1:])
+            withheld = record.get("withheld")  # such as a hazard ratio that changes over time
+            rows.append(
+                ((record["label"], *("" if withheld else cell for cell in cells)), record["why"] or withheld or "")
+            )
+    lines, reasons = _without_reasons(rows)
+    alone = f"{effect} adjusted for the organisation only (95% interval)"
+    header = ("", alone, "p", f"{effect} also adjusted for the other columns (95% interval)", "p")
+    caption = f"{capitalised(effect)}s of {spoken(target)}: {report.title.partition(': ')[2].partition('. ')[0]}"
+    last = "p, between organisations"
+    return Table(name, caption, (*header, last), lines, (*reasons, *report.notes), report.records)
+
+
+def _without_reasons(rows: Sequence[tuple[Sequence[str], str]]) -> tuple[list[tuple[str, ...]], list[str]]:
+    """Return rows with a dash where there is no number, and for below the table why there is none.
+
+    Args:
+        rows: Each with its reason; "" where that stands in its cells, if anywhere.
+    """
+    reasons: dict[str, list[str]] = {}
+    lines = []
+    for cells, given in rows:
+        inside = [cell for cell in cells[1:] if cell.startswith("fewer than ")]
+        reason = given or (inside[0] if inside else "")
+        if reason:
+            reasons.setdefault(reason, []).append(cells[0])
+        nothing = ("", *inside) if reason else ()
+        lines.append((cells[0], *(_NOTHING if cell in nothing else cell for cell in cells[1:])))
+    if len(reasons) == 1:
+        return lines, [f"{_NOTHING} {reason}." for reason in reasons]
+    return lines, [f"{_NOTHING} {listed(labels)}: {reason}." for reason, labels in reasons.items()]
+
+
+def _interval(record: Mapping[str, Any], value: str, low: str, high: str) -> str:
+    if record[value] is None:
+        return ""
+    numbers = [record[name] for name in (value, low, high)]
+    if record["ratio"] is None:  # differences have as many digits as their errors
+        error = record["standard_error"] or abs(record["coefficient"]) / 10
+        cells = ["" if number is None else measured(number, error) for number in numbers]
+    else:
+        cells = ["" if number is None else short(number) for number in numbers]
+    return f"{cells[0]} ({cells[1]} to {cells[2]})" if cells[1] else cells[0]

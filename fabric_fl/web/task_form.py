@@ -1,0 +1,261 @@
+"""A task before it is created: a form's fields as a specification, and whether the contract would accept it."""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import json
+import zipfile
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, fields
+from typing import Any
+
+import yaml
+
+from fabric_fl.analyses.questions.site_column_check import NamedError, require_unnamed
+from fabric_fl.data import SchemaError, Terms
+from fabric_fl.data.schemafile import schema_of
+from fabric_fl.errors import FabricFLError
+from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.models.defaults import describe_image_model, describe_model_of, describe_table_model
+from fabric_fl.learning.models.description import ModelDescription
+from fabric_fl.learning.numpy_trainer import KIND as NUMPY
+from fabric_fl.learning.registry import kind_of, require_optimizer
+from fabric_fl.ledger import LedgerRefused
+from fabric_fl.ledger.client import with_newest_masks
+from fabric_fl.ledger.coin_selection import entries_covering
+from fabric_fl.ledger.differencing import ShownError
+from fabric_fl.ledger.mirror import MirrorContract, Reading, mirrored_ledger
+from fabric_fl.tasks.masking_check import require_hidden
+from fabric_fl.tasks.taskfields import FIELDS, HEAVIEST, RECOMMENDED_SCORING
+from fabric_fl.tasks.taskfile import TaskDraft
+from fl_chaincode import canonical
+from fl_chaincode.caller import Caller
+from fl_chaincode.codec import Value, is_required
+from fl_chaincode.errors import FLError
+from fl_chaincode.records import Task
+from fl_chaincode.specification import ROBUST, RULES, AggregationSpec, Decimal, TrainingSpec, fields_of
+from hlf.osutil.strictyaml import loads
+
+TABLE, IMAGES = "table", "images"
+_NUMBERS = fields_of(Task, int)
+_SIMPLE = tuple(name for name in fields_of(Task, int, str) if name not in ("data", "sponsor"))
+"""Fields of a task that the form may show as they are."""
+_OPTIONS = dict.fromkeys(fields_of(AggregationSpec, int), "1") | dict.fromkeys(
+    fields_of(AggregationSpec, Decimal), "10"
+)
+"""What the form proposes for the options of robust rules."""
+_NEEDED = tuple(field.name for field in fields(Task) if is_required(field))
+_LARGEST_BLOB = 64 << 20  # bytes of a model that is drawn while somebody types
+
+
+@dataclass(frozen=True)
+class Verdict:
+    """What the contract would say to a task now.
+
+    Attributes:
+        accepted: Whether it would create it.
+        exists: Whether it is on the ledger already, as it is.
+        code: Of the refusal; "" where it is accepted.
+    """
+
+    accepted: bool
+    exists: bool
+    code: str = ""
+    message: str = ""
+    remedy: str = ""
+
+
+def proposal(
+    values: Mapping[str, str], trainers: Sequence[str], validators: Sequence[str], blob: Callable[[Task], bytes] | None
+) -> TaskDraft:
+    """Return the task that a form's fields describe.
+
+    Other text than numbers stays text, and the contract judges it. A copy keeps every field of its original
+    that the form does not show.
+
+    Args:
+        values: The other fields, by name; see the page's form.
+        trainers: MSP ids.
+        validators: MSP ids.
+        blob: Returns the initial model of the task whose record is in the field `like`; None where its digest will do.
+
+    Raises:
+        ModelError: There is no such model.
+    """
+    rule, scoring = values.get("rule", "none"), values.get("scoring", RECOMMENDED_SCORING["rule"])
+    like: dict[str, Any] = json.loads(values.get("like") or "{}")
+    spec: dict[str, Any] = {"schema": 1, "quantisation": FIELDS["quantisation"].default, **like}
+    spec.pop("sponsor", None)
+    spec.pop("series", None)  # a copy of a study that is repeated begins one of its own
+    spec |= {
+        "trainers": list(trainers),
+        "validators": list(validators),
+        "training": _training(values, like.get("training", {})),
+        "server": like.get("server", {"step": "fedavg"})
+        | {"learning_rate": _decimal(values.get("server_learning_rate", "1"))},
+        "aggregation": {"rule": rule, **_part(AggregationSpec, RULES.get(rule, ()), values), **_heaviest(rule, like)},
+        "scoring": like["scoring"] if like and like["scoring"]["rule"] == scoring else {"rule": scoring},
+    }
+    for name in _SIMPLE:
+        text = values.get(name, "").strip()
+        if text or name in _NEEDED:  # without one of these, the contract says what is missing
+            spec[name] = _number(text) if name in _NUMBERS else text
+        elif name in values:
+            spec.pop(name, None)
+    spec.pop("masking", None)
+    if groups := values.get("groups", "").strip():
+        parts = values.get("parts", "").strip()
+        spec["masking"] = {"groups": _number(groups if parts in ("", "1") else parts)}
+    elif not like:
+        spec["sending"] = "sealed"
+    if like:
+        kind = like["model"]["kind"]
+        if not kind_of(kind).continues and len(trainers) != len(like["trainers"]):
+            raise FabricFLError(
+                f"a model of the kind {kind} adds up what {len(like['trainers'])} trainers send, not {len(trainers)}",
+                code="FL-MODEL-KIND",
+                remedy="Write a task file, which takes five lines, and run `fabric-fl task create FILE`.",
+            )
+        return TaskDraft(spec, b"" if blob is None else blob(Task.from_json(like)))
+    columns = values.get("columns", "").strip()
+    if columns and values.get("template", TABLE) == TABLE:
+        schema = schema_of(loads(columns, "the columns", SchemaError))
+        spec["data"] = Terms(schema).to_text()
+        described = describe_model_of(schema, NUMPY, _size(values, "hidden"))
+    else:
+        described = _model(values)
+    spec["model"], initial = described.encoded()
+    return TaskDraft(spec, initial)
+
+
+def form_of(task: Mapping[str, Any] | None = None) -> dict[str, str]:
+    """Return the form's fields for a copy of a task, or for a new one."""
+    record = {name: field.default for name, field in FIELDS.items() if field.default is not None}
+    record |= {"start": "joined", "scoring": RECOMMENDED_SCORING} if task is None else task
+    simple = [name for name in _SIMPLE if name in record or name not in _NEEDED]
+    return {
+        **{name: "" if record.get(name) is None else str(record[name]) for name in simple},
+        **{name: str(item) for name, item in record["training"].items()},
+        **_OPTIONS,
+        **{name: str(item) for name, item in record["aggregation"].items()},
+        "id": "",
+        "server_learning_rate": record["server"]["learning_rate"],
+        "scoring": record["scoring"]["rule"],
+        "groups": "1" if record.get("masking") else "",
+        "parts": str(record["masking"]["groups"]) if record.get("masking") else "1",
+    }
+
+
+def _training(values: Mapping[str, str], original: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the form's training settings. A copy with the same optimizer keeps those that the form does not show."""
+    shown = _part(TrainingSpec, [field.name for field in fields(TrainingSpec) if is_required(field)], values)
+    return {**original, **shown} if shown["optimizer"] == original.get("optimizer") else shown
+
+
+def _heaviest(rule: str, like: Mapping[str, Any]) -> dict[str, int]:
+    """Return by how many times an update may outweigh the median: as in the original, or as usual."""
+    heaviest = like["aggregation"].get("heaviest") if like else HEAVIEST
+    return {} if heaviest is None or rule not in ROBUST or not ROBUST[rule].weighted else {"heaviest": heaviest}
+
+
+def judge(reading: Reading, caller: Caller, spec: Mapping[str, Any]) -> Verdict:
+    """Return what the contract would say if the caller created this task now."""
+    existing = reading.get(Task.key_of(str(spec.get("id", ""))))
+    budget = spec.get("budget")
+    entries = mirrored_ledger(reading, caller).entries(caller.msp_id) if isinstance(budget, int) and budget > 0 else ()
+    inputs = entries_covering(entries, budget) if isinstance(budget, int) else ()
+    try:
+        record = None if existing is None else Task.decode(existing)
+        arguments = [canonical.encode(dict(with_newest_masks(spec, record))).decode()]
+        arguments += [canonical.encode({"inputs": list(inputs)}).decode()] if inputs else []
+        MirrorContract(reading, caller).evaluate("tasks:Create", *arguments)
+        require_hidden(mirrored_ledger(reading, caller), spec)
+        require_unnamed(mirrored_ledger(reading, caller), spec)
+        if existing is None:
+            optimizer, noise = str(spec["training"]["optimizer"]), spec.get("privacy") is not None
+            require_optimizer(spec["model"]["kind"], optimizer, noise=noise)
+    except (LedgerRefused, ModelError, NamedError, ShownError) as error:
+        return Verdict(False, False, error.code, error.message, error.remedy)
+    except (FLError, TypeError, ValueError) as error:
+        return Verdict(False, False, "FL-JSON-INVALID", str(error), "Write text, whole numbers, lists and objects.")
+    return Verdict(True, existing is not None)
+
+
+def packed(draft: TaskDraft) -> bytes:
+    """Return a ZIP archive with the task's file, its architecture and its first weights, for `task create`."""
+    folder = draft.spec["id"]
+    model = draft.spec["model"]
+    written = _given(draft.spec)
+    written["model"] = {"kind": model["kind"], "architecture": "model.json", "loss": model["loss"]}
+    written["model"]["initial"] = "initial.safetensors"
+    written.setdefault("start", "at once")
+    files = {}
+    if "data" in written:
+        files["data.json"] = written["data"].encode()
+        written["data"] = "data.json"
+    files |= {
+        "task.yaml": yaml.safe_dump(written, sort_keys=False, allow_unicode=True).encode(),
+        "model.json": model["architecture"].encode(),
+        "initial.safetensors": draft.initial,
+    }
+    packed_ = io.BytesIO()
+    with zipfile.ZipFile(packed_, "w", zipfile.ZIP_DEFLATED) as archive:
+        for name, content in files.items():
+            archive.writestr(zipfile.ZipInfo(f"{folder}/{name}", (1980, 1, 1, 0, 0, 0)), content)
+    return packed_.getvalue()
+
+
+def _given(fields: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the fields that say something, for a file, which leaves out the others."""
+    return {
+        name: _given(value) if isinstance(value, Mapping) else value
+        for name, value in fields.items()
+        if value is not None
+    }
+
+
+def _model(values: Mapping[str, str]) -> ModelDescription:
+    # the same task has the same first weights, whenever and wherever the form is sent
+    seed = int.from_bytes(hashlib.sha256(values.get("id", "").strip().encode()).digest()[:8], "big")
+
+    def size(name: str) -> int:
+        return _size(values, name)
+
+    answer, classes = values.get("answer", "yes-no"), size("classes")
+    if values.get("template") == IMAGES:
+        _limit(size("channels") * 9 * 16, classes * 32)
+        return describe_image_model(
+            size("height"), size("width"), channels=size("channels"), answer=answer, classes=classes, seed=seed
+        )
+    _limit(size("inputs") * max(size("hidden"), 1), max(size("hidden"), 1) * classes)
+    return describe_table_model(size("inputs"), answer=answer, classes=classes, hidden=size("hidden"), seed=seed)
+
+
+def _size(values: Mapping[str, str], name: str) -> int:
+    number = _number(values.get(name, ""))
+    return number if isinstance(number, int) else -1
+
+
+def _limit(*weights: int) -> None:
+    if sum(weights) * 4 > _LARGEST_BLOB:
+        message = "that model is too large for a form"
+        raise FabricFLError(message, code="FL-TASK-FORM", remedy="Write a task file: examples/task.yaml is one.")
+
+
+def _part(part: type[Value], names: Iterable[str], values: Mapping[str, str]) -> dict[str, Any]:
+    """Return fields of a part of the specification from those of the form."""
+    decimals = fields_of(part, Decimal)
+    return {name: (_decimal if name in decimals else _number)(values.get(name, "")) for name in names}
+
+
+def _number(text: str) -> int | str:
+    """Return a whole number, also one with spaces between thousands; other text as it is."""
+    digits = "".join(text.split()).replace("\N{RIGHT SINGLE QUOTATION MARK}", "").replace("'", "")
+    return int(digits) if digits.isascii() and digits.isdigit() and len(digits) < 19 else text.strip()
+
+
+def _decimal(text: str) -> str:
+    """Return a decimal as the contract writes it, also one with a comma."""
+    plain = text.strip().replace(",", ".")
+    return f"0{plain}" if plain.startswith(".") else plain

@@ -1,0 +1,80 @@
+"""What the pages about questions are made from: the ledger, the results, and work inside the organisation."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import cached_property
+
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.reporting.retraction import Validities
+from fabric_fl.tasks.taskgroup import Question
+from fabric_fl.web.queries.questions import QuestionLine, question_line
+from fabric_fl.web.results import Results
+from fabric_fl.workspace.approvals import Approvals
+from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.job_supervisor import NEEDS, Parts
+from fl_chaincode.caller import Caller
+
+
+@dataclass(frozen=True)
+class OwnWork:
+    """How far the organisation's people are with the questions that it has not joined yet, by name.
+
+    Attributes:
+        begun: A data manager has added a table and chosen to take part.
+        to_approve: An approver has to decide.
+        declined: An approver has declined.
+        stuck: Taking part has stopped until a data manager does something.
+    """
+
+    begun: frozenset[str] = frozenset()
+    to_approve: frozenset[str] = frozenset()
+    declined: frozenset[str] = frozenset()
+    stuck: frozenset[str] = frozenset()
+
+
+def own_work(desk: Desk | None, parts: Parts | None) -> OwnWork:
+    """Return what the organisation's desk knows about open questions."""
+    if desk is None:
+        return OwnWork()
+    approvals = Approvals(desk)
+    states = {} if parts is None else {wish.task: parts.state(wish.task) for wish in parts.wishes()}
+    return OwnWork(
+        begun=frozenset(states),
+        to_approve=frozenset(asked.task for asked in approvals.waiting()),
+        declined=frozenset(filter(approvals.refusal, states)),
+        stuck=frozenset(task for task, state in states.items() if state is not None and state.name == NEEDS),
+    )
+
+
+@dataclass(frozen=True)
+class View:
+    """The consortium as one reader sees it.
+
+    Attributes:
+        reading: One moment of the copy of the ledger.
+        caller: The reader's organisation.
+        results: Reads committed models.
+        roles: The reader's.
+        own: What is going on inside the organisation.
+    """
+
+    reading: Reading
+    caller: Caller
+    results: Results
+    roles: frozenset[str] = frozenset()
+    own: OwnWork = OwnWork()
+
+    @cached_property
+    def ledger(self) -> FLLedger:
+        """The ledger at that moment."""
+        return mirrored_ledger(self.reading, self.caller)
+
+    def line(self, question: Question) -> QuestionLine:
+        """Return what every page says about a question."""
+        return question_line(self.reading, self.ledger, question, self._validities.of(question))
+
+    @cached_property
+    def _validities(self) -> Validities:
+        return Validities(self.ledger)

@@ -1,0 +1,58 @@
+"""Who takes part in a question, what they agreed to, and whom to call."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Any
+
+from fabric_fl.analyses.text.plan_text import planned
+from fabric_fl.ledger import FLLedger
+from fabric_fl.reporting.model_quality import terms_of
+from fl_chaincode.records import Task
+
+_EMAIL = re.compile(r"[\w.+-]+@[\w-]+(?:\.[\w-]+)+")
+
+
+@dataclass(frozen=True)
+class Agreed:
+    """What the organisations of a task agreed to.
+
+    Attributes:
+        trainers: The organisations that contribute data.
+        plan: In sentences; empty if the task has none.
+        specification: The task, as the ledger has it.
+    """
+
+    trainers: tuple[str, ...]
+    plan: tuple[str, ...]
+    specification: dict[str, Any]
+
+
+@dataclass(frozen=True)
+class Contact:
+    """Whom to call in an organisation.
+
+    Attributes:
+        msp_id: The organisation.
+        text: What it has published; "" if nothing.
+        email: The first e-mail address in that text; "" if there is none.
+    """
+
+    msp_id: str
+    text: str
+    email: str
+
+
+def agreed(task: Task) -> Agreed:
+    """Return what the organisations of a task agreed to."""
+    terms = terms_of(task.data)
+    return Agreed(task.trainers, () if terms is None or terms.plan is None else planned(task), task.to_json())
+
+
+def contacts(ledger: FLLedger, msp_ids: Iterable[str]) -> tuple[Contact, ...]:
+    """Return whom to call in each of these organisations."""
+    published = {participant.msp_id: participant.contact for participant in ledger.participants()}
+    texts = {msp_id: published.get(msp_id) or "" for msp_id in msp_ids}
+    return tuple(Contact(msp_id, text, next(iter(_EMAIL.findall(text)), "")) for msp_id, text in texts.items())

@@ -1,0 +1,167 @@
+"""Can I believe it? Rounds that are recomputed while one looks on, and the file for an auditor."""
+
+from __future__ import annotations
+
+import logging
+import tempfile
+import threading
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from starlette.background import BackgroundTask
+from starlette.concurrency import run_in_threadpool
+from starlette.requests import Request
+from starlette.responses import FileResponse, RedirectResponse, Response
+from starlette.routing import Route
+
+from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger.mirror import Reading
+from fabric_fl.web.auth.middleware import posted
+from fabric_fl.web.backend import Organisation, Recomputed
+from fabric_fl.web.frame import Pages, person
+from fabric_fl.web.queries.records import needed, needed_record
+from fabric_fl.web.rendering import Page
+from fabric_fl.web.state import Service
+from fl_chaincode.records import Head, Round, Task
+
+_log = logging.getLogger(__name__)
+_KEPT = 50
+"""Tasks whose last recomputation is remembered; it is done again at any time."""
+
+
+@dataclass(frozen=True)
+class Recomputation:
+    """How far a recomputation is.
+
+    Attributes:
+        number: The round, or None for all.
+        all: How many rounds there are to compute.
+        problem: Why it could not go on.
+    """
+
+    task: str
+    number: int | None
+    all: int
+    done: tuple[Recomputed, ...] = ()
+    running: bool = True
+    problem: str = ""
+
+
+@dataclass(frozen=True, kw_only=True)
+class ProofPage(Page):
+    """The page on which a task's rounds are recomputed."""
+
+    template = "proof.html"
+
+    task: str
+    """The task's ID."""
+    state: str
+    """Running, finished or cancelled."""
+    it: Recomputation | None
+    """The newest recomputation; None if there has been none."""
+
+
+class Recomputations:
+    """Recompute one task after the other, in a thread.
+
+    Args:
+        organisation: Who computes.
+        changed: Called whenever there is something new to show.
+        begun: Called when a recomputation has begun, which somebody asked for and wants to see.
+    """
+
+    def __init__(
+        self, organisation: Organisation, changed: Callable[[], None], begun: Callable[[], None] = lambda: None
+    ) -> None:
+        self._begun = begun
+        self._organisation = organisation
+        self._changed = changed
+        self._lock = threading.Lock()
+        self._found: dict[str, Recomputation] = {}
+
+    def of(self, task: str) -> Recomputation | None:
+        return self._found.get(task)
+
+    def start(self, task: str, number: int | None, rounds: int) -> None:
+        """Begin; where the same is being computed already, that goes on.
+
+        Raises:
+            FabricFLError: Another one runs.
+        """
+        with self._lock:
+            running = next((recomputation for recomputation in self._found.values() if recomputation.running), None)
+            if running is not None:
+                if (running.task, running.number) == (task, number):
+                    return
+                message = f"{running.task} is being recomputed"
+                raise FabricFLError(message, code="FL-PROOF-BUSY", remedy="Try again when it is done.")
+            self._found.pop(task, None)
+            while len(self._found) >= _KEPT:
+                del self._found[next(iter(self._found))]
+            self._found[task] = Recomputation(task, number, rounds)
+        self._begun()
+        threading.Thread(target=self._run, args=(task, number), name="proof", daemon=True).start()
+
+    def _run(self, task: str, number: int | None) -> None:
+        problem = ""
+        try:
+            for round_ in self._organisation.recompute(task, number):
+                self._put(task, done=(*self._found[task].done, round_))
+        except Exception as error:  # noqa: BLE001 -- the page says it
+            _log.warning("%s cannot be recomputed", task, exc_info=not isinstance(error, FabricFLError))
+            problem = str(error)
+        self._put(task, running=False, problem=problem)
+
+    def _put(self, task: str, **changes: Any) -> None:
+        self._found[task] = replace(self._found[task], **changes)
+        self._changed()
+
+
+def proof_routes(service: Service, pages: Pages, organisation: Organisation) -> list[Route]:
+    """Return the page, what begins a recomputation, and the auditor's file."""
+    recomputations = Recomputations(organisation, service.news.tell, lambda: service.news.tell(at_once=True))
+    exporting = threading.Lock()
+
+    def answer(reading: Reading, request: Request) -> Page:
+        task = request.path_params["task"]
+        state = needed_record(reading, Head, task).status
+        return ProofPage(task=task, state=state, it=recomputations.of(task))
+
+    async def begin(request: Request) -> Response:
+        task = request.path_params["task"]
+        text = (await posted(request)).get("number", "")
+        number = int(text) if text.isascii() and text.isdigit() and len(text) < 9 else None
+
+        def start() -> None:
+            with service.reading() as reading:
+                last = needed_record(reading, Head, task).round
+                if number is not None:
+                    needed(reading, Round, task, number)
+            recomputations.start(task, number, 1 if number else last)
+
+        await run_in_threadpool(start)
+        return RedirectResponse(f"/tasks/{task}/proof", 303)
+
+    def download(request: Request) -> Response:
+        task = request.path_params["task"]
+        with service.reading() as reading:
+            needed(reading, Task, task)
+        folder = tempfile.TemporaryDirectory(prefix="fabric-fl-export-")
+        try:
+            file = Path(folder.name) / f"{task}.tar"
+            with exporting:  # each takes the disk and a peer's attention
+                organisation.export(task, file, blobs=person(request) is not None)
+        except BaseException:
+            folder.cleanup()
+            raise
+        return FileResponse(
+            file, filename=file.name, media_type="application/x-tar", background=BackgroundTask(folder.cleanup)
+        )
+
+    return [
+        pages.route("/tasks/{task}/proof", answer),
+        Route("/tasks/{task}/proof", begin, methods=["POST"]),
+        Route("/tasks/{task}/audit", download, methods=["GET"]),
+    ]

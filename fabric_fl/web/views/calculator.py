@@ -1,0 +1,150 @@
+"""A model as a calculator: for one person at a time, on a page and as one file for the ward."""
+
+from __future__ import annotations
+
+from dataclasses import asdict, dataclass
+from typing import ClassVar
+
+from markupsafe import Markup
+from starlette.requests import Request
+from starlette.responses import HTMLResponse, Response
+from starlette.routing import Route
+
+from fabric_fl.aggregation import ModelBlob
+from fabric_fl.analyses.calculator import Calculator
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.jobs.model_kind import committed_numbers, study_of
+from fabric_fl.analyses.text.headline import analysis_in
+from fabric_fl.analyses.text.validation_text import checked_by_others
+from fabric_fl.errors import FabricFLError
+from fabric_fl.learning import TrainingTask
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.display_names import capitalised, named
+from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.reporting.best_model import number_to_use
+from fabric_fl.reporting.retraction import warnings_about
+from fabric_fl.web.backend import Organisation
+from fabric_fl.web.frame import Pages
+from fabric_fl.web.rendering import Page, StillPage
+from fabric_fl.web.standalone import alone, embedded
+from fabric_fl.web.state import Service
+from fl_chaincode.records import Model, Task
+
+
+@dataclass(frozen=True)
+class Ward:
+    """A calculator, and what has to be said beside it.
+
+    Attributes:
+        it: The calculator.
+        task: The model's.
+        number: Which model.
+        digest: Of the model.
+        people: From whose records it is.
+        checked: Who has checked it.
+        warnings: That the result was withdrawn or replaced, or has learnt from data that were revoked.
+    """
+
+    CAUTION: ClassVar = "It is not a medical device. Use it to inform a discussion, not to make a decision."
+
+    it: Calculator
+    task: str
+    number: int
+    digest: str
+    people: str
+    checked: str
+    warnings: tuple[str, ...]
+
+    @property
+    def data(self) -> Markup:
+        """The model as JSON, for calculator.js."""
+        return embedded(asdict(self.it))
+
+    def to_html(self) -> str:
+        """Return the file for the ward."""
+        return alone("calculator_file.html", "calculator.js", asdict(self.it), {"ward": self})
+
+
+def ward(ledger: FLLedger, task: Task, model: Model, blob: ModelBlob) -> Ward:
+    """Return the calculator that a committed model makes.
+
+    Args:
+        ledger: On a network or on a copy.
+        task: The model's.
+        model: As the ledger has it.
+        blob: Its weights.
+
+    Raises:
+        StudyError: It makes none (FL-CALCULATOR); the message says why.
+    """
+    analysis = analysis_in(task)
+    if analysis is None:
+        raise StudyError(
+            f"a model of the kind {task.model.kind} has no calculator: regressions and trees have one",
+            code="FL-CALCULATOR",
+            remedy=(
+                f"`fabric-fl models predict {task.id} --data FILE --out predictions.csv` predicts for a whole table."
+            ),
+        )
+    study, numbers = study_of(TrainingTask.from_spec(task)), committed_numbers(blob)
+    it = analysis.calculator(numbers)
+    people = study.report(numbers).title.rstrip(".")
+    checked = checked_by_others(task, model.digest, ledger.validations(task.id))
+    names = {participant.msp_id: participant.name for participant in ledger.participants()}
+    warnings = tuple(named(warning, names, ids=False) for warning in warnings_about(ledger, task.id, model.j))
+    return Ward(it, task.id, model.j, model.digest, f"{people}.", checked, warnings)
+
+
+def ward_of(ledger: FLLedger, organisation: Organisation, task: Task) -> Ward:
+    """Return the calculator of the model that people should use.
+
+    Raises:
+        StudyError: There is none (FL-CALCULATOR); the message says why.
+    """
+    number = number_to_use(ledger, task.id)
+    if not number:
+        raise StudyError("there is no model yet", code="FL-CALCULATOR", remedy="Try again when the task has ended.")
+    return ward(ledger, task, ledger.model(task.id, number), organisation.model(task, number))
+
+
+@dataclass(frozen=True, kw_only=True)
+class CalculatorPage(StillPage):
+    """A task's calculator on a page of its own."""
+
+    template = "calculator.html"
+
+    task: str
+    """The task's ID."""
+    ward: Ward | None = None
+    """The calculator; None if the task has none."""
+    why: str = ""
+    """Why it has none."""
+
+
+def calculator_routes(service: Service, pages: Pages, organisation: Organisation) -> list[Route]:
+    """Return the page with a task's calculator, and the file."""
+
+    def made(reading: Reading, name: str) -> Ward:
+        ledger = mirrored_ledger(reading)
+        return ward_of(ledger, organisation, ledger.task(name))
+
+    def answer(reading: Reading, request: Request) -> Page:
+        name = request.path_params["task"]
+        try:
+            calculator = made(reading, name)
+        except FabricFLError as error:
+            if error.code != "FL-CALCULATOR":
+                raise
+            return CalculatorPage(task=name, why=f"{capitalised(error.message)}.")
+        return CalculatorPage(task=name, ward=calculator)
+
+    def download(request: Request) -> Response:
+        name = request.path_params["task"]
+        with service.reading() as reading:
+            text = made(reading, name).to_html()
+        return HTMLResponse(text, headers={"Content-Disposition": f'attachment; filename="{name}-calculator.html"'})
+
+    return [
+        pages.route("/tasks/{task}/calculator", answer),
+        Route("/tasks/{task}/calculator.html", download),
+    ]

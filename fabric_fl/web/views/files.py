@@ -1,0 +1,42 @@
+"""`PUT /files`: a table comes to the organisation's desk, written to disk while it is read."""
+
+from __future__ import annotations
+
+from starlette.concurrency import run_in_threadpool
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import JSONResponse, Response
+from starlette.routing import Route
+
+from fabric_fl.web.auth.middleware import TABLES
+from fabric_fl.web.auth.roles import for_role
+from fabric_fl.web.frame import person
+from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.table_store import FileRefused, Files
+from fabric_fl.workspace.users import ASKER, DATA_MANAGER
+
+_STATUS = {"FL-FILE-SIZE": 413, "FL-FILE-BUSY": 409, "FL-FILE-FULL": 507}
+
+
+def files_route(desk: Desk) -> Route:
+    """Return the address that takes tables. The door has judged session and form token before."""
+    files = Files(desk)
+
+    async def take(request: Request) -> Response:
+        who = person(request)
+        assert who is not None  # or the door would have refused
+        said = request.headers.get("content-length", "")
+        try:
+            if said.isascii() and said.isdigit() and len(said) < 20:
+                await run_in_threadpool(files.require, int(said))
+            with files.arriving(request.query_params.get("name", ""), who.actor) as coming:
+                async for piece in request.stream():
+                    await run_in_threadpool(coming.write, piece)
+        except FileRefused as error:
+            told = {"code": error.code, "message": error.message, "remedy": error.remedy}
+            return JSONResponse(told, _STATUS.get(error.code, 422))
+        except ClientDisconnect:  # nobody reads the answer
+            return Response(status_code=400)
+        assert coming.file is not None
+        return JSONResponse({"id": coming.file.id, "name": coming.file.name, "bytes": coming.file.size}, 201)
+
+    return Route(TABLES, for_role((DATA_MANAGER, ASKER), take), methods=["PUT"])

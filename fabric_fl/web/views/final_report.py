@@ -1,0 +1,230 @@
+"""A task on one page, for people who were not there: the question, who took part, the result, the money, the proof."""
+
+from __future__ import annotations
+
+import base64
+import datetime
+import hashlib
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from html.parser import HTMLParser
+from typing import TYPE_CHECKING, Any
+
+from markupsafe import Markup
+
+from fabric_fl.aggregation.millionths import NUM_EXAMPLES
+from fabric_fl.analyses.registry import is_study
+from fabric_fl.analyses.text.headline import Headline, analysis_in, headline
+from fabric_fl.analyses.text.methods import methods
+from fabric_fl.analyses.text.related_tasks import context_of
+from fabric_fl.learning import TrainingTask
+from fabric_fl.learning.registry import kind_of, part_of
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.display_names import named
+from fabric_fl.ledger.status import Contribution
+from fabric_fl.reporting.best_model import BestModel, best_model
+from fabric_fl.reporting.model_quality import Outcome, guesses, outcome, terms_of
+from fabric_fl.reporting.retraction import warnings_about
+from fabric_fl.tabular.benefit.creation import left_out
+from fabric_fl.tasks.taskgroup import Question, curves_id
+from fabric_fl.web.charts.analysis_charts import Pictures, pictures
+from fabric_fl.web.charts.line_charts import Plot, plots
+from fabric_fl.web.queries import Curve, question
+from fl_chaincode.records import Head, Task
+
+if TYPE_CHECKING:
+    from fabric_fl.aggregation import ModelBlob
+    from fabric_fl.analyses.report import Report
+
+
+@dataclass(frozen=True)
+class ClosingReport:
+    """A report about a task that has ended, or about its rounds so far.
+
+    Attributes:
+        task: As it stands on the ledger.
+        head: Where it stands.
+        question: What its models answer; "" where the task does not say what its data means.
+        outcome: How good they are; None before the first was measured.
+        best: The best model; None where nobody measured a loss.
+        plot: The curve by which the outcome is told.
+        parts: Who took part, who was paid most first.
+        names: What the organisations are called, by MSP id.
+        table: What a study has found; None of other kinds.
+        own: What the organisation found that took part; "" unless it wants that to be in the report.
+        worth: What the models are worth to all together; "" where nobody has added it up.
+        began: The day of the task's creation; None where the copy of the ledger does not tell.
+        ended: The day of its newest model.
+        revoked: Warnings: that the result was withdrawn or replaced, or has learnt from data that were revoked.
+        sums: Those from which a study can be solved again; None of other kinds.
+        curves: Those that were drawn beside the answer; None where there are none.
+        answer: The result of an analysis in words; None for other kinds.
+    """
+
+    task: Task
+    head: Head
+    question: str
+    outcome: Outcome | None
+    best: BestModel | None
+    plot: Plot | None
+    parts: tuple[tuple[str, Contribution], ...]
+    names: Mapping[str, str]
+    table: Report | None = None
+    own: str = ""
+    worth: str = ""
+    began: datetime.date | None = None
+    ended: datetime.date | None = None
+    revoked: tuple[str, ...] = ()
+    sums: Sums | None = None
+    curves: Report | None = None
+    answer: Headline | None = None
+
+    @property
+    def pictures(self) -> Pictures | None:
+        """Return the tables and pictures of an analysis, as its page has them; None for other kinds."""
+        if self.table is None:
+            return None
+        return pictures(analysis_in(self.task), self.table, self.answer or Headline(""), self.curves)
+
+    @property
+    def methods(self) -> str:
+        """Return how a study was computed, to be quoted."""
+        return "" if self.table is None else methods(self.task, self.head, self.table)
+
+    @property
+    def paid(self) -> int:
+        """Return how many tokens the task has paid."""
+        return sum(part.paid for _, part in self.parts)
+
+    def to_html(self, command: str) -> str:
+        """Return the report as one page that needs nothing else and prints well.
+
+        That of a study has the committed sums, which a browser solves again.
+
+        Args:
+            command: That writes it again.
+        """
+        from fabric_fl.web.rendering import environment, styles
+        from fabric_fl.web.standalone import alone
+
+        values = {"it": self, "names": self.names, "command": command, "styles": styles("page.css", "more.css")}
+        if self.sums is None:
+            return environment().get_template("closing.html").render(values)
+        body = environment().get_template("closing_body.html").render(values)
+        data = {"sums": base64.b64encode(self.sums.model).decode(), "digest": self.head.model, "words": seal(body)}
+        values["drawing"] = curves_id(self.task.id)
+        values["body"] = Markup(body)  # noqa: S704 -- our own template
+        return alone("closing_file.html", "recompute.js", {**data, "study": self.sums.study}, values)
+
+
+@dataclass(frozen=True)
+class Sums:
+    """What a browser needs to solve a study again.
+
+    Attributes:
+        model: The newest model's bytes, as the ledger has their digest.
+        study: What the sums are of, and what the table says.
+    """
+
+    model: bytes
+    study: Mapping[str, Any]
+
+
+def seal(page: str) -> str:
+    """Return the SHA-256 of all that a part of a page says and draws; `static/recompute.js` reads it alike."""
+
+    class Reader(HTMLParser):
+        def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
+            told = sorted(f"{name}={value or ''}" for name, value in attrs if name != "open")
+            texts.append(f"<{' '.join((tag, *told))}>")
+
+        def handle_data(self, data: str) -> None:
+            texts.append(data)
+
+    texts: list[str] = []
+    reader = Reader()
+    reader.feed(page)
+    reader.close()
+    return hashlib.sha256(re.sub(r"[ \t\r\n\f]+", "", "".join(texts)).encode()).hexdigest()
+
+
+def closing_report(
+    ledger: FLLedger,
+    task: str,
+    read: Callable[[Task, int], ModelBlob] | None,
+    *,
+    own: str = "",
+    began_ms: int | None = None,
+    ended_ms: int | None = None,
+) -> ClosingReport:
+    """Return the report of a task, for the command and for the page.
+
+    Args:
+        ledger: On a network or on a copy.
+        task: ID of the task.
+        read: Fetches a task's committed model by its number; None if no store can be reached.
+        own: The result of this organisation's own comparison.
+        began_ms: When the task was created: milliseconds since 1970.
+        ended_ms: When its newest model was committed.
+
+    Raises:
+        LedgerRefused: There is no such task.
+    """
+
+    def result_of(part: Task | None) -> tuple[Report, ModelBlob] | tuple[None, None]:
+        newest = ledger.head(part.id).j if part is not None and kind_of(part.model.kind).results else 0
+        if part is None or read is None or not newest:
+            return None, None
+        model = read(part, newest)
+        return part_of(part.model.kind, "results")(TrainingTask.from_spec(part), model), model
+
+    record, parts, board = ledger.task(task), Question(ledger, task), ledger.scores(task)
+    (table, model), (benefit, _), (curves, _) = map(result_of, (record, parts.benefit, parts.curves))
+    settled = {scored.round: scored.settlement.metrics for scored in board.rounds if scored.settlement is not None}
+    terms = terms_of(record.data)
+    answers = table is not None or kind_of(record.model.kind).answers
+    result = None if answers else outcome(record.model.loss, record.data, settled)
+    measured = []
+    if result is not None:
+        points = [(number, metrics[result.curve]) for number, metrics in settled.items() if result.curve in metrics]
+        measured.append(Curve(result.curve, "", tuple(points)))
+        if result.examples is not None:
+            measured.append(Curve(NUM_EXAMPLES, "", ((result.last, result.examples * 10**6),)))
+    drawn = plots(measured, guesses(record.model.loss, terms))
+    names = {participant.msp_id: participant.name for participant in ledger.participants()}
+    return ClosingReport(
+        task=record,
+        head=ledger.head(task),
+        question=question(terms) if terms else "",
+        outcome=result,
+        best=None if answers else best_model(board),
+        plot=drawn[0] if drawn else None,
+        parts=tuple(sorted(board.participants.items(), key=lambda part: -part[1].paid)),
+        names=names,
+        table=table,
+        own=own,
+        worth=benefit.title if benefit else left_out(ledger, record),
+        began=_day(began_ms),
+        ended=_day(ended_ms),
+        revoked=tuple(named(warning, names, ids=False) for warning in warnings_about(ledger, task)),
+        sums=None if table is None or model is None else _committed_sums(record, model, table),
+        curves=curves,
+        answer=None if table is None else headline(record, table, context_of(ledger, record, curves)),
+    )
+
+
+def _committed_sums(task: Task, blob: ModelBlob, table: Report) -> Sums | None:
+    """Return what a browser needs to recompute an analysis from its newest model; None if it cannot."""
+    from fabric_fl.aggregation import encode
+    from fabric_fl.analyses.browser_data import solvable
+    from fabric_fl.analyses.jobs.model_kind import committed_numbers, study_of
+
+    if not is_study(task.model.kind, task.model.architecture):
+        return None
+    study = solvable(study_of(TrainingTask.from_spec(task)), committed_numbers(blob), table)
+    return None if study is None else Sums(encode(blob), study)
+
+
+def _day(time_ms: int | None) -> datetime.date | None:
+    return None if time_ms is None else datetime.datetime.fromtimestamp(time_ms / 1000, datetime.UTC).date()

@@ -1,0 +1,187 @@
+"""The first page: a question and a field for a table, what waits for somebody, what runs, and the newest answer."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from starlette.requests import Request
+from starlette.responses import RedirectResponse, Response
+from starlette.routing import Route
+
+from fabric_fl.analyses.text.headline import Headline
+from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.reporting.model_quality import terms_of
+from fabric_fl.reporting.nextstep import Step
+from fabric_fl.reporting.retraction import Validities
+from fabric_fl.tasks.taskgroup import Question, follows_result
+from fabric_fl.web import queries
+from fabric_fl.web.auth.roles import held
+from fabric_fl.web.backend import Organisation
+from fabric_fl.web.frame import Pages, person
+from fabric_fl.web.queries.overview import RunningTask
+from fabric_fl.web.queries.records import find_record, needed_record
+from fabric_fl.web.rendering import Page
+from fabric_fl.web.state import Service
+from fabric_fl.web.view_context import OwnWork, own_work
+from fabric_fl.web.views.actions import may_decide
+from fabric_fl.web.views.members import Newcomers, newcomers
+from fabric_fl.workspace import approvals
+from fabric_fl.workspace.approvals import Approvals, Decision
+from fabric_fl.workspace.drafts import Draft, Drafts
+from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.job_supervisor import Parts
+from fabric_fl.workspace.users import ADMINISTRATOR, APPROVER, ASKER, Actor, House
+from fl_chaincode.records import RUNNING, Head, Participant, Task
+
+_LOOKED_AT = 12
+"""So many of the newest tasks are searched for an answer."""
+
+
+@dataclass(frozen=True)
+class Asked:
+    """A question and where it stands.
+
+    Attributes:
+        question: In words; its task's name where nobody wrote one down.
+        answer: None while there is none.
+    """
+
+    task: str
+    question: str
+    answer: Headline | None = None
+
+
+@dataclass(frozen=True, kw_only=True)
+class HomePage(Page):
+    """The field for a table, what waits for the reader, what is running, and the latest result."""
+
+    template = "home.html"
+
+    troubles: Sequence[str]
+    """The first problems of the network."""
+    is_right: bool
+    """Whether the network works."""
+    can_ask: bool
+    """Whether the reader is an analyst."""
+    drafts: Sequence[Draft]
+    """The questions that the reader has begun and not sent."""
+    can_start: bool
+    """Whether the reader is an administrator who has not let anyone in or decided about approvals yet."""
+    mine: Sequence[Step]
+    """The organisation's next steps, the required ones first."""
+    questions: Mapping[str, str]
+    """By task, the question that these steps are about."""
+    newcomers: Newcomers
+    """For administrators, who asks to join."""
+    to_approve: Sequence[approvals.Asked]
+    """The requests that the reader can decide."""
+    refusals: Sequence[Decision]
+    """The reader's requests that were declined."""
+    running: Sequence[tuple[RunningTask, str]]
+    """The newest running tasks, each with its question."""
+    newest: Asked | None
+    """The latest result."""
+    notices: Sequence[Mapping[str, str]]
+    """For approvers, the recent changes to people and their roles."""
+    ending: Actor | None
+    """For approvers, who proposes to make approvals optional."""
+
+
+def home_route(
+    service: Service, pages: Pages, organisation: Organisation, desk: Desk | None, parts: Parts | None
+) -> Route:
+    """Return the address of the first page. It leads the administrator of a new organisation to the first start."""
+    me = service.caller.msp_id
+
+    def is_for_reader(request: Request, step: Step, own: OwnWork) -> bool:
+        """Return whether a step waits for this person, and not for a colleague or for a job that they have started."""
+        if not step.buttons:
+            return bool(step.must or step.task)  # The page already offers to ask a first question.
+        decision = step.buttons[0].decision
+        if decision == "part" and step.task in own.begun - own.stuck:
+            return False
+        return person(request) is None or not organisation.signs or may_decide(request, organisation, decision)
+
+    def show(request: Request) -> Response:
+        who, roles = person(request), held(request)
+        approver = desk if APPROVER in roles else None
+        is_administered = desk is not None and ADMINISTRATOR in roles and (desk.profile / "participant.json").exists()
+        can_start = desk is not None and is_administered and House(desk).is_new
+        with service.reading() as reading:
+            if is_administered and organisation.signs and _is_beginning(reading, me, has_people=not can_start):
+                return RedirectResponse("/start", 303)
+            it = queries.overview(reading, service.caller, service.following, service.findings)
+            steps, own = queries.steps(reading, service.caller), own_work(desk, parts)
+            mine = [step for step in steps if me in step.who and is_for_reader(request, step, own)]
+            questions = {step.task: _question(reading, step.task) for step in mine if step.task}
+            page = HomePage(
+                troubles=[f"{finding.what}: {finding.problem}" for finding in it.findings if finding.problem][:2],
+                is_right=it.right,
+                can_ask=desk is not None and ASKER in roles,
+                drafts=[] if desk is None or who is None else _open(desk, who.actor),
+                can_start=can_start,
+                mine=sorted(mine, key=lambda step: not step.must),
+                questions={task: question for task, question in questions.items() if question != task},
+                newcomers=newcomers(reading, organisation) if ADMINISTRATOR in roles else Newcomers((), {}),
+                to_approve=_waiting(approver, reading) if approver else [],
+                refusals=[] if desk is None or who is None else _refusals(desk, reading, it, who.actor),
+                running=[(task, _question(reading, task.id)) for task in it.tasks if _asks(reading, task.id)][:3],
+                newest=_newest(reading, pages),
+                notices=House(approver).notices() if approver else [],
+                ending=Approvals(approver).ending_proposed_by() if approver else None,
+            )
+        return pages.show(request, page)
+
+    return Route("/", show)
+
+
+def _is_beginning(reading: Reading, me: str, *, has_people: bool) -> bool:
+    """Return whether an organisation has no name yet, or has neither people nor a part in any task."""
+    if find_record(reading, Participant, me) is None:
+        return True
+    return not has_people and not any(me in (task.sponsor, *task.trainers) for task in mirrored_ledger(reading).tasks())
+
+
+def _open(desk: Desk, who: Actor) -> list[Draft]:
+    """Return the questions that somebody has begun and not sent."""
+    return [draft for draft in Drafts(desk).all() if draft.owner.is_same(who) and not draft.task][:3]
+
+
+def _waiting(desk: Desk, reading: Reading) -> list[approvals.Asked]:
+    """Return the requests for approval whose question is still open."""
+    return [asked for asked in Approvals(desk).waiting() if not queries.has_ended(reading, asked.task)]
+
+
+def _refusals(desk: Desk, reading: Reading, it: queries.Overview, who: Actor) -> list[Decision]:
+    """Return what others of the house have refused of what somebody asked, as long as the question is open."""
+    running = {queries.counts_for(reading, task.id) or task.id for task in it.tasks}
+    decided = Approvals(desk)
+    refusals = filter(None, map(decided.refusal, sorted(running)))
+    latest = (no for no in refusals if decided.is_decided(decided.require(no.asked.task)))
+    return [no for no in latest if no.asked.involves(who) and no.who != who.name]
+
+
+def _asks(reading: Reading, task: str) -> bool:
+    """Return whether a task answers a question, and does not follow the one that does."""
+    return not follows_result(needed_record(reading, Task, task))
+
+
+def _question(reading: Reading, task: str) -> str:
+    """Return what a task asks, also while its data is counted; its name where nobody wrote it down."""
+    question = Question.of(mirrored_ledger(reading), task)
+    terms = terms_of(question.current.data) if question.exists else None
+    return question.name if terms is None or terms.plan is None else terms.plan.question
+
+
+def _newest(reading: Reading, pages: Pages) -> Asked | None:
+    """Return the newest question that has a valid result."""
+    ledger = mirrored_ledger(reading)
+    validities = Validities(ledger)
+    for line in queries.as_people_see(reading, queries.task_list(reading, limit=_LOOKED_AT).tasks):
+        head = find_record(reading, Head, line.id) if line.state != RUNNING else None
+        if head is not None and head.j and validities.of(Question.of(ledger, line.id)).is_valid:
+            answer = pages.answer(reading, line.id)
+            if answer is not None:
+                return Asked(line.id, _question(reading, line.id), answer)
+    return None

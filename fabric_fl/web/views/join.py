@@ -1,0 +1,123 @@
+"""`/members/invite` and `/members/asks/…`: one file invites a new organisation, and each member says yes or no.
+
+Who belongs to the network is changed by `fabric_fl.network`, which the command that serves the page hands in.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from urllib.parse import parse_qs, quote
+
+from starlette.concurrency import run_in_threadpool
+from starlette.requests import Request
+from starlette.responses import PlainTextResponse, RedirectResponse, Response
+from starlette.routing import Route
+
+from fabric_fl.analyses.jobs.external_validation import can_be_checked
+from fabric_fl.errors import FabricFLError
+from fabric_fl.learning.models.model_file import SavedModel
+from fabric_fl.ledger.mirror import Reading
+from fabric_fl.web.auth.middleware import ANSWERS, Rules
+from fabric_fl.web.auth.roles import for_role
+from fabric_fl.web.backend import MemberQuestion, Organisation
+from fabric_fl.web.frame import Pages
+from fabric_fl.web.queries import number_to_use
+from fabric_fl.web.queries.records import find_record, needed, under
+from fabric_fl.web.rendering import Page, StillPage
+from fabric_fl.web.state import Service
+from fabric_fl.web.views.actions import members_of
+from fabric_fl.workspace.users import ADMINISTRATOR
+from fl_chaincode.records import Participant, Task
+
+_LARGEST = 64 * 1024
+"""Bytes of a newcomer's file at most."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class InvitePage(StillPage):
+    """The form that makes an invitation."""
+
+    template = "invite.html"
+
+    models: tuple[str, ...]
+    """Tasks whose model the new organisation can try."""
+    contact: str
+    """Whom the new organisation should call, as this organisation has published it."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class JoinRequestPage(StillPage):
+    """A request to join or leave, on which each member votes."""
+
+    template = "asks.html"
+
+    it: MemberQuestion
+    """Who it is about, and the votes so far."""
+
+
+async def _sent(request: Request) -> dict[str, str]:
+    fields = parse_qs((await request.body()).decode("utf-8", "replace"), max_num_fields=10)
+    return {name: values[0] for name, values in fields.items()}
+
+
+def join_routes(service: Service, pages: Pages, organisation: Organisation, rules: Rules) -> list[Route]:
+    """Return the pages on which a member invites, and reads who asks to join."""
+
+    def form(reading: Reading, _request: Request) -> Page:
+        tasks = [task for task in under(reading, Task) if can_be_checked(task) and number_to_use(reading, task)]
+        own = find_record(reading, Participant, service.caller.msp_id)
+        return InvitePage(models=tuple(task["id"] for task in tasks), contact=(own and own.contact) or "")
+
+    def model(name: str) -> bytes:
+        with service.reading() as reading:
+            record = needed(reading, Task, name)
+            task, number = Task.from_json(record), number_to_use(reading, record)
+        return SavedModel(task, number, organisation.model(task, number)).to_bytes()
+
+    def asks(_reading: Reading, request: Request) -> Page:
+        return JoinRequestPage(it=members_of(organisation, signs=False).question(request.path_params["who"]))
+
+    async def invite(request: Request) -> Response:
+        sent = await _sent(request)
+        guest = sent.get("guest", "").strip()
+        members = members_of(organisation)
+        task = sent.get("task", "")
+        invitation = await run_in_threadpool(
+            lambda: members.invite(
+                guest,
+                sent.get("contact", "").strip(),
+                model=model(task) if task else b"",
+                page=rules.origin(request.headers.get("host", "")),
+            )
+        )
+        headers = {"Content-Disposition": 'attachment; filename="invitation.fl"'}
+        return Response(invitation.to_bytes(), media_type="application/octet-stream", headers=headers)
+
+    async def take(request: Request) -> Response:
+        content = (await _sent(request)).get("content", "")
+        question = await run_in_threadpool(members_of(organisation).asked, content[:_LARGEST])
+        return RedirectResponse(f"/members/asks/{quote(question.motion_id)}", 303)
+
+    async def answer(request: Request) -> Response:
+        """Take a newcomer's request from its program. Only who has an invitation can name it, and each is good once."""
+        content = b""
+        async for piece in request.stream():
+            content += piece
+            if len(content) > _LARGEST:
+                return PlainTextResponse("this is too long for a request", 413)
+        if organisation.members is None:
+            return PlainTextResponse("this web interface does not accept requests to join", 404)
+        try:
+            await run_in_threadpool(organisation.members.asked, content, by_stranger=True)
+        except FabricFLError as error:
+            return PlainTextResponse(f"{error.message}. {error.remedy}", 422)
+        service.news.tell(at_once=True)
+        return PlainTextResponse("taken", 201)
+
+    return [
+        Route(ANSWERS, answer, methods=["POST"]),
+        pages.route("/members/invite", form),
+        Route("/members/invite", for_role(ADMINISTRATOR, invite), methods=["POST"]),
+        Route("/members/asks", for_role(ADMINISTRATOR, take), methods=["POST"]),
+        pages.route("/members/asks/{who}", asks),
+    ]

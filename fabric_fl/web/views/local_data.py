@@ -1,0 +1,166 @@
+"""`/data`, "Our data": the tables here, what has left the house, what may be used for what, and privacy budgets."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from starlette.requests import Request
+from starlette.routing import Route
+
+from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.reporting.budgets import Payment, likelier, meaning, statement
+from fabric_fl.reporting.disclosure_log import CALLS, Departed, Span, departed
+from fabric_fl.web.auth.roles import for_role, held
+from fabric_fl.web.backend import Organisation
+from fabric_fl.web.frame import Pages
+from fabric_fl.web.rendering import Page
+from fabric_fl.web.state import Service
+from fabric_fl.web.views.actions import Buttons, Decision, Given
+from fabric_fl.workspace import actions
+from fabric_fl.workspace.actions import Done
+from fabric_fl.workspace.drafts import Drafts
+from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.job_supervisor import Parts
+from fabric_fl.workspace.table_store import BroughtFile, Files
+from fabric_fl.workspace.users import ADMINISTRATOR, APPROVER, DATA_MANAGER, READER, ROLES
+from fl_chaincode.codec import Record
+from fl_chaincode.records import Budget, Declaration
+
+_EPSILONS = ("0.5", "1", "2", "3", "5", "8")
+"""Budgets that the page proposes."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class OurDataPage(Page):
+    """The organisation's tables, disclosures, declarations and privacy budgets."""
+
+    template = "ourdata.html"
+
+    tables: tuple[BroughtFile, ...]
+    """The tables on this computer."""
+    used: Mapping[str, str]
+    """By a table's ID, the task that uses it."""
+    drafted: Mapping[str, str]
+    """By a table's ID, the unsent question that uses it."""
+    may_declare: bool
+    """Whether the reader can declare a table for a purpose here."""
+    may_manage: bool
+    """Whether the reader is a data manager."""
+    keeps: bool
+    """Whether the pages know the private folder."""
+    declarations: tuple[Declaration, ...]
+    """What the organisation has declared."""
+    purposes: Sequence[str]
+    """The purposes of the tasks in which it trains."""
+    departed: tuple[Departed, ...]
+    """What has left the organisation."""
+    budgets: Sequence[tuple[Budget, tuple[Payment, ...], str]]
+    """Each privacy budget, what was spent of it, and what it means."""
+    epsilons: Sequence[tuple[str, str]]
+    """The privacy budgets to choose from, each with its meaning."""
+
+
+def data_routes(
+    service: Service,
+    pages: Pages,
+    organisation: Organisation,
+    buttons: Buttons,
+    desk: Desk | None,
+    parts: Parts | None = None,
+) -> list[Route]:
+    """Return the page, and what its buttons do with tables of the desk and with what is kept here."""
+    me = service.caller.msp_id
+    files = None if desk is None else Files(desk)
+
+    def tables() -> tuple[BroughtFile, ...]:
+        return () if files is None else tuple(files.all())
+
+    def used() -> dict[str, str]:
+        """Return for which task each table is used that takes part in one, by its id."""
+        return {} if parts is None else {wish.file: wish.task for wish in parts.wishes() if wish.file}
+
+    def drafted() -> dict[str, str]:
+        """Return in which question that is being written each other table is used."""
+        return {} if desk is None else {draft.file: draft.id for draft in Drafts(desk).all() if not draft.task}
+
+    def named(given: Given) -> BroughtFile:
+        """Return the table that a form names. One for an unsent question is its owner's, or an administrator's."""
+        assert files is not None
+        assert given.person is not None
+        number = given.text("table")
+        is_private = number in drafted() and ADMINISTRATOR not in given.person.may
+        return files.of(given.person.actor, number) if is_private else files.find(number)
+
+    def answer(reading: Reading, request: Request) -> Page:
+        ledger = mirrored_ledger(reading, service.caller)
+        sent = _sent(reading, me)
+        first: dict[str, int] = {}
+        for (task, _), (began, _) in sent.items():
+            first[task] = min(began, first.get(task, began))
+
+        def when(records: Sequence[Record]) -> Span | None:
+            task = getattr(records[0], "task", "")
+            spans = [sent[task, function] for function in CALLS[type(records[0])] if (task, function) in sent]
+            return (min(begin for begin, _ in spans), max(end for _, end in spans)) if spans else None
+
+        trained = {task.purpose for task in ledger.tasks() if task.purpose and me in task.trainers}
+        return OurDataPage(
+            tables=tables(),
+            used=used(),
+            drafted=drafted(),
+            may_declare=files is not None and organisation.signs and APPROVER in held(request),
+            may_manage=DATA_MANAGER in held(request),
+            keeps=organisation.private is not None,
+            declarations=ledger.declarations(me),
+            purposes=sorted(trained),
+            departed=departed(ledger, me, when),
+            budgets=[(budget, statement(ledger, budget, first), meaning(budget)) for budget in ledger.budgets(me)],
+            epsilons=[(epsilon, likelier(epsilon)) for epsilon in _EPSILONS],
+        )
+
+    def declare(own: Organisation, given: Given) -> Done[Declaration]:
+        table = named(given)
+        last = given.number("last_round") if given.optional("last_round") else None
+        return actions.declare(
+            own.connected, given.text("purpose"), table.path, last, private=own.private, on_page=True
+        )
+
+    def delete(_: Organisation, given: Given) -> Done[None]:
+        assert files is not None
+        table = named(given)
+        if task := used().get(table.id):
+            remedy = "End the participation on the question's page first, or wait for the answer."
+            raise FabricFLError(f"{table.name} is used for {task}", code="FL-FILE-USED", remedy=remedy)
+        files.delete(table.id)
+        return Done(f"{table.name} is deleted from this computer.", None)
+
+    def forget(own: Organisation, given: Given) -> Done[None]:
+        if own.private is None:
+            raise FabricFLError(
+                "this web interface has no private folder", remedy="`fabric-fl data forget NAME` deletes him."
+            )
+        return actions.forget_patient(own.connected.ledger, own.private, given.text("name"))
+
+    page = pages.route("/data", answer, beside=lambda _: (tables(), *used().items(), *drafted().items()))
+    house = tuple(role for role in ROLES if role != READER)  # a sponsor reads the group's answers, and not this
+    routes = [
+        Route("/data", for_role(house, page.endpoint, local=True)),
+        buttons.route("/data/forget", Decision(DATA_MANAGER, forget), signs=False),
+    ]
+    if files is not None:
+        routes.append(buttons.route("/data/declare", Decision(APPROVER, declare)))
+        routes.append(buttons.route("/data/delete", Decision(DATA_MANAGER, delete), signs=False))
+    return routes
+
+
+def _sent(reading: Reading, me: str) -> Mapping[tuple[str, str], Span]:
+    """Return when the organisation first and last called what tells of it, by task and function."""
+    query = "SELECT task, function, min(time_ms), max(time_ms) FROM call WHERE msp_id = ? GROUP BY task, function"
+    telling = {function for functions in CALLS.values() for function in functions}
+    return {
+        (task or "", function): (first, last)
+        for task, function, first, last in reading.rows(query, me)
+        if function in telling
+    }

@@ -1,0 +1,195 @@
+"""`/members`: who takes part, whom to call, what is voted on, and how an organisation leaves."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any
+
+from starlette.requests import Request
+from starlette.routing import Route
+
+from fabric_fl._command_text import command_line
+from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger.display_names import distinct
+from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.reporting.actions import Button, vote
+from fabric_fl.reporting.motions import orderers_first, question, standing
+from fabric_fl.reporting.withdrawal_text import after_withdrawal
+from fabric_fl.web import queries
+from fabric_fl.web.backend import MemberQuestion, Organisation
+from fabric_fl.web.frame import Pages
+from fabric_fl.web.queries.records import records_under
+from fabric_fl.web.rendering import Page
+from fabric_fl.web.state import Service
+from fabric_fl.web.views.actions import OWN_STORE
+from fl_chaincode.records import ACTIVE, ADD, ADMIT, REINSTATE, REMOVE, SUSPEND, WITHDRAWN, Declaration, Motion
+
+
+@dataclass(frozen=True)
+class OpenVote:
+    """A motion as a question to this organisation.
+
+    Attributes:
+        asked: The question.
+        votes: The organisations in favour.
+        against: Those against.
+        standing: A sentence with the number of votes that it still needs.
+        buttons: To vote, or to withdraw the vote.
+        command: The same on the command line.
+    """
+
+    asked: str
+    votes: Sequence[str]
+    against: Sequence[str]
+    standing: str
+    buttons: tuple[Button, ...]
+    command: str
+
+
+@dataclass(frozen=True)
+class Newcomers:
+    """The organisations that ask to join.
+
+    Attributes:
+        requests: Those on which no member has voted yet.
+        names: The names for votes on the others, by MSP ID: a newcomer cannot register before it is admitted.
+    """
+
+    requests: Sequence[MemberQuestion]
+    names: Mapping[str, str]
+
+
+@dataclass(frozen=True, kw_only=True)
+class MembersPage(Page):
+    """All organisations, and the open votes."""
+
+    template = "members.html"
+
+    it: queries.MemberList
+    """The organisations."""
+    own: queries.Member | None
+    """This one; None until it has registered."""
+    newcomers: Newcomers
+    """Who asks to join."""
+    votes: Sequence[OpenVote]
+    """The open motions."""
+    may_vote: bool
+    """Whether this organisation has a vote."""
+    pause: tuple[Button, ...] = (Button("Pause", "suspend", {}),)
+    """Suspends this organisation."""
+    resume: tuple[Button, ...] = (Button("Resume", "reinstate", {}),)
+    """Ends its suspension."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class MemberPage(Page):
+    """One organisation."""
+
+    template = "participant.html"
+
+    it: queries.Member
+    """What the ledger says about it."""
+    proposals: Sequence[tuple[str, Button]]
+    """Each motion that can be made about it, with its button."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class LeavePage(Page):
+    """What happens if this organisation leaves."""
+
+    template = "leave.html"
+
+    told: Sequence[str]
+    """The consequences, in sentences."""
+    declarations: Sequence[Declaration]
+    """Its declarations that are still in force."""
+    own: queries.Member
+    """What the ledger says about it."""
+    orderers: tuple[str, tuple[str, ...]] | None
+    """Why others must take over its orderers first, and how; None if it runs none."""
+    leaves: str
+    """The command that does the same."""
+
+
+def newcomers(reading: Reading, organisation: Organisation) -> Newcomers:
+    """Return who asks to join. If the ledger cannot be reached, open votes name them by their MSP IDs only."""
+    motions, members = [*records_under(reading, Motion)], organisation.members
+    voted = [each.request_id for each in motions if each.kind == ADMIT and each.votes and not each.carried]
+    with suppress(FabricFLError):
+        if members is not None and organisation.signs:
+            names = {each.subject: each.name for each in map(members.question, voted)}
+            return Newcomers(members.unanswered(motions), distinct(names | queries.names(reading)) if names else {})
+    return Newcomers((), {})
+
+
+def member_routes(service: Service, pages: Pages, organisation: Organisation) -> list[Route]:
+    """Return the page of all members, also under its earlier address, and the one on which an organisation leaves."""
+    me = service.caller.msp_id
+
+    def members(reading: Reading, _: Request) -> Page:
+        it = queries.members(reading)
+        own = next((participant for participant in it.participants if participant.msp_id == me), None)
+        return MembersPage(
+            it=it,
+            own=own,
+            newcomers=newcomers(reading, organisation),
+            votes=[_vote(motion, me, it.majority) for motion in it.motions],
+            may_vote=own is not None and own.member and own.status == ACTIVE,
+        )
+
+    def member(reading: Reading, request: Request) -> Page:
+        it = queries.member(reading, request.path_params["msp_id"])
+        return MemberPage(it=it, proposals=() if it.msp_id == me else tuple(_proposals(it)))
+
+    def leave(reading: Reading, _: Request) -> Page:
+        ledger = mirrored_ledger(reading, service.caller)
+        told = [sentence for sentence, _ in after_withdrawal(ledger, me, OWN_STORE) if sentence]
+        valid = [declaration for declaration in ledger.declarations(me) if not declaration.revoked]
+        stays = organisation.members is not None and organisation.members.runs_orderers()
+        return LeavePage(
+            told=told,
+            declarations=valid,
+            own=queries.member(reading, me),
+            orderers=orderers_first(me) if stays else None,
+            leaves="participant withdraw" if organisation.members is None else "consortium leave",
+        )
+
+    return [
+        pages.route("/members", members),
+        pages.route("/participants", members),
+        pages.route("/participants/{msp_id}", member),
+        pages.route("/members/leave", leave),
+    ]
+
+
+def _vote(motion: dict[str, Any], me: str, majority: int) -> OpenVote:
+    """Return a motion as a question, with what answers it or takes the answer back."""
+    kind, subject, request = motion["kind"], motion["subject"], motion["request_id"]
+    against = motion.get("against", ())
+    command, buttons = vote(kind, subject, request)
+    if me in (*motion["votes"], *against):
+        command = command_line("consortium", "retract", request)
+        buttons = (Button("Withdraw your vote", "retract", {"request_id": request}),)
+    return OpenVote(
+        asked=question(kind, subject),
+        votes=motion["votes"],
+        against=against,
+        standing=standing(len(motion["votes"]), majority),
+        buttons=buttons,
+        command=command,
+    )
+
+
+def _proposals(member: queries.Member) -> Iterator[tuple[str, Button]]:
+    """Yield what the others can be asked to vote on about an organisation, with the button that begins the vote."""
+    if member.status == WITHDRAWN:
+        return
+    kinds = [REMOVE if member.member else ADD]
+    if member.status == ACTIVE:
+        kinds.append(SUSPEND)
+    elif member.suspended_by == "consortium":
+        kinds.append(REINSTATE)
+    for kind in kinds:
+        yield question(kind, member.msp_id), Button("Ask the others", "vote", {"kind": kind, "subject": member.msp_id})

@@ -1,0 +1,84 @@
+"""The pages about the consortium as a whole: its health, what there is to do, tokens and purposes."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from starlette.requests import Request
+from starlette.routing import Route
+
+from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.reporting.purpose import PurposeReport, purpose_report
+from fabric_fl.web import queries
+from fabric_fl.web.frame import Pages
+from fabric_fl.web.rendering import Page
+from fabric_fl.web.state import Service
+
+
+@dataclass(frozen=True, kw_only=True)
+class OverviewPage(Page):
+    """Whether everything is all right."""
+
+    template = "overview.html"
+
+    it: queries.Overview
+    """Running tasks, and the findings about the network."""
+    steps: tuple[queries.Step, ...]
+    """What any organisation should do next."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class TodoPage(Page):
+    """What there is to do or to decide."""
+
+    template = "todo.html"
+
+    it: tuple[queries.Duty, ...]
+    """This organisation's duties."""
+    steps: tuple[queries.Step, ...]
+    """What any organisation should do next."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class TokensPage(Page):
+    """Tokens and the market."""
+
+    template = "tokens.html"
+
+    it: queries.Market
+    """Balances, prices, orders and offers."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class PurposePage(Page):
+    """One purpose of data."""
+
+    template = "purpose.html"
+
+    it: PurposeReport
+    """Its tasks, declarations and privacy budgets."""
+
+
+def network_routes(service: Service, pages: Pages) -> list[Route]:
+    """Return the addresses of these pages."""
+    caller = service.caller
+
+    def overview(reading: Reading, _: Request) -> Page:
+        it = queries.overview(reading, caller, service.following, service.findings)
+        return OverviewPage(it=it, steps=queries.steps(reading, caller))
+
+    def todo(reading: Reading, _: Request) -> Page:
+        return TodoPage(it=queries.duties(reading, caller), steps=queries.steps(reading, caller))
+
+    def tokens(reading: Reading, _: Request) -> Page:
+        return TokensPage(it=queries.market(reading))
+
+    def purpose(reading: Reading, request: Request) -> Page:
+        return PurposePage(it=purpose_report(mirrored_ledger(reading, caller), request.path_params["purpose"]))
+
+    return [
+        pages.route("/network", overview),
+        pages.route("/todo", todo),
+        pages.route("/tokens", tokens),
+        pages.route("/purposes/{purpose}", purpose),
+    ]

@@ -1,0 +1,386 @@
+"""`/ask`: an analyst adds a table, completes a question about it, and sends its plan to other organisations."""
+
+from __future__ import annotations
+
+import datetime
+import logging
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+
+from starlette.concurrency import run_in_threadpool
+from starlette.requests import Request
+from starlette.responses import RedirectResponse, Response
+from starlette.routing import Route
+
+from fabric_fl.analyses.questions.builder import Understood, task_file, understand
+from fabric_fl.analyses.questions.form import Said
+from fabric_fl.analyses.questions.population import History
+from fabric_fl.analyses.text.plan_text import leaving, planned
+from fabric_fl.data import ReadingOptions, Terms
+from fabric_fl.data.errors import TableError
+from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger.display_names import in_words
+from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.populations import populations_on
+from fabric_fl.reporting.model_quality import terms_of
+from fabric_fl.tasks.taskfile import TaskDraft, read_task_file
+from fabric_fl.tasks.taskgroup import Question, name_of
+from fabric_fl.web import queries
+from fabric_fl.web.auth.middleware import form
+from fabric_fl.web.auth.roles import for_role, held, require_signing
+from fabric_fl.web.backend import Organisation
+from fabric_fl.web.frame import Pages, logged_in
+from fabric_fl.web.queries import Member, has_ended
+from fabric_fl.web.queries.records import find
+from fabric_fl.web.rendering import Remembered, StillPage
+from fabric_fl.web.state import CopyMissing, Service
+from fabric_fl.web.task_form import Verdict, judge
+from fabric_fl.web.views.participate import Participating
+from fabric_fl.workspace.drafts import Draft, Drafts
+from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.isolated import apart, seconds_for
+from fabric_fl.workspace.saved_mappings import Choice, Choices
+from fabric_fl.workspace.table_store import Files
+from fabric_fl.workspace.users import ASKER, DATA_MANAGER
+from fl_chaincode.records import ACTIVE, Task
+from fl_chaincode.training.mask_groups import LEAST
+
+logger = logging.getLogger(__name__)
+
+_KEPT = 32
+"""Tables whose understanding is remembered."""
+_LOOK_S = 2.0
+_WEEKS = 6
+"""After so many weeks a question lapses, unless its asker says otherwise."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class BeginPage(StillPage):
+    """The field for the table of a new question, or of a correction."""
+
+    template = "ask_begin.html"
+
+    replaces: str
+    """The ID of the question that is to be corrected; empty for a new one."""
+    earlier: str
+    """That question in words."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class AskPage(StillPage):
+    """A question with its blanks, what only the analyst can say, and the columns of the table."""
+
+    template = "ask.html"
+
+    draft: Draft
+    """The question as it is stored."""
+    understood: Understood | None
+    """How the question and its table are understood; None if the table cannot be read."""
+    problem: TableError | None
+    """Why it cannot."""
+    is_missing: bool
+    """Whether the analyst has just tried to continue with something open."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class PlanPage(StillPage):
+    """The plan in sentences, whom to invite, and what would stop the question later."""
+
+    template = "plan.html"
+
+    draft: Draft
+    """The question, with the organisations, the last day and the message."""
+    participants: Sequence[Member]
+    """The organisations that can be invited."""
+    lacking: int
+    """How many more organisations must join before a question can be sent."""
+    sentences: Sequence[str]
+    """The plan."""
+    leaving: Sequence[tuple[str, str]]
+    """By column, what the plan reveals about the analyst's table."""
+    verdict: Verdict
+    """Whether the contract accepts the question, and the analyst's own table can take part."""
+    file: str
+    """The task's file, for the command that sends it."""
+
+
+def ask_routes(
+    service: Service, pages: Pages, organisation: Organisation, desk: Desk, taking: Participating | None = None
+) -> list[Route]:
+    """Return the addresses under which a question is written and sent.
+
+    Args:
+        service: What the pages show.
+        pages: Renders them.
+        organisation: In whose name it is sent.
+        desk: Where questions and tables are stored.
+        taking: Lets the organisation take part from here, too; None if it cannot.
+    """
+    asking = _Asking(service, pages, organisation, desk, taking)
+    return [
+        Route("/ask", for_role(ASKER, asking.start), methods=["GET"]),
+        Route("/ask", for_role(ASKER, asking.begin), methods=["POST"]),
+        Route("/ask/{draft}", for_role(ASKER, asking.show), methods=["GET"]),
+        Route("/ask/{draft}", for_role(ASKER, asking.save), methods=["POST"]),
+        Route("/ask/{draft}/file", for_role(ASKER, asking.change_file), methods=["POST"]),
+        Route("/ask/{draft}/plan", for_role(ASKER, asking.plan), methods=["GET"]),
+        Route("/ask/{draft}/plan", for_role(ASKER, asking.sent), methods=["POST"]),
+        Route("/ask/{draft}/delete", for_role(ASKER, asking.forget), methods=["POST"]),
+    ]
+
+
+class _Asking:
+    """The pages of one organisation's questions."""
+
+    def __init__(
+        self, service: Service, pages: Pages, organisation: Organisation, desk: Desk, taking: Participating | None
+    ) -> None:
+        self._service = service
+        self._pages = pages
+        self._organisation = organisation
+        self._drafts = Drafts(desk)
+        self._files = Files(desk)
+        self._choices = Choices(desk)
+        self._taking = taking
+        self._read = Remembered(_KEPT)
+
+    def start(self, request: Request) -> Response:
+        """Show the field for a table."""
+        replaces = request.query_params.get("replaces", "")
+        earlier = queries.question(self._to_correct(replaces)[1]) if replaces else ""
+        return self._pages.show(request, BeginPage(replaces=replaces, earlier=earlier))
+
+    async def begin(self, request: Request) -> Response:
+        """Begin a question about a table that has arrived. A correction begins as the earlier question."""
+        who, replaces = logged_in(request).actor, request.query_params.get("replaces", "")
+        file = self._files.of(who, form(await request.body()).get("file", ""))
+        said, asked = self._first_said(replaces), self._to_correct(replaces)[0].trainers if replaces else ()
+        draft = self._drafts.begin(file.id, file.name, who, said)
+        self._drafts.keep(replace(draft, asked=tuple(asked)))
+        return RedirectResponse(f"/ask/{draft.id}", 303)
+
+    async def show(self, request: Request) -> Response:
+        """Show the question with its blanks, and the columns as they were understood."""
+        draft = self._own(request)
+        if draft.task:
+            return RedirectResponse(f"/tasks/{draft.task}", 303)
+        understood, problem = await self._tried(draft)
+        is_missing = "missing" in request.query_params
+        page = AskPage(draft=draft, understood=understood, problem=problem, is_missing=is_missing)
+        return await run_in_threadpool(self._pages.show, request, page)
+
+    async def save(self, request: Request) -> Response:
+        """Store what the analyst has said of the question."""
+        fields = form(await request.body())
+        shown = (await self._tried(self._own(request)))[0]
+        draft = self._own(request)  # another form may have been stored meanwhile
+        if not draft.task:
+            self._drafts.keep(replace(draft, said=draft.said.with_form(fields, shown.said if shown else draft.said)))
+        return RedirectResponse(f"/ask/{draft.id}{'/plan' if fields.get('next') else ''}", 303)
+
+    async def change_file(self, request: Request) -> Response:
+        """Put another table in the place of a question's. The answers stay if it has the same headers."""
+        old = self._own(request)
+        file = self._files.of(old.owner, form(await request.body()).get("file", ""))
+        if not old.task and file.id != old.file:
+            new = replace(old, file=file.id, name=file.name)
+            before, after = (await self._tried(old))[0], (await self._tried(new))[0]
+            if before is None or after is None or before.look.headers != after.look.headers:
+                new = replace(new, said=self._first_said(old.said.replaces))
+            self._drafts.keep(new)
+            self._files.delete(old.file)
+        return RedirectResponse(f"/ask/{old.id}", 303)
+
+    async def plan(self, request: Request) -> Response:
+        """Show the plan in sentences, whom to ask, and what would stop the question later."""
+        draft = self._own(request)
+        understood = None if draft.task else (await self._tried(draft))[0]
+        if understood is None or not understood.schema:
+            return RedirectResponse(f"/ask/{draft.id}?missing", 303)
+        with self._service.reading() as reading:
+            known = [each for each in queries.members(reading).participants if each.status == ACTIVE]
+        draft = self._filled(draft, [participant.msp_id for participant in known])
+        made, verdict = await self._checked(draft, understood)
+        page = PlanPage(
+            draft=draft,
+            participants=known,
+            lacking=max(0, LEAST - max(1, len(known))),
+            sentences=planned(self._record(made)),
+            leaving=leaving(Terms.from_text(made.spec["data"])),
+            verdict=verdict,
+            file=str(self._drafts.folder(draft.id) / "task.yaml"),
+        )
+        return await run_in_threadpool(self._pages.show, request, page)
+
+    async def sent(self, request: Request) -> Response:
+        """Take whom to ask, until when, and a message; send the question where this is wanted."""
+        draft, fields = self._own(request), form(await request.body())
+        asked = tuple(name.removeprefix("ask:") for name in fields if name.startswith("ask:"))
+        own = self._service.caller.msp_id
+        draft = replace(
+            draft,
+            asked=(own, *(msp_id for msp_id in asked if msp_id != own)),
+            until=_day(fields.get("until", "")),
+            message=fields.get("message", "").replace("\r\n", "\n").strip()[:2000],
+        )
+        self._drafts.keep(draft)
+        if not fields.get("send"):
+            return RedirectResponse(f"/ask/{draft.id}/plan", 303)
+        task = draft.task or await self._send(draft)  # the button may be pressed twice
+        goes_on = self._taking is not None and DATA_MANAGER in held(request)  # with the same table
+        return RedirectResponse(f"/tasks/{task}{'/part' if goes_on else ''}", 303)
+
+    async def forget(self, request: Request) -> Response:
+        """Forget a question that was not sent, and its table."""
+        draft = self._own(request)
+        if not draft.task:
+            self._files.delete(draft.file)
+            self._drafts.delete(draft.id)
+        return RedirectResponse("/", 303)
+
+    async def _send(self, draft: Draft) -> str:
+        """Send a question if nothing would stop it later; return the name by which people know it."""
+        require_signing(self._organisation)
+        understood = await self._understand(draft)
+        if not understood.schema:
+            raise FabricFLError("the question has changed, and needs an answer", remedy="Go back to the question.")
+        made, verdict = await self._checked(draft, understood)
+        if not verdict.accepted:
+            raise FabricFLError(verdict.message, code=verdict.code, remedy=verdict.remedy)
+        return await run_in_threadpool(self._create, draft, made, understood.reading)
+
+    def _create(self, draft: Draft, made: TaskDraft, reading: ReadingOptions) -> str:
+        """Create the task, or the one with its initial counts."""
+        self._drafts.keep(replace(draft, task=made.spec["id"]))  # first, so that a page that is killed goes on with it
+        try:
+            task = self._organisation.create(made)
+        except FabricFLError:
+            self._drafts.keep(draft)
+            raise
+        self._choices.keep(name_of(task), Choice(draft.file, reading, (draft.owner,)))
+        self._choices.remember_nothing(reading)
+        self._service.await_copy(task)
+        return name_of(task)
+
+    def _own(self, request: Request) -> Draft:
+        """Return the question that an address names, only to the analyst who writes it."""
+        return self._drafts.of(logged_in(request).actor, request.path_params["draft"])
+
+    def _to_correct(self, name: str) -> tuple[Task, Terms]:
+        """Return a question that this organisation can correct.
+
+        Raises:
+            FabricFLError: There is no such question, or another organisation has asked it.
+        """
+        with self._service.reading() as reading:
+            task = Question(mirrored_ledger(reading), name).current
+        terms = terms_of(task.data)
+        if task.sponsor != self._service.caller.msp_id or terms is None:
+            remedy = "Contact that organisation, or ask a new question."
+            raise FabricFLError("only the organisation that asked a question can correct it", remedy=remedy)
+        return task, terms
+
+    def _first_said(self, replaces: str) -> Said:
+        said = Said.correcting(replaces, self._to_correct(replaces)[1]) if replaces else Said()
+        return replace(said, reading=ReadingOptions(missing=self._choices.nothing))
+
+    async def _understand(self, draft: Draft) -> Understood:
+        file, history = self._files.find(draft.file), None
+        if self._taking is not None:
+            with self._service.reading() as reading:
+                history = History(self._taking.settings.private, populations_on(mirrored_ledger(reading)))
+        read = partial(apart, understand, file.path, draft.said, history, seconds=seconds_for(file.size))
+        understood: Understood = await self._read.get((file.id, repr(draft.said), repr(history)), read)
+        return understood
+
+    async def _tried(self, draft: Draft) -> tuple[Understood | None, TableError | None]:
+        """Return how a question is understood, or why its table cannot be read."""
+        try:
+            return await self._understand(draft), None
+        except TableError as error:
+            return None, self._files.find(draft.file).named(error)
+
+    async def _checked(self, draft: Draft, understood: Understood) -> tuple[TaskDraft, Verdict]:
+        """Return the task, and whether the contract accepts it and the analyst's own table gets through it."""
+
+        def judged() -> tuple[TaskDraft, Verdict]:
+            with self._service.reading() as reading:
+                made = self._made(reading, draft, understood)
+                return made, self._judged(reading, draft, made)
+
+        made, verdict = await run_in_threadpool(judged)
+        if not verdict.accepted or self._taking is None:
+            return made, verdict
+        file = self._files.find(draft.file)
+        key = (draft.file, repr(draft.said), len(draft.asked), self._service.news.number)
+        try:
+            await self._read.get(key, partial(self._taking.rehearse, self._record(made), file, understood.reading))
+        except TableError as error:
+            named = file.named(error)
+            message = f"your own table could not take part: {named.message}"
+            return made, Verdict(False, False, named.code, message, named.remedy)
+        return made, verdict
+
+    def _record(self, made: TaskDraft) -> Task:
+        return Task.from_json({**made.spec, "sponsor": self._service.caller.msp_id})
+
+    def _filled(self, draft: Draft, active: list[str]) -> Draft:
+        """Return a draft with whom to ask, and until when: everybody, within some weeks."""
+        own = self._service.caller.msp_id
+        asked = draft.asked or (own, *(msp_id for msp_id in active if msp_id != own))
+        until = (
+            draft.until or (datetime.datetime.now(datetime.UTC).date() + datetime.timedelta(weeks=_WEEKS)).isoformat()
+        )
+        return replace(draft, asked=asked, until=until)
+
+    def _made(self, reading: Reading, draft: Draft, understood: Understood) -> TaskDraft:
+        """Write the task's files, and read them as the command line does."""
+
+        def is_taken(name: str) -> bool:
+            return Question(mirrored_ledger(reading), name).exists
+
+        text = task_file(understood, draft.asked, is_taken, until=draft.until, message=draft.message)
+        return read_task_file(self._drafts.write_task(draft, text, understood.schema))
+
+    def _judged(self, reading: Reading, draft: Draft, made: TaskDraft) -> Verdict:
+        if len(draft.asked) < LEAST:
+            few = f"only {in_words(len(draft.asked))} would take part, and each could work out another's totals"
+            remedy = f"Choose at least {in_words(LEAST)} organisations, including your own."
+            return Verdict(False, False, "FL-PLAN-FEW", few, remedy)
+        return judge(reading, self._service.caller, made.spec)
+
+
+def go_on(service: Service, desk: Desk, organisation: Organisation) -> None:
+    """Create the tasks of questions that were sent, and whose page ended before everybody had counted.
+
+    Args:
+        service: Tells which tasks exist.
+        desk: Where the questions lie.
+        organisation: In whose name.
+    """
+    drafts = Drafts(desk)
+    for draft in drafts.all():
+        if draft.task and _is_missing(service, draft.task):
+            try:
+                organisation.create(read_task_file(drafts.folder(draft.id) / "task.yaml"))
+            except FabricFLError as error:
+                logger.warning("%s is not created: %s", draft.task, error)
+
+
+def _is_missing(service: Service, task: str) -> bool:
+    """Return whether an open question still lacks its task, once the copy of the ledger is made."""
+    while True:
+        with suppress(CopyMissing), service.reading() as reading:
+            return find(reading, Task, task) is None and not has_ended(reading, task)
+        time.sleep(_LOOK_S)
+
+
+def _day(text: str) -> str:
+    """Return a day as a plan has it; "" for what is none."""
+    try:
+        return datetime.date.fromisoformat(text.strip()).isoformat()
+    except ValueError:
+        return ""

@@ -1,0 +1,197 @@
+"""Creating a task in a form, with the contract's judgement while one types.
+
+The form can draft the task's columns from a table that somebody shows to the page. It is read in memory and never kept.
+"""
+
+from __future__ import annotations
+
+import json
+import secrets
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from starlette.concurrency import run_in_threadpool
+from starlette.datastructures import QueryParams
+from starlette.requests import Request
+from starlette.responses import JSONResponse, RedirectResponse, Response
+from starlette.routing import Route
+
+from fabric_fl.data.errors import TableError
+from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger.mirror import Reading
+from fabric_fl.tasks.taskfile import TaskDraft
+from fabric_fl.tasks.taskgroup import COUNTS, name_of
+from fabric_fl.tasks.validator_draw import drawn_validators
+from fabric_fl.web.auth.roles import RoleMissing, for_role, held, require_signing
+from fabric_fl.web.backend import Organisation
+from fabric_fl.web.frame import Pages
+from fabric_fl.web.queries import Member, members, voters
+from fabric_fl.web.queries.records import find, records_under, under
+from fabric_fl.web.rendering import StillPage
+from fabric_fl.web.state import Service
+from fabric_fl.web.task_form import IMAGES, TABLE, Verdict, form_of, judge, packed, proposal
+from fabric_fl.workspace.columns import drafted_columns
+from fabric_fl.workspace.isolated import apart
+from fabric_fl.workspace.users import ASKER
+from fl_chaincode.records import ACTIVE, Participant, Task
+from fl_chaincode.specification import RULES
+from fl_chaincode.training.mask_groups import LEAST
+
+_SECONDS, _BYTES = 30.0, 1 << 30
+"""Limits for drafting columns. They are low, because the file is small and every reader may send one."""
+_DEFAULTS = {
+    "template": TABLE,
+    "columns": "",
+    "inputs": "30",
+    "hidden": "16",
+    "answer": "yes-no",
+    "classes": "2",
+    "height": "28",
+    "width": "28",
+    "channels": "1",
+    **form_of(),
+}
+
+
+@dataclass(frozen=True, kw_only=True)
+class NewTaskPage(StillPage):
+    """The form for a training task."""
+
+    template = "new.html"
+
+    form: Mapping[str, Any]
+    """The value of each field."""
+    participants: Sequence[Member]
+    """The organisations that can take part."""
+    tasks: Sequence[str]
+    """Earlier tasks that can serve as a template."""
+    rules: Sequence[tuple[str, str]]
+    """Each aggregation rule with its label."""
+    started: bool
+    """Whether the task has a name yet."""
+    verdict: Verdict
+    """Whether the contract would accept the task, and why not."""
+    spec: Mapping[str, Any] | None
+    """The task that would be created; None if it would be rejected."""
+    may_create: bool
+    """Whether the reader can create it here."""
+
+
+def creation_routes(service: Service, pages: Pages, organisation: Organisation) -> list[Route]:
+    """Return the form, its files for the command line, and the address that creates a task."""
+
+    def draft(reading: Reading, sent: QueryParams, *, whole: bool) -> tuple[dict[str, Any], TaskDraft]:
+        """Return the form's fields, filled in, and the task that they describe."""
+        filled = _filled(reading, sent)
+        values = {name: value for name, value in filled.items() if isinstance(value, str)}
+        like = find(reading, Task, values["template"]) if values["template"] not in (TABLE, IMAGES) else None
+        if like is not None:
+            values["like"] = json.dumps(like)
+        made = proposal(values, filled["trainers"], filled["validators"], organisation.initial if whole else None)
+        return filled, made
+
+    def show(request: Request) -> Response:
+        sent = request.query_params
+        with service.reading() as reading:
+            problem: FabricFLError | None = None
+            try:
+                filled, made = draft(reading, sent, whole=False)
+                verdict = judge(reading, service.caller, made.spec)
+                spec = {"stop": None, "purpose": None} | made.spec
+            except FabricFLError as error:  # of the model
+                filled, spec, problem = _filled(reading, sent), None, error
+                verdict = Verdict(False, False, error.code, error.message, error.remedy)
+            listed = members(reading).participants
+            page = NewTaskPage(
+                form=filled,
+                participants=[participant for participant in listed if participant.status == ACTIVE],
+                tasks=[task["id"] for task in under(reading, Task) if task["model"]["kind"] != COUNTS][-50:],
+                rules=[(rule, rule.replace("-", " ")) for rule in RULES],
+                started=bool(filled["id"]),
+                verdict=verdict,
+                spec=spec if verdict.accepted and problem is None else None,
+                may_create=_may_create(request, organisation),
+            )
+        return pages.show(request, page)
+
+    def files(request: Request) -> Response:
+        with service.reading() as reading:
+            _, made = draft(reading, request.query_params, whole=True)
+            _refuse(judge(reading, service.caller, made.spec))
+        headers = {"Content-Disposition": f'attachment; filename="{made.spec["id"]}.zip"'}
+        return Response(packed(made), media_type="application/zip", headers=headers)
+
+    async def create(request: Request) -> Response:
+        require_signing(organisation, code=RoleMissing.code)  # which programs know of earlier versions
+        sent = QueryParams(await request.body())
+
+        def created() -> Task:
+            with service.reading() as reading:
+                _, made = draft(reading, sent, whole=True)
+                _refuse(judge(reading, service.caller, made.spec))
+            task = organisation.create(made)
+            service.await_copy(task)
+            return task
+
+        return RedirectResponse(f"/tasks/{name_of(await run_in_threadpool(created))}", 303)
+
+    return [
+        columns_route(),
+        Route("/tasks/new", show, methods=["GET"]),
+        Route("/tasks/new/files", files, methods=["GET"]),
+        Route("/tasks", for_role(ASKER, create), methods=["POST"]),
+    ]
+
+
+def _may_create(request: Request, organisation: Organisation) -> bool:
+    return organisation.signs and ASKER in held(request)
+
+
+def _refuse(verdict: Verdict) -> None:
+    if not verdict.accepted:
+        raise FabricFLError(verdict.message, code=verdict.code, remedy=verdict.remedy)
+
+
+def _filled(reading: Reading, sent: QueryParams) -> dict[str, Any]:
+    """Return every field of the form: the value that was sent, or else the template's."""
+    template = sent.get("template", TABLE)
+    like = find(reading, Task, template) if template not in (TABLE, IMAGES) else None
+    active = [participant.msp_id for participant in records_under(reading, Participant) if participant.status == ACTIVE]
+    voting = voters(reading)
+    fields: dict[str, Any] = _DEFAULTS | (form_of(like) if like else {}) | {"template": template if like else TABLE}
+    if template == IMAGES:
+        fields |= {"template": IMAGES, "answer": "class", "classes": "10"}
+    fields["trainers"] = like["trainers"] if like else active
+    checking = [organisation for organisation in active if organisation in voting]
+    fields["validators"] = like["validators"] if like else drawn_validators(secrets.token_hex(8), checking, checking)
+    given: dict[str, Any] = {
+        name: sent[name] for name in _DEFAULTS | {"q": "", "k": "", "min_updates": ""} if name in sent
+    }
+    if "id" in sent:  # a checkbox that is off is not sent
+        given |= {"trainers": sent.getlist("trainers"), "validators": sent.getlist("validators")}
+        given.setdefault("start", "")
+        if "masks" in sent:  # requests of earlier versions, which do not ask, mean what the template has
+            given.setdefault("groups", "")
+    elif like is None and len(active) >= LEAST:
+        fields["groups"] = "1"
+    fields |= given
+    trainers, validators = len(fields["trainers"]), len(fields["validators"])
+    together = trainers if fields["groups"] else min(2, trainers)
+    numbers = {"q": validators // 2 + 1, "k": trainers, "min_updates": together}
+    return {**{name: str(number) for name, number in numbers.items()}, **fields}
+
+
+def columns_route() -> Route:
+    """Return the address that answers with the headers of a table and, for a target, with the schema's draft."""
+
+    async def columns(request: Request) -> Response:
+        target = request.query_params.get("target", "").strip()
+        read = partial(apart, drafted_columns, await request.body(), target, seconds=_SECONDS, most=_BYTES)
+        try:
+            return JSONResponse(await run_in_threadpool(read))
+        except TableError as error:
+            return JSONResponse({"message": error.message, "remedy": error.remedy}, status_code=422)
+
+    return Route("/tasks/new/columns", columns, methods=["POST"])

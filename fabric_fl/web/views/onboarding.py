@@ -1,0 +1,173 @@
+"""The page of an organisation that has an invitation and no network yet: it tries, asks, and becomes a member.
+
+Only whoever has the link can use it: the link holds a word that nobody can guess, and each address of the page has it.
+"""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Protocol
+from urllib.parse import parse_qs
+
+from starlette.applications import Starlette
+from starlette.concurrency import run_in_threadpool
+from starlette.requests import Request
+from starlette.responses import HTMLResponse, PlainTextResponse, RedirectResponse, Response
+from starlette.routing import Mount, Route
+from starlette.staticfiles import StaticFiles
+
+from fabric_fl.errors import FabricFLError
+from fabric_fl.web.auth.middleware import HEADERS
+from fabric_fl.web.rendering import STATIC, StillPage, environment
+from fabric_fl.workspace.table_store import MOST_BYTES
+
+_LARGEST = 1 << 25
+"""Bytes of an invitation at most, with its model."""
+
+
+class Invited(Protocol):
+    """What the page tells of an invitation."""
+
+    @property
+    def guest(self) -> str: ...
+
+    @property
+    def host(self) -> str: ...
+
+    @property
+    def contact(self) -> str: ...
+
+    @property
+    def model(self) -> str: ...
+
+
+class Joining(Protocol):
+    """How far the newcomer is."""
+
+    @property
+    def invitation(self) -> Invited | None: ...
+
+    @property
+    def needs(self) -> Sequence[str]:
+        """Return which of `host` and `blobs` the newcomer must name."""
+        ...
+
+    @property
+    def words(self) -> Sequence[str]:
+        """Return the six words; none before it has asked."""
+        ...
+
+    @property
+    def state(self) -> str:
+        """Return new, invited, preparing, asked or member."""
+        ...
+
+    @property
+    def problem(self) -> str: ...
+
+    @property
+    def sent(self) -> bool:
+        """Return whether the member's page has the request already."""
+        ...
+
+    @property
+    def next(self) -> str:
+        """Return the command with which a member goes on."""
+        ...
+
+    def take(self, content: str) -> None:
+        """Take an invitation."""
+        ...
+
+    def tried(self, table: Path) -> str:
+        """Return how well the invitation's model does on a table."""
+        ...
+
+    def ask(self, name: str, contact: str, host: str, blobs: str) -> None:
+        """Begin to prepare the own part, and ask the members."""
+        ...
+
+    def request(self) -> bytes:
+        """Return the file for the member who has invited."""
+        ...
+
+
+@dataclass(frozen=True, kw_only=True)
+class NewcomerPage(StillPage):
+    """The steps from an invitation to the membership."""
+
+    template = "newcomer.html"
+
+    it: Joining
+    """How far the organisation is."""
+    page: str
+    """This page's address."""
+    problem: str
+    """What went wrong, and what to do; empty if nothing did."""
+
+
+def create_join_app(joining: Joining, word: str) -> Starlette:
+    """Return the page, at `/join/WORD`."""
+    page = f"/join/{word}"
+    templates = environment()
+
+    def show(problem: FabricFLError | None = None) -> Response:
+        told = "" if problem is None else f"{problem.message}. {problem.remedy}"
+        shown = NewcomerPage(it=joining, page=page, problem=told or joining.problem)
+        html = templates.get_template(shown.template).render(shown.values())
+        return HTMLResponse(html, 200 if problem is None else 422, HEADERS)
+
+    async def fields(request: Request) -> dict[str, str]:
+        body = b""
+        async for piece in request.stream():
+            body += piece
+            if len(body) > _LARGEST:
+                raise FabricFLError("this file is too large for an invitation", remedy="Choose the file invitation.fl.")
+        return {name: values[0] for name, values in parse_qs(body.decode("utf-8", "replace")).items()}
+
+    async def take(request: Request) -> Response:
+        sent = await fields(request)
+        await run_in_threadpool(joining.take, sent.get("content", ""))
+        return RedirectResponse(page, 303, HEADERS)
+
+    async def ask(request: Request) -> Response:
+        sent = await fields(request)
+        given = (sent.get(name, "").strip() for name in ("name", "contact", "host", "blobs"))
+        await run_in_threadpool(joining.ask, *given)
+        return RedirectResponse(page, 303, HEADERS)
+
+    async def attempt(request: Request) -> Response:
+        """Read a table where it is for a moment, and forget it."""
+        suffix = Path(request.query_params.get("name", "")).suffix[:8]
+        with tempfile.NamedTemporaryFile(suffix=suffix) as file:
+            async for piece in request.stream():
+                file.write(piece)
+                if file.tell() > MOST_BYTES:
+                    return PlainTextResponse("This table is too large to be read here.", 413, HEADERS)
+            file.flush()
+            try:
+                said = await run_in_threadpool(joining.tried, Path(file.name))
+            except FabricFLError as error:
+                said = f"{error.message}. {error.remedy}"
+        return PlainTextResponse(said, headers=HEADERS)
+
+    def download(_: Request) -> Response:
+        named = {"Content-Disposition": 'attachment; filename="request.fl"'}
+        return Response(joining.request(), media_type="application/octet-stream", headers=HEADERS | named)
+
+    async def failed(_: Request, error: Exception) -> Response:
+        assert isinstance(error, FabricFLError)
+        return show(error)
+
+    routes = [
+        Route(page, lambda _: show()),
+        Route(f"{page}/invitation", take, methods=["POST"]),
+        Route(f"{page}/ask", ask, methods=["POST"]),
+        Route(f"{page}/try", attempt, methods=["PUT"]),
+        Route(f"{page}/request.fl", download),
+        Mount("/static", StaticFiles(directory=STATIC)),
+    ]
+    return Starlette(routes=routes, exception_handlers={FabricFLError: failed})

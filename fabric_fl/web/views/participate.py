@@ -1,0 +1,454 @@
+"""`/tasks/TASK/part`: a data manager matches a table to a question, and the organisation then takes part."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import nullcontext, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from starlette.concurrency import run_in_threadpool
+from starlette.requests import Request
+from starlette.responses import RedirectResponse, Response
+from starlette.routing import Route
+
+from fabric_fl.analyses.text.plan_text import planned
+from fabric_fl.data import ReadingOptions, TableError, Terms
+from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.data.mapping.preview import Line, Look
+from fabric_fl.data.mapping.replies import replied_to
+from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.mirror import mirrored_ledger
+from fabric_fl.ledger.waiting import missing
+from fabric_fl.reporting.actions import ARRAYS, LOG, NOTHING, PROGRAM, TABLE, brought, holds_out, run_command
+from fabric_fl.reporting.model_quality import terms_of
+from fabric_fl.reporting.withdrawal_text import REFUSED, TAKEN_BACK
+from fabric_fl.tasks.taskgroup import Question
+from fabric_fl.web import queries
+from fabric_fl.web.auth.middleware import posted
+from fabric_fl.web.auth.roles import for_role, require_signing
+from fabric_fl.web.backend import Organisation
+from fabric_fl.web.frame import Pages, logged_in
+from fabric_fl.web.rendering import Page, Remembered
+from fabric_fl.web.state import Service
+from fabric_fl.workspace.approval_requests import Examined, Part, ask, examine, has_holdout, require_open
+from fabric_fl.workspace.approval_text import Basis
+from fabric_fl.workspace.approvals import Answer, Approvals, Asked, Consent, Decision
+from fabric_fl.workspace.approvals import needed as approval_needed
+from fabric_fl.workspace.drafts import Drafts
+from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.isolated import apart, seconds_for
+from fabric_fl.workspace.job_supervisor import DONE, NEEDS, WAITS, Keeper, PartError, Parts, State
+from fabric_fl.workspace.matching import look_for, own_schema
+from fabric_fl.workspace.saved_mappings import Choice, Choices
+from fabric_fl.workspace.table_store import BroughtFile, FileRefused, Files
+from fabric_fl.workspace.users import APPROVER, DATA_MANAGER, Actor, House
+from fl_chaincode.records import Task
+from hlf.profile import ParticipantFile
+
+_FILE, _COLUMNS, _APPROVAL, _RUNS = "Your file", "Your columns", "Approval", "Running"
+_HOLDOUT = 0.2
+_STARTS = 3
+"""A participation that was started this often counts as failed, even if it left no message."""
+
+
+class Participating:
+    """What the pages need to let an organisation take part.
+
+    Args:
+        desk: Where its people keep what they bring and decide.
+        settings: Its participant.json.
+
+    Attributes:
+        choices: What people have said of their tables.
+        files: These tables.
+        parts: Participations.
+        keeper: Starts them, once it was told to begin.
+        approvals: What somebody was asked to approve.
+    """
+
+    def __init__(self, desk: Desk, settings: ParticipantFile) -> None:
+        self.desk = desk
+        self.settings = replace(settings, stores={}, store_options={})  # processes that read tables get no credentials
+        self.choices = Choices(desk)
+        self.files = Files(desk)
+        self.parts = Parts(desk, settings.private)
+        self.keeper = Keeper(self.parts, self.files)
+        self.approvals = Approvals(desk)
+
+    @property
+    def needs_approval(self) -> bool:
+        """Return whether nobody takes part without an approval. That may change while the page runs."""
+        is_there = (self.desk.profile / "participant.json").exists()
+        return approval_needed(self.desk.profile) if is_there else self.settings.approval
+
+    def stop(self, task: str, *, unapproved: bool = False) -> None:
+        """End a participation for good, and delete its copy of the table.
+
+        Args:
+            task: The task's ID.
+            unapproved: Its approval was taken back, so that a process that was begun elsewhere ends by itself.
+
+        Raises:
+            PartError: Somebody else's process takes part.
+        """
+        wish = self.parts.wish(task)
+        with suppress(PartError) if unapproved else nullcontext():
+            self.parts.end(task)
+        if wish is not None and wish.file:
+            self._release(task, wish.file)
+
+    def forget_ended(self, has_ended: Callable[[str], bool]) -> None:
+        """Delete the tables and drafts of questions that have ended, with or without a result."""
+        for wish in self.parts.wishes():
+            state = self.parts.state(wish.task)
+            is_idle = state is not None and state.name in (NEEDS, WAITS)
+            has_failed = (state is not None and state.last is not None) or len(wish.processes) >= _STARTS
+            if is_idle and has_failed and has_ended(wish.task):
+                self.stop(wish.task)
+        for task, choice in self.choices.with_tables().items():
+            if has_ended(task):
+                self._release(task, choice.file)
+        drafts = Drafts(self.desk)
+        for draft in drafts.all():
+            if draft.task and has_ended(draft.task) and self._release(draft.task, draft.file):
+                drafts.delete(draft.id)
+
+    def _release(self, task: str, file: str) -> bool:
+        """Delete a question's table unless a participation still reads it. Return whether it is deleted."""
+        if self.parts.need(file):
+            return False
+        self.files.delete(file)
+        if (choice := self.choices.of(task)).file == file:
+            self.choices.keep(task, replace(choice, file=""))
+        return True
+
+    def consent(self, task: str) -> Consent:
+        """Return whether the organisation may take part with what it last asked an approver about."""
+        asked = self.approvals.asked(task)
+        return self.approvals.consent(
+            task,
+            is_needed=self.needs_approval,
+            is_covered=lambda decision: asked is not None and decision.covers(asked.basis, asked.export),
+        )
+
+    def rehearse(self, task: Task, file: BroughtFile, reading: ReadingOptions) -> tuple[str, ...]:
+        """Run the organisation's own part without sending anything. Return what it should know before it joins.
+
+        Raises:
+            TableError: `participant run` would stop with this error.
+        """
+        leaves = _examined(task, self.part(task.to_json(), TABLE, file, reading)).leaving
+        if leaves is not None and leaves.obstacle is not None:
+            message, code, remedy = leaves.obstacle
+            raise TableError(message, code=code, remedy=remedy)
+        return () if leaves is None else leaves.told
+
+    def part(self, task: Mapping[str, Any], brings: str, file: BroughtFile | None, reading: ReadingOptions) -> Part:
+        """Return with what the organisation would take part: for the rehearsal, the approval and the process."""
+        if file is None or brings == NOTHING:
+            return Part(self.settings)
+        holdout: Path | float | None = None
+        if brings == TABLE and holds_out(task):
+            holdout = _HOLDOUT
+        elif brings == ARRAYS and apart(has_holdout, file.path):
+            holdout = file.path
+        return Part(self.settings, file.path, holdout, reading, is_log=brings == LOG)
+
+    def begin(self, ledger: FLLedger, task: str, part: Part, file: BroughtFile | None, by: Actor) -> None:
+        """Have a participation started. It waits if an approval is needed, or if an approver has declined."""
+        require_open(ledger, task)
+        if self.needs_approval or self.consent(task).answer is Answer.NO:
+            hands = (*([file.owner] if file else []), *self.choices.of(task).hands)
+            ask(self.desk, ledger, task, part, by, file.name if file else "", hands=hands, read=_examined)
+        words = [] if part.data is None else ["--log" if part.is_log else "--data", str(part.data)]
+        words += [] if part.holdout is None else ["--holdout", str(part.holdout)]
+        words += ["--profile", str(self.desk.profile.absolute())]
+        self.parts.begin(task, words, person=by.name, file=file.id if file else "", reading=part.reading)
+        self.keeper.wake()
+
+
+def _examined(task: Task, part: Part) -> Examined:
+    return apart(examine, task, part, seconds=seconds_for(part.data.stat().st_size if part.data else 0))
+
+
+@dataclass(frozen=True)
+class Invitation:
+    """What a question asks of this organisation.
+
+    Attributes:
+        task: The task that gives the result, or that of the initial counts until the other is created.
+        terms: What its columns mean; None if it has none.
+        brings: A table, arrays, a log, nothing, or a program of the organisation's own.
+    """
+
+    task: Task
+    terms: Terms | None
+    brings: str
+
+
+@dataclass(frozen=True)
+class Approval:
+    """How far the approval of a question is, if the organisation needs one.
+
+    Attributes:
+        request: What an approver was asked; None until then.
+        approvers: The colleagues who can approve it.
+        is_outdated: Whether the request was about the initial counts, and the model needs its own.
+        is_lacking: Whether the request is not approved.
+        refusal: The latest decision if it declines the request or withdraws the approval.
+    """
+
+    request: Asked | None
+    approvers: Sequence[str]
+    is_outdated: bool
+    is_lacking: bool
+    refusal: Decision | None
+
+
+@dataclass(frozen=True, kw_only=True)
+class PartPage(Page):
+    """What a question needs, where the organisation's table has it, and how far its participation is."""
+
+    template = "part.html"
+
+    task: str
+    """The question's ID."""
+    question: str
+    """The question in words; empty if the task has no columns."""
+    report: queries.TaskReport
+    """How the current task is doing."""
+    plan: Plan | None
+    """The creator's message, the last day and the patients; None if the task has no plan."""
+    sentences: Sequence[str]
+    """The plan in sentences."""
+    contact: str
+    """Whom to contact at the creator."""
+    wanted: Sequence[Line]
+    """The columns that the organisation's table needs."""
+    is_linked: bool
+    """Whether the analysis links the records of several organisations."""
+    is_counting: bool
+    """Whether the current task collects the initial counts."""
+    is_invited: bool
+    """Whether the question asks this organisation."""
+    is_missing: bool
+    """Whether the others still wait for it to join."""
+    has_ended: bool
+    """Whether the question needs no more data."""
+    brings: str
+    """What the organisation brings: a table, arrays, a log, nothing, or a program."""
+    command: str
+    """The command that takes part, if the pages cannot sign."""
+    steps: Sequence[str]
+    """The steps of taking part."""
+    step: str
+    """The one that is open."""
+    state: State | None
+    """How the participation is; None before it is begun."""
+    approval: Approval | None
+    """How far the approval is; None if none is needed."""
+    is_approved: bool
+    """Whether an approval is in force."""
+    file: BroughtFile | None
+    """The table; None until one is chosen."""
+    problem: FabricFLError | None
+    """Why it cannot be read."""
+    seen: Look | None
+    """How it is understood."""
+    shown: str
+    """Identifies that understanding, so that nothing starts with one that the data manager has not seen."""
+    warnings: Sequence[str]
+    """What the organisation should know before it joins."""
+    obstacle: FabricFLError | None
+    """What would stop its participation later."""
+    look_again: bool
+    """Whether the data manager has just saved answers."""
+    is_changed: bool
+    """Whether the data manager tried to start with changes that the page had not shown yet."""
+    refused: str = REFUSED
+    """What declining means."""
+    taken_back: str = TAKEN_BACK
+    """What withdrawing means."""
+
+
+def part_routes(service: Service, pages: Pages, organisation: Organisation, taking: Participating) -> list[Route]:
+    """Return the page on which a data manager takes part, and what its buttons call."""
+    me = service.caller.msp_id
+    looked = Remembered(16)
+
+    def invitation(task: str) -> Invitation:
+        with service.reading() as reading:
+            record = Question(mirrored_ledger(reading), task).current
+        return Invitation(record, terms_of(record.data), brought(record.to_json(), me))
+
+    async def seen(invited: Invitation, choice: Choice) -> tuple[BroughtFile | None, Look | None, FabricFLError | None]:
+        """Return the table that was chosen, how it is understood, or why it cannot be."""
+        if not choice.file:
+            return None, None, None
+        try:
+            file = taking.files.find(choice.file)
+            if invited.brings != TABLE or invited.terms is None:
+                return file, None, None
+            arguments = (invited.terms, file.path, choice.said, dict(taking.choices.known), taking.settings)
+            key = (repr(arguments), service.news.number)  # other analyses may have begun since
+            table = await looked.get(
+                key, lambda: apart(look_for, *arguments, invited.task, seconds=seconds_for(file.size))
+            )
+        except FileRefused as error:
+            return None, None, error
+        except TableError as error:
+            return file, None, file.named(error)
+        return file, table, None
+
+    async def rehearsed(
+        invited: Invitation, file: BroughtFile | None, table: Look | None
+    ) -> tuple[tuple[str, ...], FabricFLError | None]:
+        """Return what to know before joining with a table that is matched, or what would stop it later."""
+        if file is None or table is None or not table.is_ready:
+            return (), None
+        key = (file.id, invited.task.id, repr(table.reading), service.news.number)
+        try:
+            return await looked.get(key, lambda: taking.rehearse(invited.task, file, table.reading)), None
+        except TableError as error:
+            return (), file.named(error)
+
+    async def show(request: Request) -> Response:
+        task = request.path_params["task"]
+        invited = invitation(task)
+        record, terms = invited.task, invited.terms
+        with service.reading() as reading:
+            report = queries.task_report(reading, service.caller, record.id)
+            is_missing = me in missing(mirrored_ledger(reading, service.caller).status(record.id))
+            has_ended, contact = queries.has_ended(reading, task), queries.member(reading, record.sponsor).contact
+        choice, state = taking.choices.of(task), taking.parts.state(task)
+        file, table, problem = (None, None, None) if state is not None or has_ended else await seen(invited, choice)
+        warnings, obstacle = await rehearsed(invited, file, table)
+        approval = _approval(taking, task, record)
+        steps = [_FILE, *[_COLUMNS] * (invited.brings == TABLE), *[_APPROVAL] * (approval is not None), _RUNS]
+        page = PartPage(
+            live=state is not None,
+            task=task,
+            question=queries.question(terms) if terms else "",
+            report=report,
+            plan=terms.plan if terms else None,
+            sentences=planned(record),
+            contact=contact,
+            wanted=[*map(Line, own_schema(terms, me).of_files)] if terms and invited.brings == TABLE else [],
+            is_linked=terms is not None and terms.crossing is not None,
+            is_counting=record.id != task,
+            is_invited=me in record.trainers or me in record.validators,
+            is_missing=is_missing,
+            has_ended=has_ended,
+            brings=invited.brings,
+            command=run_command(record.to_json(), me),
+            steps=steps,
+            step=_step(state, table, approval),
+            state=state,
+            approval=approval,
+            is_approved=taking.approvals.stands(task) is not None,
+            file=file,
+            problem=problem,
+            seen=table,
+            shown="" if table is None else shown(table),
+            warnings=warnings,
+            obstacle=obstacle,
+            look_again="again" in request.query_params,
+            is_changed=request.query_params.get("again") == "changed",
+        )
+        return await run_in_threadpool(pages.show, request, page)
+
+    async def bring(request: Request) -> Response:
+        """Put a table that has just arrived in the place of an earlier one."""
+        task, form = request.path_params["task"], await posted(request)
+        old, new, who = taking.choices.of(task), form.get("file", ""), logged_in(request).actor
+        if new:
+            taking.files.of(who, new)  # or it is rejected
+        invited = invitation(task)
+        table = (await seen(invited, Choice(new, old.said)))[1]
+        # most likely the same table, in which a cell was corrected
+        is_same = not new or (table is not None and old.said.columns.keys() <= {*table.headers})
+        said = old.said if is_same else ReadingOptions(missing=taking.choices.nothing)
+        if new and invited.terms is not None:
+            said = said.for_another_table(invited.terms.schema)
+        taking.choices.keep(task, Choice(new, said, old.hands if is_same else ()))
+        if old.file and old.file != new and not taking.parts.need(old.file):
+            taking.files.delete(old.file)
+        return RedirectResponse(request.url.path.removesuffix("/file"), 303)
+
+    async def save(request: Request) -> Response:
+        """Store the replies about a table. Begin if that is asked for, nothing is open, and the page showed it so."""
+        task, form = request.path_params["task"], await posted(request)
+        invited, before, who = invitation(task), taking.choices.of(task), logged_in(request).actor
+        said = replied_to((await seen(invited, before))[1] or Look(), before.said, form)
+        choice = Choice(before.file, said, (*dict.fromkeys((*before.hands, who)),))
+        file, table, problem = await seen(invited, choice)
+        taking.choices.keep(task, choice)
+        needs_file = invited.brings not in (NOTHING, PROGRAM)
+        is_ready = problem is None and (table is None or table.is_ready) and (file is not None or not needs_file)
+        if "begin" not in form or not is_ready or (await rehearsed(invited, file, table))[1] is not None:
+            return RedirectResponse(request.url.path + "?again" * ("hx-request" not in request.headers), 303)
+        if table is not None and form.get("shown") != shown(table):
+            return RedirectResponse(f"{request.url.path}?again=changed", 303)
+        await run_in_threadpool(begin, task, invited, file, table, who)
+        return RedirectResponse(request.url.path, 303)
+
+    def begin(task: str, invited: Invitation, file: BroughtFile | None, table: Look | None, who: Actor) -> None:
+        require_signing(organisation)
+        part = taking.part(invited.task.to_json(), invited.brings, file, table.reading if table else ReadingOptions())
+        taking.begin(organisation.connected.ledger, task, part, file, who)
+        if table is not None:
+            taking.choices.remember(table.reading)
+
+    async def end(request: Request) -> Response:
+        """End a participation, for good if somebody says so, or begin anew where only a person could go on."""
+        task, form = request.path_params["task"], await posted(request)
+        await run_in_threadpool(taking.stop if "for_good" in form else taking.parts.end, task)
+        return RedirectResponse(request.url.path.removesuffix("/end"), 303)
+
+    def refuse(request: Request) -> Response:
+        """Tell the others that the organisation does not take part."""
+        require_signing(organisation)
+        task = request.path_params["task"]
+        organisation.decline(task)
+        House(taking.desk).log(logged_in(request).name, f"declined to take part in {task}")
+        return RedirectResponse(request.url.path.removesuffix("/refuse"), 303)
+
+    page = "/tasks/{task}/part"
+    return [
+        Route(page, for_role(DATA_MANAGER, show), methods=["GET"]),
+        Route(page, for_role(DATA_MANAGER, save), methods=["POST"]),
+        Route(f"{page}/file", for_role(DATA_MANAGER, bring), methods=["POST"]),
+        Route(f"{page}/end", for_role(DATA_MANAGER, end), methods=["POST"]),
+        Route(f"{page}/refuse", for_role(DATA_MANAGER, refuse), methods=["POST"]),
+    ]
+
+
+def _approval(taking: Participating, task: str, record: Task) -> Approval | None:
+    """Return how far the approval of a question is; None if the organisation needs none."""
+    consent, approvals = taking.consent(task), taking.approvals
+    if not taking.needs_approval and consent.answer is not Answer.NO:
+        return None
+    asked = approvals.asked(task)
+    if asked is None:
+        approvers = [each.name for each in House(taking.desk).colleagues() if APPROVER in each.roles]
+        return Approval(None, approvers, is_outdated=False, is_lacking=False, refusal=None)
+    is_outdated = asked.basis.plan != Basis.of(record).plan
+    refusal = approvals.refusal(task) if approvals.is_decided(asked) else None
+    return Approval(asked, approvals.approvers(asked), is_outdated, is_outdated or not consent.allows, refusal)
+
+
+def _step(state: State | None, table: Look | None, approval: Approval | None) -> str:
+    """Return the step that is open. Nothing runs while an approval is lacking."""
+    if state is None:
+        return _COLUMNS if table else _FILE
+    is_stopped = state.name == NEEDS and state.last is not None and state.last.code.startswith("FL-APPROVAL-")
+    return _APPROVAL if approval and (is_stopped or (approval.is_lacking and state.name != DONE)) else _RUNS
+
+
+def shown(table: Look) -> str:
+    """Return by what a form knows how the table was understood when it was shown."""
+    return json.dumps([sorted(table.reading.arguments()), table.complete])

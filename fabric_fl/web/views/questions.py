@@ -1,0 +1,145 @@
+"""`/tasks`: all questions, each in one of four groups."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from fabric_fl.learning.registry import kind_of
+from fabric_fl.tasks.taskgroup import Question
+from fabric_fl.web.queries import questions as stages
+from fabric_fl.web.queries.questions import QuestionLine
+from fabric_fl.web.rendering import Page
+from fabric_fl.web.results import Result
+from fabric_fl.web.view_context import View
+from fabric_fl.workspace.users import APPROVER, ASKER, DATA_MANAGER
+
+_PAGE = 25
+"""Questions that have ended on one page. Each needs its model, which may have to be fetched."""
+
+
+@dataclass(frozen=True)
+class Errand:
+    """What a question needs from the reader.
+
+    Attributes:
+        why: A sentence; "" if the button says enough.
+        button: The next step.
+        address: Where it is done.
+    """
+
+    why: str
+    button: str
+    address: str
+
+
+@dataclass(frozen=True)
+class Entry:
+    """A question in the list.
+
+    Attributes:
+        question: Its words and its state.
+        result: The first sentence of its result; "" if there is none, or if it cannot be fetched now.
+        errand: What it needs from the reader; None if nothing.
+        models: In a training task, how many models are committed, and how many are planned; otherwise None.
+    """
+
+    question: QuestionLine
+    result: str = ""
+    errand: Errand | None = None
+    models: tuple[int, int] | None = None
+
+
+@dataclass(frozen=True, kw_only=True)
+class QuestionsPage(Page):
+    """The list of questions, the newest first in each group."""
+
+    template = "questions.html"
+
+    yours: tuple[Entry, ...]
+    """Questions that wait for the reader."""
+    under_way: tuple[Entry, ...]
+    """All other questions that are still open."""
+    answered: tuple[Entry, ...]
+    """Questions with a valid result."""
+    invalid: tuple[Entry, ...]
+    """Questions that were replaced or withdrawn, have lapsed, or have ended without a result."""
+    total: int
+    """How many questions there are, on all pages and whatever is searched for."""
+    find: str
+    """The words that the reader is searching for."""
+    older: int | None
+    """The value of `before` for the next page; None on the last."""
+
+
+def questions_page(view: View, find: str = "", before: int | None = None) -> QuestionsPage:
+    """Return the open questions, and one page of those that have ended.
+
+    Args:
+        view: What the reader sees.
+        find: Lists only questions whose words, patients or name contain this text.
+        before: Lists only questions that have ended and were asked before the question with this number.
+    """
+    asked = list(stages.questions(view.reading))
+    still_open: list[Entry] = []
+    ended: list[tuple[int, Question, QuestionLine]] = []
+    for number, question in zip(range(len(asked), 0, -1), asked, strict=True):
+        is_wanted = len(ended) <= _PAGE and (before is None or number < before)
+        if not is_wanted and question.has_ended:
+            continue
+        line = view.line(question)
+        if find.lower() not in f"{line.text} {line.patients} {line.name}".lower():
+            continue
+        if line.progress.is_open and line.validity.is_valid:
+            still_open += [_open(view, question, line)] if before is None else []
+        elif is_wanted:
+            ended.append((number, question, line))
+    shown = ended[:_PAGE]
+    valid = {question: line for _, question, line in shown if _is_answered(line)}
+    return QuestionsPage(
+        yours=tuple(entry for entry in still_open if entry.errand),
+        under_way=tuple(entry for entry in still_open if not entry.errand),
+        answered=_answered(view, valid),
+        invalid=tuple(Entry(line) for _, question, line in shown if question not in valid),
+        total=len(asked),
+        find=find,
+        older=shown[-1][0] if len(ended) > _PAGE else None,
+    )
+
+
+def errand(view: View, line: QuestionLine) -> Errand | None:
+    """Return what an open question needs from the reader; None if nothing."""
+    name, me, own, progress = line.name, view.caller.msp_id, view.own, line.progress
+    part, approval = f"/tasks/{name}/part", f"/tasks/{name}/approval"
+    if name in own.to_approve:
+        return Errand("It needs your approval.", "Review the request", approval) if APPROVER in view.roles else None
+    if DATA_MANAGER in view.roles:
+        if name in own.declined:
+            return Errand("Your approver has declined it.", "Read why", approval)
+        if name in own.stuck:
+            return Errand("Your organisation's part has stopped.", "See why", part)
+        if me in progress.missing and me not in progress.declined and name not in own.begun:
+            return Errand("", "Add your table", part)
+    return None
+
+
+def _open(view: View, question: Question, line: QuestionLine) -> Entry:
+    needed, task = errand(view, line), question.task
+    is_ours = line.validity.creator == view.caller.msp_id and ASKER in view.roles
+    if needed is None and is_ours and line.progress.stage == stages.STOPPED:
+        needed = Errand(line.progress.why, "See what you can do", f"/tasks/{line.name}")
+    trains = task is not None and not kind_of(task.model.kind).results
+    return Entry(line, errand=needed, models=(view.ledger.head(line.name).j, task.rounds) if task and trains else None)
+
+
+def _is_answered(line: QuestionLine) -> bool:
+    return line.progress.stage == stages.ANSWERED and line.validity.is_valid
+
+
+def _answered(view: View, lines: dict[Question, QuestionLine]) -> tuple[Entry, ...]:
+    """Return questions with their results. If a store fails, the list does not wait for it again and again."""
+    entries, has_failed = [], False
+    for question, line in lines.items():
+        result = Result() if has_failed else view.results.of(view.reading, question, is_brief=True)
+        has_failed = has_failed or result.is_unreachable
+        entries.append(Entry(line, "" if result.headline is None else result.headline.sentence))
+    return tuple(entries)

@@ -1,0 +1,131 @@
+"""The page of an analysis with a result: the result, its picture, who is in it, how sure it is, and what to do next."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass
+
+from fabric_fl.analyses.participant_flow import Flow
+from fabric_fl.analyses.presentation import Headline, Picture
+from fabric_fl.analyses.text.headline import analysis_in
+from fabric_fl.analyses.text.methods import methods
+from fabric_fl.errors import FabricFLError
+from fabric_fl.reporting.revoked import RevokedData, revoked_data
+from fabric_fl.tabular.benefit.creation import left_out
+from fabric_fl.tasks.taskgroup import Question
+from fabric_fl.web import queries
+from fabric_fl.web.charts.analysis_charts import Pictures, pictures
+from fabric_fl.web.queries.questions import QuestionLine
+from fabric_fl.web.rendering import Page
+from fabric_fl.web.results import Usage, usage
+from fabric_fl.web.view_context import View
+from fabric_fl.web.views.agreement import Agreed, Contact, agreed, contacts
+from fabric_fl.web.views.calculator import Ward, ward_of
+from fabric_fl.web.views.task_controls import Steering, steering
+
+
+@dataclass(frozen=True, kw_only=True)
+class AnswerPage(Page):
+    """An analysis that has ended with a model."""
+
+    template = "answer.html"
+
+    question: QuestionLine
+    """Its words and its state."""
+    headline: Headline | None
+    """The result in words; None if its model cannot be fetched."""
+    problem: str
+    """Why a model cannot be fetched; "" if all were."""
+    measured: tuple[str, ...]
+    """For a model that was tested on held-out records: how well it did."""
+    compared: str
+    """What this organisation found when it compared the common model with its own; "" if it has not."""
+    revoked: tuple[RevokedData, ...]
+    """Data in the result whose use has since been revoked."""
+    pictures: Pictures | None
+    """Its pictures and tables."""
+    ward: Ward | None
+    """Its calculator, if the question asks for a prediction."""
+    has_calculator: bool
+    """Whether the model has a calculator, here or on a separate page."""
+    flow: Flow | None
+    """How many people were available, excluded and analysed; None if the analysis does not count them."""
+    limits: tuple[str, ...]
+    """What the result does not show."""
+    methods: str
+    """How it was computed, in a paragraph for a paper."""
+    is_complete: bool
+    """False while survival curves or the benefit are still being computed."""
+    usage: Usage | None
+    """How programs use the model."""
+    agreed: Agreed
+    """Who took part, and the plan."""
+    creator: Contact
+    """Whom to tell if something is wrong."""
+    steer: Steering
+    """What this organisation can change."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class InvalidPage(Page):
+    """An analysis whose result was replaced or withdrawn."""
+
+    template = "invalid.html"
+
+    question: QuestionLine
+    """Its words, and what its creator has said."""
+    earlier: Headline | None
+    """The result that is no longer valid."""
+    correction: QuestionLine | None
+    """The question that replaces it; None if it was withdrawn."""
+    corrected: Headline | None
+    """The result of that question; None until it has one."""
+
+
+def answer_page(view: View, question: Question) -> AnswerPage:
+    """Return the page of an analysis that has ended with a model."""
+    ledger, task, organisation = view.ledger, question.current, view.results.organisation
+    result, analysis = view.results.of(view.reading, question), analysis_in(task)
+    report, headline = result.report, result.headline
+    drawn = None if report is None or headline is None else pictures(analysis, report, headline, result.curves)
+    is_settled = report is not None and bool(report.records)
+    ward = None
+    if drawn is not None and drawn.main == Picture.CALCULATOR and organisation is not None:
+        with suppress(FabricFLError):  # The calculator's own page says why it has none.
+            ward = ward_of(ledger, organisation, task)
+    outcome = queries.task_outcome(view.reading, task.to_json())
+    benefit = left_out(ledger, task) if result.benefit is None else result.benefit.title
+    return AnswerPage(
+        live=ward is None,  # A refresh would empty the calculator's fields.
+        question=view.line(question),
+        headline=headline,
+        problem=result.problem,
+        measured=tuple(filter(None, (outcome.outcome.sentence if outcome else "", benefit))),
+        compared=view.results.compared(task.id),
+        revoked=revoked_data(ledger, task.id),
+        pictures=drawn,
+        ward=ward,
+        has_calculator=is_settled and analysis is not None and analysis.has_calculator,
+        flow=report.flow if report is not None and isinstance(report.flow, Flow) else None,
+        limits=tuple(analysis.limits(report)) if analysis and report and is_settled else (),
+        methods="" if report is None else methods(task, ledger.head(task.id), report),
+        is_complete=question.has_ended,
+        usage=usage(ledger, task) if is_settled else None,
+        agreed=agreed(task),
+        creator=contacts(ledger, [task.sponsor])[0],
+        steer=steering(ledger, view.caller.msp_id, question),
+    )
+
+
+def invalid_page(view: View, question: Question) -> InvalidPage:
+    """Return the page of an analysis whose result was replaced or withdrawn."""
+    line = view.line(question)
+    later = Question(view.ledger, line.validity.replaced_by) if line.validity.replaced_by else None
+    correction = None if later is None else view.line(later)
+    is_answered = correction is not None and not correction.progress.is_open
+    return InvalidPage(
+        question=line,
+        earlier=view.results.of(view.reading, question).headline,
+        correction=correction,
+        corrected=view.results.of(view.reading, later).headline if later and is_answered else None,
+    )

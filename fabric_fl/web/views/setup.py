@@ -1,0 +1,138 @@
+"""`/start`: three steps in which an administrator prepares the organisation for its first question."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+from starlette.concurrency import run_in_threadpool
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
+
+from fabric_fl.web import queries
+from fabric_fl.web.auth.login import invitation_path
+from fabric_fl.web.auth.middleware import Rules, posted
+from fabric_fl.web.auth.roles import for_role
+from fabric_fl.web.frame import Pages, logged_in
+from fabric_fl.web.rendering import StillPage
+from fabric_fl.web.state import Service
+from fabric_fl.workspace.approvals import Approvals, needed
+from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.users import (
+    ADMINISTRATOR,
+    APPROVER,
+    ASKER,
+    DATA_MANAGER,
+    Actor,
+    Colleague,
+    House,
+    PeopleError,
+    checked_name,
+)
+from fl_chaincode.records import ACTIVE
+from fl_chaincode.training.mask_groups import LEAST
+
+_ROLES = {"analyst": ASKER, "manager": DATA_MANAGER, "approver": APPROVER}
+"""The role that each field of the form gives."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class StartPage(StillPage):
+    """The organisation's name, its people, and the other organisations."""
+
+    template = "start.html"
+
+    own: queries.Member | None
+    """The organisation; None until it has registered its name."""
+    has_people: bool
+    """Whether the second step is done."""
+    colleagues: Sequence[Colleague]
+    """The people who are let in."""
+    needs_approval: bool
+    """Whether the organisation takes part only with an approval."""
+    others: Sequence[queries.Member]
+    """The other organisations that can be asked."""
+    unregistered: Sequence[str]
+    """The MSP IDs of other members that have not registered a name yet."""
+    lacking: int
+    """How many more organisations a question needs."""
+    is_local: bool
+    """Whether only this computer reaches the pages."""
+    links: Mapping[str, str] = field(default_factory=dict)
+    """By a colleague's ID, the link that was just made. It is not stored, and so is shown only once."""
+    typed: Mapping[str, str] = field(default_factory=dict)
+    """The fields of the second step, if they were rejected."""
+    problem: PeopleError | None = None
+    """Why they were."""
+
+
+def start_routes(service: Service, pages: Pages, rules: Rules, desk: Desk) -> list[Route]:
+    """Return the page of the first start, and the address of its second step."""
+    house, me = House(desk), service.caller.msp_id
+
+    def show(
+        request: Request,
+        links: Mapping[str, str] | None = None,
+        typed: Mapping[str, str] | None = None,
+        problem: PeopleError | None = None,
+    ) -> Response:
+        with service.reading() as reading:
+            members = queries.members(reading)
+        others = [each for each in members.participants if each.msp_id != me and each.status == ACTIVE]
+        page = StartPage(
+            own=next((each for each in members.participants if each.msp_id == me), None),
+            has_people=not house.is_new,
+            colleagues=house.colleagues(),
+            needs_approval=needed(desk.profile),
+            others=others,
+            unregistered=[msp_id for msp_id in members.unregistered if msp_id != me],
+            lacking=max(0, LEAST - 1 - len(others)),
+            is_local=rules.open,
+            links=links or {},
+            typed=typed or {},
+            problem=problem,
+        )
+        return pages.show(request, page, 200 if problem is None else 422)
+
+    def let_in(form: Mapping[str, str], by: Actor, origin: str) -> dict[str, str]:
+        """Let in the people that the form names, and return their links."""
+        is_approved = form.get("approval") != "no"
+        invited = [house.invite(name, roles, by) for name, roles in _people(form, is_approved=is_approved)]
+        if is_approved:
+            Approvals(desk).require_approvals(by)
+        house.mark_set_up()
+        return {colleague.id: origin + invitation_path(word) for colleague, word in invited}
+
+    async def people(request: Request) -> Response:
+        form, origin = await posted(request), rules.origin(request.headers["host"])
+        if not house.is_new:  # the page was reloaded
+            return await run_in_threadpool(show, request)
+        try:
+            links = await run_in_threadpool(let_in, form, logged_in(request).actor, origin)
+        except PeopleError as error:
+            return await run_in_threadpool(show, request, None, form, error)
+        return await run_in_threadpool(show, request, links)
+
+    return [
+        Route("/start", for_role(ADMINISTRATOR, show), methods=["GET"]),
+        Route("/start", for_role(ADMINISTRATOR, people), methods=["POST"]),
+    ]
+
+
+def _people(form: Mapping[str, str], *, is_approved: bool) -> list[tuple[str, list[str]]]:
+    """Return each person that the form names, with their roles.
+
+    Raises:
+        PeopleError: A name is invalid, or the approver is missing or is not a second person.
+    """
+    people: dict[str, tuple[str, list[str]]] = {}
+    for name, role in ((form.get(each, "").strip(), role) for each, role in _ROLES.items()):
+        if name and (is_approved or role != APPROVER):
+            people.setdefault(checked_name(name).casefold(), (checked_name(name), []))[1].append(role)
+    approver = next((person for person in people.values() if APPROVER in person[1]), None)
+    if is_approved and approver is None:
+        raise PeopleError("the approver is missing", remedy="Enter who approves, or choose No.")
+    if approver is not None and len(approver[1]) > 1:
+        raise PeopleError(f"{approver[0]} cannot approve their own tables", remedy="Name another person as approver.")
+    return [*people.values()]

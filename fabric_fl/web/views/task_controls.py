@@ -1,0 +1,87 @@
+"""What an organisation can change about a question: its end, who continues it, and who checks it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from fabric_fl.learning.registry import kind_of
+from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.ledger.status import TaskStatus
+from fabric_fl.reporting.actions import Button, cancel_button
+from fabric_fl.reporting.series_names import next_name
+from fabric_fl.tasks.taskgroup import Question
+from fl_chaincode.records import ACTIVE, CANCELLED
+
+
+@dataclass(frozen=True)
+class Steering:
+    """The choices that a question's page offers.
+
+    Attributes:
+        task: The ID of the task that they are about.
+        is_ours: Whether this organisation created it.
+        has_result: Whether the question has a committed model.
+        can_withdraw: Whether this organisation can withdraw the question.
+        end: Asks for the task's end; None if this organisation has no say, has asked already, or should withdraw.
+        following: A name for a task that continues from its newest model; "" if none can.
+        repeats: Whether that task is the same analysis again, for new patients.
+        is_masked: Whether updates are masked.
+        trainers: Who takes part now, by MSP ID.
+        others: Who can take part in the next task.
+        checking: Who can check the next rounds; empty if this organisation does not elect them.
+        checks: Who checks them now.
+        q: How many of them must agree.
+    """
+
+    task: str
+    is_ours: bool
+    has_result: bool
+    can_withdraw: bool
+    end: Button | None
+    following: str
+    repeats: bool
+    is_masked: bool
+    trainers: tuple[str, ...]
+    others: tuple[str, ...]
+    checking: tuple[str, ...]
+    checks: tuple[str, ...]
+    q: int
+
+
+def steering(ledger: FLLedger, me: str, question: Question) -> Steering:
+    """Return what an organisation can change about a question."""
+    task = question.current
+    status, kind, is_ours = ledger.status(task.id), kind_of(task.model.kind), task.sponsor == me
+    has_result = question.task is not None and status.head.j > 0 and (status.finished or not kind.results)
+    active = tuple(participant.msp_id for participant in ledger.participants() if participant.status == ACTIVE)
+    elects = not status.finished and me in status.round.validators
+    # A creator ends a training to keep its models. Anything else has no result yet, so it is withdrawn with a reason.
+    ends = (not status.finished and question.task is not None and not kind.results) if is_ours else elects
+    return Steering(
+        task=task.id,
+        is_ours=is_ours,
+        has_result=has_result,
+        can_withdraw=is_ours and not question.withdrawal and (has_result or question.state != CANCELLED),
+        end=cancel_button(task.id) if ends and me not in status.cancel_wanted_by and not status.cancelled else None,
+        following=next_name(ledger, task.id) if question.task is not None and _goes_on(status) else "",
+        repeats=not kind.continues,
+        is_masked=task.masking is not None,
+        trainers=task.trainers,
+        others=active,
+        checking=tuple(who for who in _members(ledger) if who in active) if elects and question.task else (),
+        checks=status.round.validators,
+        q=status.round.q,
+    )
+
+
+def _goes_on(status: TaskStatus) -> bool:
+    """Return whether another task can begin where this one stands, or do the same again."""
+    task, kind = status.task, kind_of(status.task.model.kind)
+    return kind.continues or bool(status.head.j and kind.results and task.adds_up and task.crossing is None)
+
+
+def _members(ledger: FLLedger) -> tuple[str, ...]:
+    try:
+        return ledger.consortium().organisations
+    except LedgerRefused:  # nobody has written it yet
+        return ()

@@ -1,0 +1,200 @@
+"""The pages behind a task's result: its data, rounds, payments and report."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+
+from starlette.requests import Request
+from starlette.responses import HTMLResponse, Response
+from starlette.routing import Route
+
+from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.waiting import waits_or_stop
+from fabric_fl.reporting.model_quality import terms_of
+from fabric_fl.tasks.taskgroup import Question, has_rounded_counts, name_of
+from fabric_fl.web import queries
+from fabric_fl.web.frame import Pages, before
+from fabric_fl.web.queries.questions import times_of
+from fabric_fl.web.rendering import Page
+from fabric_fl.web.state import Service
+from fabric_fl.web.views.final_report import ClosingReport, closing_report
+from fabric_fl.web.views.training import Checks, Earnings, checks, earnings, rounds_shown
+from fl_chaincode.caller import Caller
+
+_PAID = 100
+"""Paid rounds on a page, where those that paid the same are one line."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class DataPage(Page):
+    """The columns of a task, with their initial counts."""
+
+    template = "data.html"
+
+    task: str
+    """The question's name."""
+    state: str
+    """Counting, running, finished or cancelled."""
+    columns: tuple[queries.CountedColumn, ...] = ()
+    """Empty if the task does not say what its data mean."""
+    question: str = ""
+    """What the task predicts, in a sentence."""
+    counted: str | None = None
+    """The ID of the task of the initial counts; None if there are no counts."""
+    least: int = 0
+    """The smallest count that is published."""
+    threes: bool = False
+    """Whether counts are rounded to multiples of three."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class RoundsPage(Page):
+    """Some rounds of a task, and who checked them."""
+
+    template = "rounds.html"
+
+    question: str
+    """The name of the question to which the task belongs."""
+    state: str
+    """Created, running, finished or cancelled."""
+    waits: tuple[queries.Wait, ...]
+    """What the current round waits for."""
+    trainers: int
+    """How many organisations contribute data."""
+    checks: Checks
+    """The rounds."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class RoundPage(Page):
+    """One round."""
+
+    template = "round.html"
+
+    it: queries.RoundReport
+    """Who did what, and the transactions."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class PayPage(Page):
+    """The contributions and payments of a task."""
+
+    template = "pay.html"
+
+    state: str
+    """Running, finished or cancelled."""
+    earnings: Earnings
+    """Each organisation's totals."""
+    spans: tuple[queries.PaidSpan, ...]
+    """The paid rounds, the newest first; consecutive ones that paid the same are joined."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class CalculationPage(Page):
+    """How one organisation's payment was calculated."""
+
+    template = "explained.html"
+
+    task: str
+    """The task's ID."""
+    msp_id: str
+    """The organisation."""
+    lines: tuple[str, ...] | None
+    """The calculation; None if it is too long for a page."""
+    paid: int
+    """The payment in tokens."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class ReportPage(Page):
+    """The closing report of a task."""
+
+    template = "report.html"
+
+    it: ClosingReport
+    """The report."""
+
+
+def rounds_page(reading: Reading, caller: Caller, name: str, first: int | None = None) -> RoundsPage:
+    """Return the newest rounds of a task, or the newest before the round `first`.
+
+    Raises:
+        LedgerRefused: There is no such task.
+    """
+    ledger = mirrored_ledger(reading, caller)
+    status = ledger.status(name)
+    return RoundsPage(
+        question=name_of(status.task),
+        state=status.state,
+        waits=waits_or_stop(ledger, status),
+        trainers=len(status.task.trainers),
+        checks=checks(name, queries.round_lines(reading, name, first, rounds_shown(status.task))),
+    )
+
+
+def detail_routes(service: Service, pages: Pages) -> list[Route]:
+    """Return the addresses of these pages, and of the report as a file."""
+
+    def rounds(reading: Reading, request: Request) -> Page:
+        return rounds_page(reading, service.caller, request.path_params["task"], before(request))
+
+    def calculation(reading: Reading, request: Request) -> Page:
+        task, msp_id = request.path_params["task"], request.path_params["msp_id"]
+        lines = queries.explained(reading, service.caller, task, msp_id)
+        paid = next((share.paid for share in queries.pay(reading, task, limit=1).shares if share.msp_id == msp_id), 0)
+        return CalculationPage(task=task, msp_id=msp_id, lines=lines, paid=paid)
+
+    def report(reading: Reading, request: Request) -> ReportPage:
+        name, organisation = request.path_params["task"], pages.results.organisation
+        began_ms, ended_ms = times_of(reading, name)
+        make = partial(closing_report, mirrored_ledger(reading), name, began_ms=began_ms, ended_ms=ended_ms)
+        if organisation is not None:
+            with suppress(FabricFLError):  # If no store can be reached, the rest of the report is still true.
+                return ReportPage(it=make(organisation.model))
+        return ReportPage(it=make(None))
+
+    def report_file(request: Request) -> Response:
+        task = request.path_params["task"]
+        with service.reading() as reading:
+            text = report(reading, request).it.to_html(f"fabric-fl report {task} --out report.html")
+        return HTMLResponse(text, headers={"Content-Disposition": f'attachment; filename="{task}-report.html"'})
+
+    return [
+        pages.route("/tasks/{task}/data", _data),
+        pages.route("/tasks/{task}/rounds", rounds),
+        pages.route("/tasks/{task}/rounds/{number:int}", _round),
+        pages.route("/tasks/{task}/pay", _pay),
+        pages.route("/tasks/{task}/pay/{msp_id}", calculation),
+        pages.route("/tasks/{task}/report", report),
+        Route("/tasks/{task}/report.html", report_file),
+    ]
+
+
+def _data(reading: Reading, request: Request) -> Page:
+    question = Question(mirrored_ledger(reading), request.path_params["task"])
+    terms = terms_of(question.current.data)
+    if terms is None:
+        return DataPage(task=question.name, state=question.state)
+    return DataPage(
+        task=question.name,
+        state=question.state,
+        columns=queries.counted_columns(terms),
+        question=queries.question(terms),
+        counted=terms.counted if terms.counts else None,
+        least=queries.fewest(terms),
+        threes=has_rounded_counts(terms.counted),
+    )
+
+
+def _round(reading: Reading, request: Request) -> Page:
+    return RoundPage(it=queries.round_report(reading, request.path_params["task"], request.path_params["number"]))
+
+
+def _pay(reading: Reading, request: Request) -> Page:
+    ledger, name = mirrored_ledger(reading), request.path_params["task"]
+    pay = queries.pay(reading, name, before(request), _PAID)
+    totals = earnings(reading, ledger.task(name), pay)
+    return PayPage(state=ledger.head(name).status, earnings=totals, spans=queries.paid_spans(pay.rounds))

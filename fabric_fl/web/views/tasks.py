@@ -1,0 +1,87 @@
+"""`/tasks` and `/tasks/TASK`: which page a question has at each stage."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable
+from dataclasses import replace
+
+from starlette.requests import Request
+from starlette.routing import Route
+
+from fabric_fl.learning.registry import kind_of
+from fabric_fl.ledger.mirror import Reading
+from fabric_fl.tasks.taskgroup import Question
+from fabric_fl.web.auth.middleware import Rules
+from fabric_fl.web.auth.roles import held
+from fabric_fl.web.frame import Pages, before
+from fabric_fl.web.queries.questions import ANSWERED
+from fabric_fl.web.rendering import Page
+from fabric_fl.web.state import Service
+from fabric_fl.web.view_context import View, own_work
+from fabric_fl.web.views.pending import SentPage, sent_page
+from fabric_fl.web.views.questions import questions_page
+from fabric_fl.web.views.result import AnswerPage, InvalidPage, answer_page, invalid_page
+from fabric_fl.web.views.task_details import RoundsPage, rounds_page
+from fabric_fl.web.views.training import TrainingPage, training_page
+from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.job_supervisor import Parts
+
+QuestionPage = SentPage | AnswerPage | InvalidPage | TrainingPage | RoundsPage
+
+
+def question_page(view: View, name: str, *, as_it_was: bool = False) -> QuestionPage:
+    """Return the page of a question, or the rounds of a task that is one of its steps.
+
+    Args:
+        view: What the reader sees.
+        name: The question's name, or a task's ID.
+        as_it_was: Whether a result that is no longer valid is shown in full, below a warning.
+
+    Raises:
+        LedgerRefused: There is no such question or task.
+    """
+    question = Question.of(view.ledger, name)
+    if question.name != name:
+        return rounds_page(view.reading, view.caller, name)
+    if question.task is not None and not kind_of(question.task.model.kind).results:
+        return training_page(view, question)
+    line = view.line(question)
+    if line.progress.stage != ANSWERED:
+        return sent_page(view, question)
+    return answer_page(view, question) if as_it_was or line.validity.is_valid else invalid_page(view, question)
+
+
+def task_routes(
+    service: Service, pages: Pages, rules: Rules | None = None, desk: Desk | None = None, parts: Parts | None = None
+) -> list[Route]:
+    """Return the addresses of the list of questions and of each question.
+
+    Args:
+        service: Lends the copy of the ledger.
+        pages: Makes the pages.
+        rules: Knows the address under which colleagues reach the pages.
+        desk: Has the requests for approval.
+        parts: Knows in which questions the organisation has begun to take part.
+    """
+
+    def view(reading: Reading, request: Request) -> View:
+        return View(reading, service.caller, pages.results, held(request), own_work(desk, parts))
+
+    def beside(request: Request) -> Hashable:
+        name, results = request.path_params.get("task"), pages.results
+        of_task = None if name is None else (results.compared(name), results.not_created(name))
+        return of_task, own_work(desk, parts), held(request), request.headers.get("host")
+
+    def listed(reading: Reading, request: Request) -> Page:
+        return questions_page(view(reading, request), request.query_params.get("find", "").strip(), before(request))
+
+    def one(reading: Reading, request: Request) -> Page:
+        name = request.path_params["task"]
+        if before(request) is not None:
+            return rounds_page(reading, service.caller, name, before(request))
+        page = question_page(view(reading, request), name, as_it_was="as-it-was" in request.query_params)
+        if isinstance(page, SentPage) and rules is not None:
+            return replace(page, link=f"{rules.origin(request.headers['host'])}/tasks/{name}", is_local=rules.open)
+        return page
+
+    return [pages.route("/tasks", listed, beside), pages.route("/tasks/{task}", one, beside)]

@@ -1,0 +1,187 @@
+"""The page of a training task: the common model, each organisation's contribution and payment, and who checked it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from fabric_fl.analyses.presentation import Headline
+from fabric_fl.ledger.mirror import Reading
+from fabric_fl.reporting.model_quality import guesses, terms_of
+from fabric_fl.reporting.revoked import RevokedData, revoked_data
+from fabric_fl.tabular.benefit.creation import left_out
+from fabric_fl.tasks.taskgroup import Question
+from fabric_fl.web import queries
+from fabric_fl.web.charts.line_charts import Plot, contribution_plot, plots
+from fabric_fl.web.queries.pay import Share
+from fabric_fl.web.queries.questions import QuestionLine
+from fabric_fl.web.rendering import Page
+from fabric_fl.web.results import Usage, usage
+from fabric_fl.web.view_context import View
+from fabric_fl.web.views.agreement import Agreed, agreed
+from fabric_fl.web.views.task_controls import Steering, steering
+from fl_chaincode.records import COMMITTED, Task
+
+_ROUNDS, _ATTESTATIONS = 60, 600
+"""A page shows at most so many rounds, and so many results of validators: each is a large record."""
+
+
+@dataclass(frozen=True)
+class Earning:
+    """What one organisation contributed to a task, and what it was paid.
+
+    Attributes:
+        share: Its updates, scores and payment.
+        contribution: 1 is the average. None if none of its updates has been scored.
+    """
+
+    share: Share
+    contribution: float | None
+
+
+@dataclass(frozen=True)
+class Earnings:
+    """The contributions and payments of a task.
+
+    Attributes:
+        pay: Its reward budget and scoring rule, and the newest paid rounds.
+        rows: The highest contribution first, then the highest payment.
+        paid: The sum of all payments, in tokens.
+        unscored: A sentence that says why there are no contributions; None if there are.
+        plot: The contributions over the rounds; None unless two rounds were scored.
+    """
+
+    pay: queries.Pay
+    rows: tuple[Earning, ...]
+    paid: int
+    unscored: str | None
+    plot: Plot | None
+
+
+@dataclass(frozen=True)
+class Checker:
+    """What one organisation got when it recomputed some rounds.
+
+    Attributes:
+        msp_id: The organisation.
+        results: For each round: whether it got the committed result; None if it gave none.
+        differed: The numbers of the rounds in which it got another one.
+    """
+
+    msp_id: str
+    results: tuple[bool | None, ...]
+    differed: tuple[int, ...]
+
+
+@dataclass(frozen=True)
+class Checks:
+    """Who checked some rounds of a task.
+
+    Attributes:
+        task: Its ID.
+        rounds: The newest first, also those that made no model.
+        committed: The numbers of those that made a model, in order.
+        checkers: Each organisation that was a validator in one of these, or recomputed it.
+        older: The value of `before` for the earlier rounds; None if there are none.
+    """
+
+    task: str
+    rounds: tuple[queries.RoundLine, ...]
+    committed: tuple[int, ...]
+    checkers: tuple[Checker, ...]
+    older: int | None
+
+
+@dataclass(frozen=True, kw_only=True)
+class TrainingPage(Page):
+    """A task that trains a model."""
+
+    template = "training.html"
+
+    question: QuestionLine
+    """Its words and its state."""
+    it: queries.TaskReport
+    """How far it is, and what it waits for."""
+    headline: Headline | None
+    """How good the common model is, in words; None before the first model is measured."""
+    result: queries.TaskOutcome | None
+    """The same by the validators' metrics, and which model is the best."""
+    has_benefit: bool
+    """Whether the headline comes from a comparison over all organisations' held-out records."""
+    notes: tuple[str, ...]
+    """Why that comparison was left out, or cannot be fetched."""
+    compared: str
+    """What this organisation found when it compared the common model with its own; "" if it has not."""
+    revoked: tuple[RevokedData, ...]
+    """Data from which the model has learnt, and whose use has since been revoked."""
+    plots: tuple[Plot, ...]
+    """Each metric over the rounds, the main one first."""
+    earnings: Earnings
+    """Each organisation's contribution and payment."""
+    checks: Checks
+    """Who checked the newest rounds."""
+    steps: tuple[queries.Step, ...]
+    """What people should do so that it continues."""
+    usage: Usage | None
+    """How to use the model; None before the first."""
+    agreed: Agreed
+    """Who takes part, and the plan."""
+    steer: Steering
+    """What this organisation can change."""
+
+
+def training_page(view: View, question: Question) -> TrainingPage:
+    """Return the page of a question whose task trains a model."""
+    reading, ledger, task = view.reading, view.ledger, question.current
+    it = queries.task_report(reading, view.caller, task.id, limit=rounds_shown(task))
+    result, said = queries.task_outcome(reading, it.task), view.results.of(reading, question)
+    known = guesses(task.model.loss, terms_of(task.data))
+    return TrainingPage(
+        question=view.line(question),
+        it=it,
+        headline=said.headline,
+        result=result,
+        has_benefit=said.benefit is not None,
+        notes=tuple(filter(None, (said.problem, "" if said.benefit else left_out(ledger, task)))),
+        compared=view.results.compared(task.id),
+        revoked=revoked_data(ledger, task.id),
+        plots=tuple(plots(it.curves, known, result.outcome.curve if result else "", task.trainers)),
+        earnings=earnings(reading, task, queries.pay(reading, task.id, limit=1)),
+        checks=checks(task.id, it.rounds),
+        steps=tuple(step for step in queries.steps(reading, view.caller) if step.task == task.id),
+        usage=usage(ledger, task),
+        agreed=agreed(task),
+        steer=steering(ledger, view.caller.msp_id, question),
+    )
+
+
+def earnings(reading: Reading, task: Task, pay: queries.Pay) -> Earnings:
+    """Return each organisation's contribution beside its payment."""
+    scored = queries.recent_contributions(reading, task.id)
+    values = {msp_id: total.contribution for msp_id, total in scored.totals.items()}
+    rows = sorted(
+        (Earning(share, values.get(share.msp_id)) for share in pay.shares),
+        key=lambda row: (row.contribution is None, -(row.contribution or 0), -row.share.paid),
+    )
+    paid = sum(share.paid for share in pay.shares)
+    return Earnings(pay, tuple(rows), paid, scored.unscored, contribution_plot(scored, task.trainers))
+
+
+def rounds_shown(task: Task) -> int:
+    """Return how many rounds of a task one page shows."""
+    return max(10, min(_ROUNDS, _ATTESTATIONS // len(task.validators)))
+
+
+def checks(task: str, rounds: Sequence[queries.RoundLine]) -> Checks:
+    """Return who checked these rounds, which are given with the newest first."""
+    committed = [line for line in reversed(rounds) if line.status == COMMITTED]
+    checkers = tuple(
+        Checker(
+            msp_id,
+            tuple(line.checks.get(msp_id) for line in committed),
+            tuple(line.number for line in committed if line.checks.get(msp_id) is False),
+        )
+        for msp_id in dict.fromkeys(msp_id for line in committed for msp_id in line.checks)
+    )
+    older = rounds[-1].number if rounds and rounds[-1].number > 1 else None
+    return Checks(task, tuple(rounds), tuple(line.number for line in committed), checkers, older)

@@ -1,0 +1,139 @@
+"""`/people`: an administrator lets colleagues in, and says what each may do."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from starlette.concurrency import run_in_threadpool
+from starlette.requests import Request
+from starlette.responses import RedirectResponse, Response
+from starlette.routing import Route
+
+from fabric_fl.web.auth.login import invitation_path
+from fabric_fl.web.auth.middleware import Rules, posted
+from fabric_fl.web.auth.roles import for_role
+from fabric_fl.web.auth.sessions import People
+from fabric_fl.web.frame import Pages, logged_in
+from fabric_fl.web.rendering import StillPage
+from fabric_fl.workspace.approvals import Approvals, needed
+from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.users import ADMINISTRATOR, APPROVER, INVITED_SECONDS, READER, ROLES, Actor, Colleague
+
+_LOGGED = 30
+MAY = {
+    READER: "reads questions and results",
+    "data manager": "adds tables, starts and ends a participation",
+    "approver": "approves what is sent, and sets privacy budgets",
+    "asker": "asks questions",
+    ADMINISTRATOR: "invites colleagues and organisations, and votes",
+}
+
+
+@dataclass(frozen=True, kw_only=True)
+class PeoplePage(StillPage):
+    """The organisation's people and their roles."""
+
+    template = "people.html"
+
+    colleagues: tuple[Colleague, ...]
+    """All who were invited."""
+    log: Sequence[Mapping[str, str]]
+    """The newest lines of the log, the last one first."""
+    may: Mapping[str, str]
+    """What each role may do."""
+    days: int
+    """How long an invitation is valid."""
+    new: Colleague | None
+    """Who was invited just now."""
+    link: str
+    """That colleague's link; "" if there is none."""
+    alone: bool
+    """Whether only this computer can reach the pages."""
+    needed: bool | None
+    """Whether approvals are required; None if this page cannot change that."""
+    is_new: bool
+    """Whether no colleague was ever invited."""
+    ending: Actor | None
+    """Who has proposed to end approvals."""
+
+
+def people_routes(people: People, pages: Pages, rules: Rules, profile: Path | None = None) -> list[Route]:
+    """Return the page of the people of the house, and what its buttons call.
+
+    Args:
+        people: Who logs in.
+        pages: Makes the page.
+        rules: Under which address browsers know it.
+        profile: The organisation's folder, whose participant.json says whether approvals are needed.
+    """
+    approvals = None if profile is None else Approvals(Desk(profile))
+
+    def page(request: Request, new: tuple[Colleague, str] | None = None) -> Response:
+        origin = rules.origin(request.headers["host"])
+        shown = PeoplePage(
+            colleagues=people.house.colleagues(),
+            log=people.house.logged(_LOGGED),
+            may=MAY,
+            days=INVITED_SECONDS // 86400,
+            link=origin + invitation_path(new[1]) if new else "",
+            new=new[0] if new else None,
+            alone=rules.open,
+            needed=None if profile is None else needed(profile),
+            is_new=people.house.is_new,
+            ending=None if approvals is None else approvals.ending_proposed_by(),
+        )
+        return pages.show(request, shown)
+
+    async def invite(request: Request) -> Response:
+        sent = await posted(request)
+        is_first = people.house.is_new
+        new = await run_in_threadpool(people.house.invite, sent.get("name", ""), _ticked(sent), _who(request))
+        if is_first and approvals is not None and "optional" not in sent:
+            await run_in_threadpool(approvals.require_approvals, _who(request))
+        return await run_in_threadpool(page, request, new)
+
+    def invite_again(request: Request) -> Response:
+        return page(request, people.house.invite_again(request.path_params["colleague"], _who(request)))
+
+    async def change(request: Request) -> Response:
+        given = _ticked(await posted(request))
+        await run_in_threadpool(people.house.set_roles, request.path_params["colleague"], given, _who(request))
+        return RedirectResponse("/people", 303)
+
+    def remove(request: Request) -> Response:
+        people.house.remove(request.path_params["colleague"], _who(request))
+        return RedirectResponse("/people", 303)
+
+    async def decide(request: Request) -> Response:
+        assert approvals is not None  # or the address would not be there
+        change = approvals.require_approvals if "needed" in await posted(request) else approvals.propose_ending
+        await run_in_threadpool(change, _who(request))
+        return RedirectResponse("/people", 303)
+
+    async def confirm(request: Request) -> Response:
+        assert approvals is not None
+        await run_in_threadpool(approvals.decide_ending, _who(request), confirms="confirm" in await posted(request))
+        return RedirectResponse("/", 303)
+
+    about_approvals = [
+        Route("/people/approval", for_role(ADMINISTRATOR, decide), methods=["POST"]),
+        Route("/people/approval/end", for_role(APPROVER, confirm), methods=["POST"]),
+    ]
+    return [
+        *([] if approvals is None else about_approvals),
+        Route("/people", for_role(ADMINISTRATOR, page), methods=["GET"]),
+        Route("/people", for_role(ADMINISTRATOR, invite), methods=["POST"]),
+        Route("/people/{colleague}/link", for_role(ADMINISTRATOR, invite_again), methods=["POST"]),
+        Route("/people/{colleague}/roles", for_role(ADMINISTRATOR, change), methods=["POST"]),
+        Route("/people/{colleague}/remove", for_role(ADMINISTRATOR, remove), methods=["POST"]),
+    ]
+
+
+def _ticked(sent: Mapping[str, str]) -> list[str]:
+    return [role for role in ROLES if f"may {role}" in sent]
+
+
+def _who(request: Request) -> Actor:
+    return logged_in(request).actor

@@ -1,0 +1,211 @@
+"""`/tasks/TASK/check`: does a model hold for our own patients? Who may approve signs what came out."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from functools import partial
+
+from starlette.concurrency import run_in_threadpool
+from starlette.requests import Request
+from starlette.responses import RedirectResponse, Response
+from starlette.routing import Route
+
+from fabric_fl.aggregation import encode
+from fabric_fl.analyses.jobs.external_validation import check_file, schema_to_check
+from fabric_fl.analyses.text.validation_text import SIGNED, checked_by_others, sign_check
+from fabric_fl.data import TableError
+from fabric_fl.data.mapping.build_preview import look
+from fabric_fl.data.mapping.preview import FITS, Look
+from fabric_fl.data.mapping.replies import replied_to
+from fabric_fl.errors import FabricFLError
+from fabric_fl.learning import TrainingTask
+from fabric_fl.ledger.mirror import mirrored_ledger
+from fabric_fl.web import queries
+from fabric_fl.web.auth.middleware import posted
+from fabric_fl.web.auth.roles import for_role, held, require_signing
+from fabric_fl.web.backend import Organisation
+from fabric_fl.web.frame import Pages, logged_in
+from fabric_fl.web.queries.records import needed
+from fabric_fl.web.rendering import StillPage
+from fabric_fl.web.state import Service
+from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.isolated import apart
+from fabric_fl.workspace.saved_mappings import Choice, Choices
+from fabric_fl.workspace.table_store import BroughtFile, FileRefused, Files
+from fabric_fl.workspace.users import APPROVER, DATA_MANAGER
+from fabric_fl.workspace.validation_store import Check, Checks
+from fl_chaincode.records import Model, Task
+
+
+@dataclass(frozen=True, kw_only=True)
+class CheckPage(StillPage):
+    """The page on which an organisation checks a model on its own patients."""
+
+    template = "check.html"
+
+    task: str
+    """The task's ID."""
+    here: str
+    """This page's address."""
+    problem: FabricFLError | None
+    """Why the table cannot be used."""
+    check: Check | None
+    """The result for the model that people use; None until there is one."""
+    others: str
+    """A sentence about the other organisations that have checked it."""
+    trained: bool
+    """Whether this organisation has helped to train the model."""
+    brings: bool
+    """Whether the reader is a data manager."""
+    approves: bool
+    """Whether the reader is an approver."""
+    seen: Look | None
+    """How the table is understood; None without a table."""
+    file: BroughtFile | None
+    """The table."""
+    look_again: bool
+    """Whether the reader has just saved answers about the table."""
+    told: str = SIGNED
+    """What the other organisations learn from a signed check."""
+
+
+def check_routes(service: Service, pages: Pages, organisation: Organisation, desk: Desk) -> list[Route]:
+    """Return the page on which a model is checked, and what its buttons call."""
+    checks, files, choices = Checks(desk), Files(desk), Choices(desk)
+
+    def model_of(name: str) -> tuple[Task, Model, str]:
+        """Return a task, the model that people use, and who has checked it."""
+        with service.reading() as reading:
+            record, ledger = needed(reading, Task, name), mirrored_ledger(reading, service.caller)
+            task, model = Task.from_json(record), ledger.model(name, queries.number_to_use(reading, record))
+            return task, model, checked_by_others(task, model.digest, ledger.validations(name))
+
+    def show(request: Request, table: Look | None = None, problem: FabricFLError | None = None) -> Response:
+        name, may = request.path_params["task"], held(request)
+        task, model, others = model_of(name)
+        check = checks.of(name)
+        choice = choices.of(_matching(name))
+        shown = CheckPage(
+            task=name,
+            here=f"/tasks/{name}/check",
+            problem=problem,
+            check=check if check is not None and check.digest == model.digest else None,
+            others=others,
+            trained=service.caller.msp_id in task.trainers,
+            brings=DATA_MANAGER in may,
+            approves=APPROVER in may,
+            seen=table,
+            file=files.find(choice.file) if table is not None else None,
+            look_again="again" in request.query_params,
+        )
+        return pages.show(request, shown, 200 if problem is None else 422)
+
+    def looked(name: str) -> tuple[Task, Model, BroughtFile | None, Look | None]:
+        """Return how the table is understood that somebody has brought; None where none was."""
+        task, model, _ = model_of(name)
+        choice = choices.of(_matching(name))
+        if not choice.file:
+            return task, model, None, None
+        try:
+            file = files.find(choice.file)
+        except FileRefused:  # it was deleted meanwhile
+            return task, model, None, None
+        schema = schema_to_check(TrainingTask.from_spec(task))
+        return task, model, file, apart(look, file.path, schema, choice.said, dict(choices.known))
+
+    def forget(name: str, file: str) -> None:
+        """Delete a table that has served, or that nobody can read."""
+        choices.keep(_matching(name), Choice())
+        if file:
+            files.delete(file)
+
+    def compare(name: str, who: str, *, sure: bool) -> None:
+        """Compare the table with what the model says of it, and delete it; not while something is open.
+
+        Args:
+            name: The task.
+            who: Has brought the table.
+            sure: Whether somebody has seen how it is understood. Otherwise every column must fit by itself.
+        """
+        task, model, file, table = looked(name)
+        if file is None or table is None or not table.is_ready:
+            return
+        if not sure and any(line.state != FITS for line in table.lines):
+            return
+        blob = encode(organisation.model(task, model.j))
+        made, notes = apart(check_file, TrainingTask.from_spec(task), blob, file.path, table.reading)
+        checks.keep(name, Check(model.j, model.digest, file.name, who, made, notes))
+        choices.remember(table.reading)
+        forget(name, file.id)
+
+    async def page_of(request: Request) -> Response:
+        table = None
+        if DATA_MANAGER in held(request):
+            try:
+                table = (await run_in_threadpool(looked, request.path_params["task"]))[-1]
+            except TableError as error:
+                return await refused(request, error)
+        return await run_in_threadpool(show, request, table)
+
+    async def refused(request: Request, error: TableError) -> Response:
+        """Say why a table cannot be used, and delete it."""
+        name = request.path_params["task"]
+        await run_in_threadpool(forget, name, choices.of(_matching(name)).file)
+        return await run_in_threadpool(show, request, None, error)
+
+    async def bring(request: Request) -> Response:
+        name, who = request.path_params["task"], logged_in(request)
+        new, old = (await posted(request)).get("file", ""), choices.of(_matching(name)).file
+        if new:
+            files.of(who.actor, new)
+        if old != new:
+            await run_in_threadpool(forget, name, old)
+        choices.keep(_matching(name), Choice(new))
+        try:
+            await run_in_threadpool(partial(compare, name, who.name, sure=False))
+        except TableError as error:
+            return await refused(request, error)
+        return RedirectResponse(f"/tasks/{name}/check", 303)
+
+    async def say(request: Request) -> Response:
+        """Take what somebody has said of the table, and check the model if nothing is open."""
+        name, who, form = request.path_params["task"], logged_in(request), await posted(request)
+        before = choices.of(_matching(name))
+        try:
+            if (table := (await run_in_threadpool(looked, name))[-1]) is not None:
+                choices.keep(_matching(name), Choice(before.file, replied_to(table, before.said, form)))
+            if "begin" in form:
+                await run_in_threadpool(partial(compare, name, who.name, sure=True))
+        except TableError as error:
+            return await refused(request, error)
+        left = "?again" if choices.of(_matching(name)).file and "hx-request" not in request.headers else ""
+        return RedirectResponse(f"/tasks/{name}/check{left}", 303)
+
+    def sign(request: Request) -> Response:
+        name = request.path_params["task"]
+        _, model, _ = model_of(name)
+        check = checks.of(name)
+        if check is None or check.digest != model.digest:
+            raise FabricFLError(
+                "your organisation has not checked this model yet",
+                code="FL-CHECK-NONE",
+                remedy="Drop a table on its page first.",
+            )
+        require_signing(organisation)
+        connected = organisation.connected
+        sign_check(connected.ledger, connected.msp_id, model, check.made)
+        checks.keep(name, replace(check, signed=True))
+        return RedirectResponse(f"/tasks/{name}/check", 303)
+
+    page = "/tasks/{task}/check"
+    return [
+        Route(page, for_role((DATA_MANAGER, APPROVER), page_of), methods=["GET"]),
+        Route(page, for_role(DATA_MANAGER, say), methods=["POST"]),
+        Route(f"{page}/file", for_role(DATA_MANAGER, bring), methods=["POST"]),
+        Route(f"{page}/sign", for_role(APPROVER, sign), methods=["POST"]),
+    ]
+
+
+def _matching(task: str) -> str:
+    """Return under which name it is kept how a table is matched by which a task's model is checked."""
+    return f"{task}/check"

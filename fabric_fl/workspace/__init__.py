@@ -1,0 +1,1 @@
+"""An organisation's local users, tables, drafts and approvals."""

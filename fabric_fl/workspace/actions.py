@@ -1,0 +1,433 @@
+"""What people decide in their organisation's name. A command and a page's button call the same function here."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
+
+from fabric_fl._command_text import command_line
+from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.ledger.budgets import spent_of
+from fabric_fl.ledger.display_names import called, is_direction_mark, listed, organisations
+from fabric_fl.reporting.budgets import meaning
+from fabric_fl.reporting.withdrawal_text import after_revocation, after_withdrawal
+from fabric_fl.tasks.taskgroup import Question
+from fl_chaincode.codec import Record
+from fl_chaincode.records import (
+    CANCEL,
+    RUNNING,
+    WAITING,
+    Budget,
+    Cancellation,
+    Declaration,
+    Election,
+    Issue,
+    Motion,
+    Offer,
+    Order,
+    Participant,
+    Round,
+    Task,
+)
+
+if TYPE_CHECKING:
+    from fabric_fl.blobs import BlobReader, BlobStore
+    from fabric_fl.data import ReadingOptions
+    from fabric_fl.jobs.privacy_budget import Spending
+    from fabric_fl.workspace.approvals import Asked
+
+R_co = TypeVar("R_co", bound=Record | None, covariant=True)
+_KEYED = (
+    "All members can read this. It reveals the number of examples, and whether you declare the same file again, also "
+    "for another purpose. It does not reveal the file's content."
+)
+_OLD = (
+    "An earlier version has declared this file, and the declaration stays valid. Its digest is the file's SHA-256: "
+    "anyone who knows all records but one can guess that one."
+)
+_NO_MAJORITY = "FL-MARKET-VOTES"
+
+
+class Connected(Protocol):
+    """An organisation at its own gateway, with its stores."""
+
+    @property
+    def msp_id(self) -> str: ...
+
+    @property
+    def ledger(self) -> FLLedger: ...
+
+    @property
+    def store(self) -> BlobStore: ...
+
+    @property
+    def reader(self) -> BlobReader: ...
+
+    @property
+    def spending(self) -> Spending: ...
+
+
+@dataclass(frozen=True)
+class Done(Generic[R_co]):
+    """What came of a decision.
+
+    Attributes:
+        said: In a sentence. Where it is a `Sentence`, a reader can be told the organisations' names.
+        record: What the ledger has of it now; None where it has nothing of it.
+        follows: What people should know then, each sentence with a command that goes on; "" where there is none.
+    """
+
+    said: str
+    record: R_co
+    follows: tuple[tuple[str, str], ...] = ()
+
+
+def vote(
+    ledger: FLLedger, kind: str, subject: str, request_id: str | None = None, *, against: bool = False
+) -> Done[Motion]:
+    """Vote for or against a motion: to add or remove a member, to suspend or reinstate one, or to cancel a task.
+
+    Args:
+        ledger: In the name of who votes.
+        kind: add, remove, suspend, reinstate or cancel.
+        subject: An MSP id, or the task's.
+        request_id: Of the motion; None for that of the open one about the same, or for a new one.
+        against: Whether the vote is a no: to an open motion, about which nobody asks the organisation again.
+    """
+    request_id = request_id or ledger.request_for(kind, subject)
+    motion = ledger.oppose_motion(request_id) if against else ledger.vote_on_motion(request_id, kind, subject)
+    said = _about(motion) + ": for it are " + (organisations(motion.votes) or "nobody")
+    if motion.against:
+        said += ", against it " + organisations(motion.against)
+    return Done(said + ("; carried." if motion.carried else "; no majority yet."), motion)
+
+
+def retract(ledger: FLLedger, request_id: str) -> Done[Motion]:
+    """Take back the vote for or against a motion that is not carried yet."""
+    motion = ledger.retract_vote(request_id)
+    return Done(_about(motion) + ": for it is still " + (organisations(motion.votes) or "nobody") + ".", motion)
+
+
+def _about(motion: Motion) -> str:
+    return f"{motion.kind.capitalize()} " + (motion.subject if motion.kind == CANCEL else called(motion.subject))
+
+
+def issue(ledger: FLLedger, to: str, amount: int, request_id: str) -> Done[Issue]:
+    """Agree to issue tokens; a majority of the consortium must agree."""
+    record = ledger.issue(request_id, to, amount)
+    state = "issued to " + called(to) if record.issued else "not issued yet"
+    return Done(f"{amount} tokens, agreed by " + organisations(record.votes) + ": " + state + ".", record)
+
+
+def vote_on_order(ledger: FLLedger, buyer: str, order: str, outcome: str) -> Done[Order]:
+    """Vote to settle or to refund an order, and end it so if a majority of the consortium has voted for it."""
+    ledger.vote_on_order(buyer, order, outcome)
+    try:
+        record = ledger.decide_order(buyer, order, outcome)
+    except LedgerRefused as error:
+        if error.code != _NO_MAJORITY:
+            raise
+        record = ledger.order(buyer, order)
+    return Done(order_told(record), record)
+
+
+def order_told(order: Order) -> str:
+    """Return how an order stands."""
+    stands = f"Order {order.request_id} of " + called(order.buyer) + f" is {order.status}: "
+    return stands + f"{order.quantity} {order.service} of " + called(order.provider) + f" for {order.amount} tokens."
+
+
+def vote_on_offer(ledger: FLLedger, seller: str, offer: str, outcome: str) -> Done[Offer]:
+    """Vote to settle or to cancel an offer that was taken, and end it so if a majority has voted for it."""
+    ledger.vote_on_offer(seller, offer, outcome)
+    try:
+        record = ledger.decide_offer(seller, offer, outcome)
+    except LedgerRefused as error:
+        if error.code != _NO_MAJORITY:
+            raise
+        record = ledger.offer(seller, offer)
+    return Done(offer_told(record), record)
+
+
+def offer_told(offer: Offer) -> str:
+    """Return how an offer of tokens stands."""
+    buyer = " by " + called(offer.buyer) + f", reference {offer.reference}" if offer.buyer else ""
+    stands = f"Offer {offer.request_id} of " + called(offer.seller) + f" is {offer.status}" + buyer
+    return stands + f": {offer.amount} tokens for {offer.price} {offer.currency}."
+
+
+def start(ledger: FLLedger, task: str) -> Done[Round]:
+    """Start a task, as its sponsor, without the trainers who have not joined yet; they can still come later."""
+    record = ledger.start_task(task)
+    absent = ledger.status(task).absent
+    return Done(f"{task} has started" + (", without " + organisations(absent) if absent else "") + ".", record)
+
+
+def cancel(ledger: FLLedger, task: str) -> Done[Cancellation]:
+    """Ask for the end of a task: its sponsor decides alone, its validators by their quorum.
+
+    It comes with the end of the round that runs. A task that still waits for its trainers ends at once.
+    """
+    from fabric_fl.tasks.cancel import end_task
+
+    task = Question(ledger, task).current.id  # its initial counts, if the task has not been created yet
+    record = ledger.cancel_task(task)
+    status = ledger.status(task)
+    if status.cancelled and status.round.status == WAITING and end_task(ledger, task):
+        effect = "has ended before its first round"
+    elif status.cancelled:
+        effect = f"ends with round {status.round.number}"
+    else:
+        effect = "continues until more of them vote to end it"
+    return Done(f"{task} is to end for " + organisations(status.cancel_wanted_by) + f": it {effect}.", record)
+
+
+def withdraw_question(ledger: FLLedger, task: str, reason: str) -> Done[Cancellation]:
+    """Withdraw a question, as its creator: its tasks end, and its result is marked with the reason.
+
+    Args:
+        ledger: In the creator's name.
+        task: The question's name, or the ID of one of its tasks.
+        reason: One line of up to 300 characters, which all members can read.
+    """
+    from fabric_fl.tasks.cancel import end_task
+
+    question = Question.of(ledger, task)
+    current = question.current
+    try:
+        record = ledger.withdraw_task(current.id, " ".join(reason.split()))
+    except LedgerRefused as error:
+        if error.code != "FL-ARGUMENT-COUNT":
+            raise
+        if ledger.head(current.id).status == RUNNING:  # An earlier contract can end it, but stores no reason.
+            return cancel(ledger, current.id)
+        raise FabricFLError(
+            "the contract on this channel is too old to record that a result is withdrawn",
+            code=error.code,
+            remedy="Ask the members to upgrade it: see docs/operations.md.",
+        ) from error
+    for part in question.tasks:
+        if part.sponsor == current.sponsor and ledger.head(part.id).status == RUNNING:
+            ledger.cancel_task(part.id)
+            end_task(ledger, part.id)
+    return Done("The question is withdrawn. All members can read the reason.", record)
+
+
+def go_on(
+    own: Connected,
+    task: str,
+    name: str,
+    *,
+    without: Collection[str] = (),
+    including: Collection[str] = (),
+    plain: bool = False,
+    accept: bool = False,
+) -> Done[Task]:
+    """Create a task that goes on from the newest model of another one, also with other trainers; a study begins anew.
+
+    Args:
+        own: In whose name, with its stores.
+        task: The old task.
+        name: The new one's id.
+        without: Who trains no more, by registered name or MSP id.
+        including: Who trains from now on.
+        plain: Whether validators read single updates from now on, where the old task was masked.
+        accept: Create it although it and other tasks together show somebody's update.
+    """
+    from fabric_fl.models import CommittedModels
+    from fabric_fl.reporting.masking_notice import difference
+    from fabric_fl.tasks.continuation import next_task
+    from fabric_fl.tasks.create import create_task
+    from fabric_fl.tasks.masking_check import require_hidden
+    from fabric_fl.tasks.resolve import msp_id_of
+
+    ledger = own.ledger
+    if without or including:
+        known = ledger.participants()
+        without, including = ([msp_id_of(who, known) for who in names] for names in (without, including))
+    status = ledger.status(task)
+    newest = CommittedModels(ledger, own.reader, status.task).weights(status.head.j).path.read_bytes()
+    draft = next_task(status.task, status.head, newest, name, without=without, including=including, plain=plain)
+    notes = () if accept else tuple(require_hidden(ledger, draft.spec))
+    created = create_task(ledger, own.store, own.msp_id, draft)
+    follows = [(note, "") for note in (*notes, difference(status.task, created))]
+    if not status.finished:
+        follows.append(
+            (f"{task} still runs. To end it, which returns its reward budget:", command_line("task", "cancel", task))
+        )
+    told = f"continues from model {status.head.j} of {task}" if created.series is None else f"is {task} again"
+    return Done(f"Task {name} {told}.", created, tuple(follows))
+
+
+def elect(ledger: FLLedger, task: str, validators: Sequence[str], q: int) -> Done[Election]:
+    """Vote, as a validator of a task, for who validates it from the next round on, and how many must agree."""
+    record = ledger.elect(task, ledger.electorate(task).term, validators, q)
+    present = ledger.electorate(task)
+    same = sum((given.validators, given.q) == (record.validators, record.q) for given in present.votes)
+    return Done(f"{same} of {present.q} votes for " + organisations(record.validators) + f" with q = {q}.", record)
+
+
+def register(ledger: FLLedger, name: str, description: str = "", contact: str | None = None) -> Done[Participant]:
+    """Record the organisation on the ledger under the name that people know; repeating it changes nothing."""
+    _require_one_direction(name, description, contact)
+    record = ledger.register(name, description, contact)
+    return Done(f"{record.msp_id} takes part as {record.name}.", record)
+
+
+def introduce(
+    ledger: FLLedger, name: str | None = None, description: str | None = None, contact: str | None = None
+) -> Done[Participant]:
+    """Say who the organisation is, and whom others call; None leaves a part as it is."""
+    _require_one_direction(name, description, contact)
+    record = ledger.update_profile(name=name, description=description, contact=contact)
+    return Done(f"{record.msp_id} takes part as {record.name}.", record)
+
+
+def _require_one_direction(*texts: str | None) -> None:
+    if any(map(is_direction_mark, "".join(filter(None, texts)))):
+        raise FabricFLError(
+            "the text has an invisible mark that changes the direction of writing",
+            code="FL-ARGUMENT-INVALID",
+            remedy="Type it again instead of pasting it.",
+        )
+
+
+def suspend(ledger: FLLedger) -> Done[Participant]:
+    """Suspend the own organisation: none of its certificates writes any more, until it is reinstated."""
+    record = ledger.suspend()
+    return Done(called(record.msp_id) + f" is {record.status} by the {record.suspended_by}.", record)
+
+
+def reinstate(ledger: FLLedger) -> Done[Participant]:
+    """End a suspension that the organisation began itself."""
+    record = ledger.reinstate()
+    return Done(called(record.msp_id) + f" is {record.status}.", record)
+
+
+def withdraw(ledger: FLLedger, msp_id: str, private: Path | None, store: str) -> Done[Participant]:
+    """End the organisation's participation for good; what it owns and has contributed stays.
+
+    Args:
+        ledger: In its name.
+        msp_id: The organisation.
+        private: Its private folder, of which the keys of its masks and its copies of tables are deleted; None where it
+            has none.
+        store: Where its updates are, as people know it.
+    """
+    from fabric_fl.jobs.erasure import forget_secrets
+
+    record = ledger.withdraw()
+    if private is not None:
+        forget_secrets(private)
+    return Done(called(record.msp_id) + " has withdrawn.", record, tuple(after_withdrawal(ledger, msp_id, store)))
+
+
+def declare(
+    own: Connected,
+    purpose: str,
+    data: Path,
+    last_round: int | None = None,
+    reading: ReadingOptions | None = None,
+    private: Path | None = None,
+    *,
+    on_page: bool = False,
+) -> Done[Declaration]:
+    """Declare the data that the organisation trains on for a purpose: a keyed digest and its size, never the data.
+
+    Args:
+        own: Whose data it is.
+        purpose: What for; tasks name it.
+        data: A table, a packed folder, or an .npz file with x and y.
+        last_round: Of any task, the last round that may use it; None for no end.
+        reading: What a table leaves open, such as its sheet.
+        private: The organisation's private folder, which has the key of the digest.
+        on_page: Whether a web server calls this, which reads tables only in a separate process.
+    """
+    from fabric_fl.tasks.declarations import count_examples, declare_data, is_plain
+    from fabric_fl.workspace.isolated import apart, seconds_for
+
+    count = apart(count_examples, data, reading, seconds=seconds_for(data.stat().st_size)) if on_page else None
+    record = declare_data(own.ledger, own.msp_id, purpose, data, last_round, reading, private, num_examples=count)
+    end = f"up to round {record.last_round}" if record.last_round else "without an end"
+    said = f"Declaration {record.number} for {purpose}: {record.num_examples} examples, {end}, {record.digest}."
+    return Done(said, record, ((_OLD if is_plain(record, data) else _KEYED, ""),))
+
+
+def declare_approved(own: Connected, asked: Asked, private: Path | None, *, on_page: bool = False) -> None:
+    """Declare the table that somebody approves for the task's purpose. A last round that was set for it stays.
+
+    Args:
+        own: Whose data it is.
+        asked: What is being approved.
+        private: The organisation's private folder, which has the key of the digest.
+        on_page: As for `declare`.
+
+    Raises:
+        ApprovalError: The table is not there any more or has changed, or the ledger refuses its declaration.
+    """
+    from fabric_fl.tasks.declarations import plain_digest
+    from fabric_fl.workspace.approvals import ApprovalError
+
+    wanted = asked.declares
+    if wanted is None:
+        return
+    cannot = f"nothing is approved, because the table cannot be declared for {wanted.purpose}"
+    again = "Add the table again, and request an approval for it."
+    data = Path(wanted.data)
+    if not data.exists():
+        raise ApprovalError(f"{cannot}: it is not on this computer any more", remedy=again)
+    if plain_digest(data) != asked.basis.table:
+        raise ApprovalError(f"{cannot}: it has changed since {asked.by} asked", remedy=again)
+    before = [each for each in own.ledger.declarations(own.msp_id) if each.purpose == wanted.purpose][-1:]
+    last_round = next((each.last_round for each in before if not each.revoked), None)
+    try:
+        declare(own, wanted.purpose, data, last_round, wanted.reading, private, on_page=on_page)
+    except FabricFLError as error:
+        raise ApprovalError(f"{cannot}: {error.message}", code=error.code, remedy=error.remedy) from error
+
+
+def revoke(ledger: FLLedger, purpose: str, number: int) -> Done[Declaration]:
+    """Revoke a declaration for good: it is refused from now on, and the models it went into are marked."""
+    record = ledger.revoke(purpose, number)
+    return Done(f"Declaration {number} for {purpose} is revoked.", record, tuple(after_revocation(ledger, record)))
+
+
+def set_budget(own: Connected, purpose: str, epsilon: str, delta: str | None = None) -> Done[Budget]:
+    """Set how much all noisy training for a purpose may tell of one record; what is spent stays spent.
+
+    Args:
+        own: Whose budget it is.
+        purpose: What for; tasks name it.
+        epsilon: As decimal text.
+        delta: How likely it may tell more; None leaves it as it is, and is 0.00001 for a new budget.
+
+    Raises:
+        FabricFLError: The organisation trains without noise in a running task (FL-PRIVACY-NOISE).
+    """
+    from fabric_fl.tasks.dp_calibration import DELTA, require_noise_alone
+
+    ledger, msp_id = own.ledger, own.msp_id
+    require_noise_alone(ledger, msp_id)
+    deltas = {budget.purpose: budget.delta for budget in ledger.budgets(msp_id)}
+    ledger.declare_budget(purpose, epsilon, delta or deltas.get(purpose, DELTA))
+    own.spending.recall()  # the ledger may be older than the first budget
+    budget = ledger.budget(msp_id, purpose)
+    return Done(f"{budget.purpose}: {spent_of(budget)} of {budget.epsilon} spent. {meaning(budget)}.", budget)
+
+
+def forget_patient(ledger: FLLedger, private: Path, name: str) -> Done[None]:
+    """Erase a patient from what is kept of earlier analyses. The answer does not repeat the name.
+
+    Args:
+        ledger: Says which tasks run.
+        private: The organisation's private folder.
+        name: The patient's name or number in the tables' column `group`.
+    """
+    from fabric_fl.analyses.jobs.table_copies import forget_patient as forget
+
+    tasks = forget(ledger, private, name)
+    kept = f"The patient is deleted from what is kept of {listed(tasks)}."
+    return Done(kept if tasks else "No stored analysis includes this patient.", None)

@@ -1,0 +1,367 @@
+"""What somebody approves before an organisation takes part: the page word for word, and what it is about.
+
+The same sentences stand on the page in a browser, on paper and at the command line. They are kept as they were read.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Self
+
+from fabric_fl.analyses.text.linked_notice import ANY_TWO
+from fabric_fl.analyses.text.plan_text import curves_told
+from fabric_fl.data import ReadingOptions, Terms
+from fabric_fl.data.labels import spoken
+from fabric_fl.data.options import meanings
+from fabric_fl.data.schema import Number
+from fabric_fl.learning.registry import kind_of
+from fabric_fl.ledger.display_names import all_of, called, capitalised, listed, named
+from fabric_fl.ledger.masked_weights import MaskedTasks
+from fabric_fl.reporting.task_text import sentences, thousands
+from fabric_fl.reporting.visibility import ALONE, SEVERAL, TWO, who_learns
+from fabric_fl.tasks.declarations import plain_digest
+from fabric_fl.tasks.taskgroup import COUNTS, has_rounded_counts, name_of
+from fabric_fl.workspace.disclosure_preview import Leaving
+from fabric_fl.workspace.dry_run import planned_kind
+from fl_chaincode.records import Task
+from fl_chaincode.training.mask_groups import LEAST
+
+_ENDS = {"since": "from", "until": "until"}
+_FEW = 5
+"""Small groups that are named."""
+_HEADERS = 8
+"""Columns that are named."""
+OTHERS, TOGETHER = "Any other member, acting alone", "Several members, if they collude"
+KNOWING, OUTSIDE = "A person who knows a patient very well", "Anyone outside the consortium"
+
+
+@dataclass(frozen=True)
+class Basis:
+    """What was approved, as digests: if one changes, somebody is asked again.
+
+    Attributes:
+        plan: Of the task. For an analysis with a plan, of that plan: its initial counts and curves share it.
+        match: Of how the table is read.
+        table: Of the table's bytes; "" where machines or nobody bring data.
+    """
+
+    plan: str
+    match: str
+    table: str
+
+    @classmethod
+    def of(
+        cls,
+        task: Task,
+        data: Path | None = None,
+        holdout: Path | float | None = None,
+        reading: ReadingOptions | None = None,
+    ) -> Self:
+        """Return what an organisation would take part with: the arguments are those of `participant run`."""
+        terms = json.loads(task.data) if task.data else {}
+        plan = task.to_json()
+        if "plan" in terms and _is_study(task):
+            shared = {name: value for name, value in terms.items() if name not in ("counts", "scaling", "counted")}
+            plan = {"data": shared, "trainers": list(task.trainers), "masked": task.masking is not None}
+            if task.masking is not None and task.masking.groups > 1:  # totals of smaller groups reveal more
+                plan["groups"] = task.masking.groups
+        kept = plain_digest(holdout) if isinstance(holdout, Path) else holdout
+        match = {"reading": (reading or ReadingOptions()).to_json(), "holdout": kept}
+        return cls(_digest(plan), _digest(match), "" if data is None else plain_digest(data))
+
+
+@dataclass(frozen=True)
+class Statement:
+    """The sentences that somebody approves.
+
+    Attributes:
+        title: What is decided.
+        about: Who asks, who takes part, which records.
+        plan: What is to be computed.
+        match: How own columns are read.
+        stays: What stays in the organisation.
+        leaves: What does.
+        known: What the group will know.
+        learn: Who could learn more than that, and what.
+        earlier: What earlier questions on the same records add.
+        records: How many records take part; None where machines hold them.
+    """
+
+    title: str
+    about: str
+    plan: tuple[str, ...]
+    match: tuple[str, ...]
+    stays: tuple[str, ...]
+    leaves: tuple[str, ...]
+    known: tuple[str, ...]
+    learn: tuple[tuple[str, str], ...]
+    earlier: tuple[str, ...]
+    records: int | None = None
+
+    @classmethod
+    def from_json(cls, fields: Mapping[str, Any]) -> Self:
+        """Read what `asdict` and JSON have made of one."""
+        texts = {name: tuple(fields[name]) for name in ("plan", "match", "stays", "leaves", "known", "earlier")}
+        return cls(**{**fields, **texts, "learn": tuple((who, what) for who, what in fields["learn"])})
+
+    def changes(self, before: Statement) -> tuple[str, ...]:
+        """Return what a newer export changes: how many records more or fewer, and each sentence that is new."""
+        more = (self.records or 0) - (before.records or 0)
+        known = set(before._compared())
+        changed = [text for text in self._compared() if text not in known]
+        if more:
+            changed.insert(0, f"{thousands(abs(more))} {'more' if more > 0 else 'fewer'} records.")
+        return tuple(changed) or ("Some values, in as many records.",)
+
+    def _compared(self) -> Iterator[str]:
+        """Yield the sentences that a newer export leaves as they are, where it only has more of the same."""
+        yield from (*self.plan, *self.match, *self.leaves, *self.known, *self.earlier)
+        yield from (re.sub(r"\d+(?:\s\d{3})*", "…", text) for text in self.stays)
+        yield from (f"{who}: {what}" for who, what in self.learn)
+
+
+def statement(
+    task: Task,
+    member: str,
+    names: Mapping[str, str],
+    known: MaskedTasks | None,
+    *,
+    leaving: Leaving | None = None,
+    file: str = "",
+    reading: ReadingOptions | None = None,
+    earlier: Sequence[str] = (),
+) -> Statement:
+    """Put what an organisation is asked to approve into sentences.
+
+    Args:
+        task: The task, or the one in which its data is counted.
+        member: Whose approval it is.
+        names: Registered names, by MSP id.
+        known: The masked tasks on the ledger.
+        leaving: What its table would send; None where it brings no table with columns.
+        file: What the table is called.
+        reading: How it is read.
+        earlier: Other questions that it has joined.
+    """
+    others = [trainer for trainer in task.trainers if trainer not in (member, task.sponsor)]
+    about = "Asked by " + called(task.sponsor) + "."
+    if others:
+        about += " Also invited: " + all_of(others) + "."
+    if leaving is not None:
+        about += f" {thousands(leaving.records)} records of {file} are prepared."
+    elif file:
+        about += f" The examples in {file} are prepared."
+    learnt = [
+        (who, (_of_us(task, member) if who == TWO else "") or clause) for who, clause in who_learns(task, member, known)
+    ]
+    apart = [named(clause, names, ids=False) for who, clause in learnt if who == SEVERAL]
+    add = (
+        [f"Your organisation has joined these questions, perhaps with other records: {listed(earlier)}."]
+        if earlier
+        else []
+    )
+    warnings = () if leaving is None else leaving.told
+    return Statement(
+        title=f"May {names.get(member, member)} take part in {_title(task)}",
+        about=named(about, names, ids=False),
+        plan=tuple(_plan(task, names.get(task.sponsor, task.sponsor))),
+        match=tuple(_match(reading or ReadingOptions())),
+        stays=tuple(_stays(task, leaving)),
+        leaves=tuple(_leaves(task, member, leaving)),
+        known=tuple(_known(task, leaving)),
+        learn=tuple(_learn(task, [(who, named(clause, names, ids=False)) for who, clause in learnt], leaving)),
+        earlier=(*(add or ["No earlier question used your records."]), *map(_sentence, apart), *warnings),
+        records=None if leaving is None else leaving.records,
+    )
+
+
+def _of_us(task: Task, member: str) -> str:
+    """Return which two could read what this organisation sends; "" where its group is larger than three."""
+    others = [other for group in task.groups if member in group for other in group if other != member]
+    return all_of(others) + " together can read what you send" if len(others) == LEAST - 1 else ""
+
+
+def _title(task: Task) -> str:
+    """Return what a task is to find out, or its name where nobody wrote it down, at the end of a question."""
+    plan = Terms.from_text(task.data).plan if task.data else None
+    title = name_of(task) if plan is None else plan.question
+    return f"“{title}”" if title.endswith("?") else f"“{title}”?"
+
+
+def _is_study(task: Task) -> bool:
+    """Return whether a task adds up sums for an answer, or is counted for one: one approval holds for both."""
+    return bool(kind_of(planned_kind(task)).results)
+
+
+def _plan(task: Task, sponsor: str) -> Iterator[str]:
+    """Yield what the organisation is asked, and how it is to be computed."""
+    terms = Terms.from_text(task.data) if task.data else None
+    if terms is not None and terms.plan is not None:
+        yield f"The question is: {terms.plan.question}"
+        if terms.plan.population is not None:
+            yield _sentence(f"The patients are: {terms.plan.population.name}")
+        if terms.plan.trial:
+            yield _sentence(f"{spoken(terms.plan.about)} was randomised")
+        if terms.plan.curves:
+            yield _sentence(curves_told(terms, terms.plan))
+        if terms.plan.message:
+            yield f"Message from {sponsor}: {terms.plan.message}"
+    if terms is not None and task.model.kind == COUNTS:
+        columns = listed([column.name for column in terms.schema.columns])
+        yield f"First, each organisation counts once how the values of {columns} are spread."
+        return
+    yield from sentences(task.to_json(), readers=False)
+
+
+def _stays(task: Task, leaving: Leaving | None) -> Iterator[str]:
+    if task.crossing is None:
+        yield "All your records. None of them is sent."
+    else:
+        yield "The file itself."
+    if leaving is None:
+        return
+    if leaving.unread:
+        more = len(leaving.unread) - _HEADERS
+        shown = listed([*leaving.unread[:_HEADERS], *[f"{more} more"] * (more > 0)])
+        yield _sentence(f"Columns that this question does not use: {shown}")
+    if leaving.schema.group is not None:
+        group = leaving.schema.group.name
+        yield f"The column {group}, which only keeps each person's records together."
+    if leaving.held_out:
+        yield f"{thousands(leaving.held_out)} held-out records, which test the model. No model is trained on them."
+
+
+def _leaves(task: Task, member: str, leaving: Leaving | None) -> Iterator[str]:
+    if task.crossing is not None:
+        yield from _linked(leaving)
+        return
+    if leaving is not None and leaving.counts:
+        told = (
+            "Each count is rounded to a multiple of three"
+            if has_rounded_counts(task.id if task.model.kind == COUNTS else Terms.from_text(task.data or "").counted)
+            else f"Each count is 0, or at least {leaving.schema.least}"
+        )
+        when = "Already sent" if leaving.sent_before else "Once"
+        first = leaving.schema.columns[0].name
+        yield f"{when}: counts, such as how many of your records have a value in {first}. {told}."
+    elif task.model.kind == COUNTS:  # of a log, or of the organisation's machines
+        first = Terms.from_text(task.data or "").schema.columns[0].name
+        yield f"Once: counts, such as how many of your records have a value in {first}."
+    if task.model.kind == COUNTS and _is_study(task):
+        yield f"After that, in each round until the result is available: {_totals(task)}."
+    elif task.model.kind == COUNTS:
+        yield "Nothing else. The model that follows needs a separate approval."
+    elif kind_of(task.model.kind).results:
+        yield f"In each round: {_totals(task)}."
+    else:
+        numbers = thousands(task.model.size // 4)
+        yield f"In each round: an update of the model, about {numbers} numbers that are computed from your records."
+    if _is_study(task):
+        yield (
+            "With these totals: exactly how many people are analysed, and rounded, how many are excluded for each "
+            "reason and how many of those had the outcome."
+        )
+        yield "Depending on the question, also: risks or survival curves by group, and how well the model predicts."
+    holds_out = (task.model.kind != COUNTS or _is_study(task)) and kind_of(planned_kind(task)).holds_out
+    if holds_out and task.masking is not None and leaving is not None and leaving.held_out:
+        yield "After the last model: its errors on your held-out records, and those of your own model."
+    if task.masking is not None:
+        yield (
+            "All of these are masked: random numbers hide them, and cancel out when the totals of all organisations "
+            "are added."
+        )
+    is_measured = task.model.kind != COUNTS and (task.scoring.rule != "none" or task.worst is not None)
+    if holds_out and is_measured and member in task.validators and (leaving is None or leaving.held_out):
+        yield "As a validator, unmasked: how well each model does on your held-out records, and how many these are."
+    if task.privacy is not None:
+        yield f"Noise hides single records. It is paid from your privacy budget for {task.purpose}."
+
+
+def _linked(leaving: Leaving | None) -> Iterator[str]:
+    if leaving is not None:
+        columns = listed([column.name for column in leaving.schema.columns])
+        yield f"The values of every record in {columns}, encrypted."
+        yield "Keyed hashes of the columns that identify people, to link the records."
+    yield "Encrypted messages with which the four organisations compute the result."
+
+
+def _totals(task: Task) -> str:
+    """Return what an analysis adds up, with an example in terms of its own outcome."""
+    schema = Terms.from_text(task.data or "").schema
+    is_number = isinstance(schema.column(schema.target), Number)
+    example = f"the sum of {schema.target}" if is_number else f"how many have each value of {schema.target}"
+    return f"totals over your records, such as {example}"
+
+
+def _known(task: Task, leaving: Leaving | None) -> Iterator[str]:
+    if task.model.kind == COUNTS:
+        yield "How the values of each column are spread among the records of all who take part."
+    if task.crossing is not None:
+        yield "The result, and how many people the tables have in common."
+    elif _is_study(task):
+        yield "The result, from the records of all organisations."
+        yield (
+            "How many people in all organisations share a combination of properties. This can be very few people, or "
+            "one."
+        )
+    elif task.model.kind != COUNTS:
+        yield "The common model, after each round."
+    if not _is_study(task) and task.model.kind != COUNTS:  # each update is weighted by this number
+        yield "That you take part, and with how many records."
+    if task.purpose is not None and leaving is not None:
+        yield f"That this table may be used for {task.purpose}, and how many records it has. This is declared now."
+
+
+def _learn(task: Task, learnt: Sequence[tuple[str, str]], leaving: Leaving | None) -> Iterator[tuple[str, str]]:
+    yield OTHERS, " ".join(_sentence(clause) for who, clause in learnt if who == ALONE)
+    few = [] if leaving is None else leaving.few
+    small = ""
+    if few:
+        more = f", and {thousands(len(few) - _FEW)} more such groups" if len(few) > _FEW else ""
+        small = f"Some of what you send describes few of your people: {'; '.join(map(str, few[:_FEW]))}{more}."
+        small += " To avoid this, ask the creator for a question with fewer of these columns."
+    two = [_sentence(clause) for who, clause in learnt if who == TWO]
+    two += [f"{ANY_TWO}."] * (task.crossing is not None)
+    yield TOGETHER, " ".join((*two, *[small] * bool(small))) or "No more than each of them separately."
+    among = "With expert knowledge, whether this person is in the data."
+    if _is_study(task) and task.crossing is None:
+        among += " If nobody else has this person's combination of properties, perhaps also their other values."
+    yield KNOWING, among
+    if task.masking is None:
+        yield OUTSIDE, "Each update, if they can read your blob store or that of a validator."
+    else:
+        yield OUTSIDE, "Nothing, unless a member passes on results."
+
+
+def _match(reading: ReadingOptions) -> Iterator[str]:
+    for header, column in ((header, each) for header, said in reading.columns.items() for each in meanings(said)):
+        name, _, end = column.rpartition(".")
+        if name and end in _ENDS:
+            yield f"Your column {header} has the date {_ENDS[end]} which {name} is counted."
+        else:
+            yield f"Your column {header} is {column}."
+    yield from (f"{column} is in {unit}." for column, unit in reading.units.items())
+    for words, meaning in ((reading.yes, "yes"), (reading.no, "no")):
+        for column, said in words.items():
+            yield f"In {column}, {listed([said] if isinstance(said, str) else list(said))} means {meaning}."
+    for column, levels in reading.levels.items():
+        yield f"In {column}, {listed([f'{word} means {level}' for word, level in levels.items()])}."
+    yield from (f"You have no {column}." for column in reading.absent)
+    if reading.missing:
+        yield f"{listed(reading.missing)} means that the value is missing."
+    if reading.dates:
+        yield f"Dates are read {reading.dates}."
+    yield from (f"{capitalised(meaning)}." for meaning in reading.meanings_of_answers.values())
+
+
+def _sentence(text: str) -> str:
+    return capitalised(text).rstrip(".") + "."
+
+
+def _digest(value: object) -> str:
+    return hashlib.sha256(json.dumps(value, sort_keys=True, ensure_ascii=False).encode()).hexdigest()

@@ -1,0 +1,485 @@
+"""Approvals: what an approver was asked, and the decision. Nothing of it is ever written over.
+
+Each question has a folder in `desk/approvals`: `asked.json` is what waits for a decision, and each decision is a file
+of its own, which holds the page word for word. The digest of a page goes on the ledger when the organisation joins. It
+is made with a secret that stands beside it here, so that nobody can try out with it what was approved, unless the
+organisation shows both to an auditor.
+"""
+
+from __future__ import annotations
+
+import datetime
+import hashlib
+import hmac
+import json
+import re
+import secrets
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import asdict, dataclass, field, replace
+from enum import Enum
+from itertools import takewhile
+from pathlib import Path
+from typing import Any
+
+from fabric_fl.data import ReadingOptions
+from fabric_fl.data.options import reading_of
+from fabric_fl.errors import FabricFLError
+from fabric_fl.workspace.approval_text import Basis, Statement
+from fabric_fl.workspace.export_match import Export
+from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.users import CERTIFICATE, Actor, House, open_private
+from hlf.osutil import portability
+from hlf.osutil.atomic_write import PRIVATE, write_whole
+
+APPROVED, REFUSED, TAKEN_BACK = "approved", "refused", "taken back"
+ON_PAPER = "on paper, stated by the data manager"
+BY_PASSKEY, BY_CERTIFICATE = "with a passkey", "logged in with the organisation's certificate"
+_TASK = re.compile(r"[a-z0-9][a-z0-9-]{0,62}")
+_LONGEST_WHY = 500
+
+
+class ApprovalMissing(FabricFLError):  # noqa: N818 -- what it is
+    """Somebody must approve first what leaves the house, and nobody has."""
+
+    code = "FL-APPROVAL-MISSING"
+    remedy = "`fabric-fl approval ask TASK` writes the page that is to be approved."
+
+
+class ApprovalError(FabricFLError):
+    """A decision cannot be taken like this."""
+
+    code = "FL-APPROVAL"
+    remedy = "Load the page again, and read what it says now."
+
+
+@dataclass(frozen=True)
+class Declaring:
+    """What an approval declares on the ledger, because the task takes declared data alone.
+
+    Attributes:
+        purpose: Of the task.
+        data: Where the table is.
+        reading: What it leaves open.
+    """
+
+    purpose: str
+    data: str
+    reading: ReadingOptions
+
+
+@dataclass(frozen=True)
+class Asked:
+    """What waits for a decision.
+
+    Attributes:
+        task: As people know the question.
+        statement: The page, word for word.
+        basis: What it is about.
+        by: Who asks, and has brought the table.
+        at: When, in UTC.
+        secret: With which the digest is made.
+        declares: What is declared with it; None where the task takes any data.
+        hands: Everyone who added or matched the table, or asked. None of them can approve.
+        export: By which a newer export of the table is recognised; None for other data.
+    """
+
+    task: str
+    statement: Statement
+    basis: Basis
+    by: str
+    at: str
+    secret: str = field(repr=False)
+    declares: Declaring | None = None
+    hands: tuple[Actor, ...] = ()
+    export: Export | None = None
+
+    @property
+    def digest(self) -> str:
+        """Return the page's digest, 64 hex digits, as the ledger gets it."""
+        page = json.dumps([asdict(self.statement), asdict(self.basis)], sort_keys=True, ensure_ascii=False)
+        return hmac.new(bytes.fromhex(self.secret), page.encode(), hashlib.sha256).hexdigest()
+
+    def challenge(self, number: str, *, newer: bool = False) -> bytes:
+        """Return what a passkey signs to approve exactly this page.
+
+        Args:
+            number: A random number of this approval.
+            newer: Whether newer exports are approved, too.
+        """
+        lines = ["fabric-fl approval", self.digest, self.task, number, *["newer exports"] * newer]
+        return hashlib.sha256("\n".join(lines).encode()).digest()
+
+    def involves(self, who: Actor) -> Actor | None:
+        """Return a person who had a hand in this request and could be `who`; None if `who` is a second person."""
+        return next((hand for hand in self.hands or (Actor(self.by),) if who.may_be(hand)), None)
+
+
+@dataclass(frozen=True)
+class Decision:
+    """What somebody has decided.
+
+    Attributes:
+        what: approved, refused or taken back.
+        asked: About which page.
+        who: Who it was.
+        how: With a passkey or a certificate, or on paper.
+        at: When, in UTC.
+        why: For a refusal, and for taking back.
+        newer: Whether newer exports of the same table are approved, too.
+        proof: What the passkey has signed, for an auditor.
+    """
+
+    what: str
+    asked: Asked
+    who: str
+    how: str
+    at: str
+    why: str = ""
+    newer: bool = False
+    proof: Mapping[str, str] | None = None
+
+    def covers(self, basis: Basis, export: Export | None = None) -> bool:
+        """Return whether this lets the organisation take part with a table."""
+        approved, earlier = self.asked.basis, self.asked.export
+        is_newer = self.newer and export is not None and earlier is not None and export.continues(earlier)
+        return self.what == APPROVED and basis == (replace(approved, table=basis.table) if is_newer else approved)
+
+
+class Answer(Enum):
+    """Whether the organisation may take part in a question."""
+
+    YES = "yes"
+    NO = "no"
+    NOT_YET = "not yet"
+    NOT_NEEDED = "not needed"
+
+
+@dataclass(frozen=True)
+class Consent:
+    """An answer, and the decision behind it: the approval for YES, the refusal for NO, otherwise the latest one."""
+
+    answer: Answer
+    decision: Decision | None = None
+
+    @property
+    def allows(self) -> bool:
+        """Whether data may be sent."""
+        return self.answer in (Answer.YES, Answer.NOT_NEEDED)
+
+
+class Approvals:
+    """The decisions of one desk."""
+
+    def __init__(self, desk: Desk) -> None:
+        """Name the desk whose decisions these are."""
+        self._desk = desk
+        self._house = House(desk)
+
+    def ask(
+        self,
+        task: str,
+        statement: Statement,
+        basis: Basis,
+        by: Actor | str,
+        declares: Declaring | None = None,
+        *,
+        hands: Iterable[Actor] = (),
+        export: Export | None = None,
+    ) -> Asked:
+        """Request a decision about a page. It replaces an earlier request that is still open."""
+        asker, known = Actor.of(by), self.asked(task)
+        involved = [*hands, asker]
+        if known is not None and known.basis.table == basis.table:  # asking again does not remove anyone
+            involved[:0] = known.hands or (Actor(known.by),)
+        asked = Asked(task, statement, basis, asker.name, _now(), secrets.token_hex(32))
+        if known is not None and (known.statement, known.basis) == (statement, basis):
+            asked = known
+        else:
+            self._house.log(asker.name, f"asked for an approval of {task}")
+        asked = replace(asked, declares=declares, hands=tuple(dict.fromkeys(involved)), export=export)
+        _write(self._folder(task) / "asked.json", asdict(asked))
+        return asked
+
+    def asked(self, task: str) -> Asked | None:
+        """Return what was asked last; None where nobody has asked."""
+        file = self._folder(task) / "asked.json"
+        return _asked(_read(file)) if file.exists() else None
+
+    def decisions(self, task: str) -> list[Decision]:
+        """Return what was decided, the newest first."""
+        return [_decision(_read(file)) for file in sorted(self._folder(task).glob("[0-9]*.json"), reverse=True)]
+
+    def consent(self, task: str, *, is_needed: bool, is_covered: Callable[[Decision], bool]) -> Consent:
+        """Return whether the organisation may take part. Pages, commands and programs all ask this.
+
+        A refusal or a withdrawal always counts, and ends all earlier approvals.
+
+        Args:
+            task: The question.
+            is_needed: Whether silence means "not yet".
+            is_covered: Returns whether an approval is about the present plan and table. It is called only if there is
+                one, because it may read a large file.
+        """
+        decisions = self.decisions(task)
+        if decisions and decisions[0].what != APPROVED:
+            return Consent(Answer.NO, decisions[0])
+        for decision in takewhile(lambda each: each.what == APPROVED, decisions):
+            if is_covered(decision):
+                return Consent(Answer.YES, decision)
+        return Consent(Answer.NOT_YET if is_needed else Answer.NOT_NEEDED, next(iter(decisions), None))
+
+    def consent_to(self, asked: Asked) -> Consent:
+        """Return the answer to a request."""
+        return self.consent(asked.task, is_needed=True, is_covered=lambda each: each.covers(asked.basis, asked.export))
+
+    def given(self, task: str, basis: Basis) -> Decision | None:
+        """Return the approval of exactly this plan and table, if it still counts."""
+        consent = self.consent(task, is_needed=True, is_covered=lambda each: each.covers(basis))
+        return consent.decision if consent.allows else None
+
+    def stands(self, task: str) -> Decision | None:
+        """Return the latest decision if it is an approval."""
+        consent = self.consent(task, is_needed=True, is_covered=lambda _: True)
+        return consent.decision if consent.allows else None
+
+    def refusal(self, task: str) -> Decision | None:
+        """Return the latest decision if it is a refusal or a withdrawal."""
+        consent = self.consent(task, is_needed=False, is_covered=lambda _: True)
+        return None if consent.allows else consent.decision
+
+    def require_no_refusal(self, task: str) -> None:
+        """Stop anything that is about to send data for a question which an approver has declined.
+
+        Raises:
+            ApprovalMissing: It names the approver and the reason.
+        """
+        has_decisions = (self._desk.profile / "desk" / "approvals" / task).exists()  # a job creates no folders here
+        if has_decisions and (no := self.refusal(task)) is not None:
+            raise ApprovalMissing(
+                f"{no.who} has {no.what} the approval of {task}: {no.why}",
+                remedy="Nothing is sent for this question unless an approver approves it.",
+            )
+
+    def waiting(self) -> list[Asked]:
+        """Return the requests that wait for a decision, of all questions."""
+        folders = sorted(folder.name for folder in self._desk.approvals.iterdir() if _TASK.fullmatch(folder.name))
+        requests = filter(None, map(self.asked, folders))
+        return [asked for asked in requests if not self.is_decided(asked) and not self.consent_to(asked).allows]
+
+    def approve(
+        self,
+        task: str,
+        digest: str,
+        who: Actor | str,
+        how: str,
+        *,
+        newer: bool = False,
+        proof: Mapping[str, str] | None = None,
+        declare: Callable[[Asked], None] | None = None,
+    ) -> Decision:
+        """Approve a page.
+
+        Args:
+            task: The question.
+            digest: Of the page that was read.
+            who: Who approves.
+            how: With a passkey or a certificate, or on paper.
+            newer: Whether newer exports of the same table are approved, too.
+            proof: What a passkey has signed.
+            declare: Declares the table on the ledger. If it cannot, nothing is approved.
+
+        Raises:
+            ApprovalError: The page has changed meanwhile, or this person had a hand in the request.
+        """
+        asked, approver = self.require(task, digest), Actor.of(who)
+        if objection := self.objection(asked, approver, how):
+            raise objection
+        used = {(decision.proof or {}).get("number") for decision in self.decisions(task)}
+        if proof is not None and proof["number"] in used:
+            raise ApprovalError("this signature was used before")
+        if declare is not None and asked.declares is not None:
+            declare(asked)
+        return self._decide(Decision(APPROVED, asked, approver.name, how, _now(), newer=newer, proof=proof))
+
+    def refuse(self, task: str, digest: str, who: str, how: str, why: str) -> Decision:
+        """Refuse a page, and say why."""
+        return self._decide(Decision(REFUSED, self.require(task, digest), who, how, _now(), _reason(why)))
+
+    def take_back(self, task: str, who: str, how: str, why: str) -> Decision:
+        """Take an approval back: nothing more leaves the house for this question.
+
+        Raises:
+            ApprovalError: Nothing is approved.
+        """
+        given = self.stands(task)
+        if given is None:
+            raise ApprovalError(f"nothing is approved for {task}", remedy="There is nothing to withdraw.")
+        return self._decide(replace(given, what=TAKEN_BACK, who=who, how=how, at=_now(), why=_reason(why), proof=None))
+
+    def approvers(self, asked: Asked) -> list[str]:
+        """Return the colleagues who could approve a request on the page."""
+        return [each.name for each in self._approvers() if asked.involves(each) is None]
+
+    def objection(self, asked: Asked, who: Actor, how: str) -> ApprovalError | None:
+        """Return why a person cannot approve a request; None if they can.
+
+        A person with a certificate, or on paper, may approve their own request only while no other approver exists.
+        Making a link for an approver does not change that.
+        """
+        hand, others = asked.involves(who), self.approvers(asked)
+        hands = asked.hands or (Actor(asked.by),)
+        has_second = any(not any(map(each.is_same, hands)) for each in self._approvers())
+        if hand is None or not (has_second or how == BY_PASSKEY):
+            return None
+        if how == BY_PASSKEY and not any(each.id.startswith(CERTIFICATE) for each in hands):
+            others.append("a person with the organisation's certificate")
+        remedy = f"Another person must approve it: {' or '.join(others) or 'an approver, on paper'}."
+        if who.is_same(hand):
+            return ApprovalError(f"{who.name} has added this table or asked for its approval", remedy=remedy)
+        message = f"{hand.name} has prepared this request, and also made the link for {who.name}'s passkey"
+        return ApprovalError(message, remedy=f"{remedy} Or ask another administrator for a new link.")
+
+    def require_approvals(self, by: Actor) -> None:
+        """Let the organisation take part only with an approval from now on."""
+        need(self._desk.profile, yes=True)
+        self._ending.unlink(missing_ok=True)
+        self._house.mark_set_up()
+        self._house.notify(by, "made approvals required")
+
+    def propose_ending(self, by: Actor) -> None:
+        """Make approvals optional once an approver confirms it; at once if no second person could."""
+        self._house.mark_set_up()
+        if not needed(self._desk.profile):
+            return
+        if by.id.startswith(CERTIFICATE) and not self._approvers():
+            self._end(by, "made approvals optional")
+            return
+        _write(self._ending, asdict(by))
+        self._house.notify(by, "proposed to make approvals optional")
+
+    def ending_proposed_by(self) -> Actor | None:
+        """Return who waits for an approver's confirmation that approvals become optional."""
+        return Actor.from_json(_read(self._ending)) if self._ending.exists() else None
+
+    def decide_ending(self, by: Actor, *, confirms: bool) -> None:
+        """Confirm or decline the proposal to make approvals optional.
+
+        Raises:
+            ApprovalError: There is none, or this is not a second person.
+        """
+        proposer = self.ending_proposed_by()
+        if proposer is None:
+            raise ApprovalError("no administrator has proposed to make approvals optional")
+        if not confirms:
+            self._ending.unlink(missing_ok=True)
+            self._house.notify(by, "kept approvals required")
+        elif by.may_be(proposer) or proposer.may_be(by):
+            remedy = f"Ask an approver who neither gave {proposer.name} a link nor got one from them."
+            raise ApprovalError("making approvals optional takes a second person", remedy=remedy)
+        else:
+            self._end(by, f"confirmed {proposer.name}'s proposal: approvals are optional")
+
+    def _end(self, by: Actor, did: str) -> None:
+        need(self._desk.profile, yes=False)
+        self._ending.unlink(missing_ok=True)
+        self._house.notify(by, did)
+
+    @property
+    def _ending(self) -> Path:
+        return self._desk.root / "approvals-optional.json"
+
+    def _approvers(self) -> list[Actor]:
+        return [each.actor for each in self._house.colleagues() if each.can_approve]
+
+    def require(self, task: str, digest: str | None = None) -> Asked:
+        """Return what was asked; refuse the digest of an earlier page.
+
+        Raises:
+            ApprovalError: Nobody has asked, or the page has changed.
+        """
+        asked = self.asked(task)
+        if asked is None:
+            raise ApprovalError(f"nobody has asked for an approval of {task}", remedy=ApprovalMissing.remedy)
+        if digest is not None and not hmac.compare_digest(asked.digest.encode(), digest.encode()):
+            raise ApprovalError("the page has changed since you read it")
+        return asked
+
+    def is_decided(self, asked: Asked) -> bool:
+        """Return whether the latest decision is about this request."""
+        newest = next(iter(self.decisions(asked.task)), None)
+        return newest is not None and newest.asked.digest == asked.digest
+
+    def _decide(self, decision: Decision) -> Decision:
+        task = decision.asked.task
+        with open_private(self._desk.approvals / ".lock") as lock:
+            portability.lock(lock, wait=True)
+            _write(self._folder(task) / f"{len(self.decisions(task)) + 1:06}.json", asdict(decision))
+        self._house.log(decision.who, f"{decision.what}: {task}, {decision.how}")
+        return decision
+
+    def _folder(self, task: str) -> Path:
+        if not _TASK.fullmatch(task):
+            raise ApprovalError(f"{task!r} is not a question", remedy="`fabric-fl task list` shows the tasks.")
+        return self._desk.approvals / task
+
+
+def needed(profile: Path) -> bool:
+    """Return whether an organisation takes part only with an approval, as its participant.json says."""
+    from hlf.profile import ParticipantFile
+
+    return ParticipantFile.load(profile / "participant.json").approval
+
+
+def need(profile: Path, *, yes: bool) -> None:
+    """Say in participant.json whether the organisation takes part only with an approval; all else there stays.
+
+    Raises:
+        ApprovalError: The file cannot be written.
+    """
+    file = profile / "participant.json"
+    try:
+        fields = json.loads(file.read_text(encoding="utf-8"))
+        before = fields.pop("approval", None)
+        fields |= {"approval": "always" if before == "always" else "needed"} if yes else {}
+        write_whole(file, json.dumps(fields, indent=2, ensure_ascii=False) + "\n", mode=file.stat().st_mode & 0o777)
+    except (OSError, ValueError) as error:
+        raise ApprovalError(
+            f"{file} cannot be changed: {error}", remedy="Add the line to that file yourself."
+        ) from error
+
+
+def _now() -> str:
+    return datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%d %H:%M")
+
+
+def _reason(why: str) -> str:
+    why = " ".join(why.split())[:_LONGEST_WHY]
+    if not why:
+        raise ApprovalError("a reason is missing", remedy="Give a reason. Only your organisation can read it.")
+    return why
+
+
+def _write(file: Path, fields: dict[str, Any]) -> None:
+    file.parent.mkdir(mode=0o700, exist_ok=True)
+    write_whole(file, json.dumps(fields, indent=1, ensure_ascii=False) + "\n", mode=PRIVATE, durable=True)
+
+
+def _read(file: Path) -> dict[str, Any]:
+    try:
+        return dict(json.loads(file.read_text(encoding="utf-8")))
+    except (OSError, ValueError) as error:
+        raise ApprovalError(f"{file} cannot be read: {error}", remedy="Restore it from a backup.") from error
+
+
+def _asked(fields: dict[str, Any]) -> Asked:
+    declares = fields.get("declares")
+    if declares is not None:
+        declares = Declaring(**declares | {"reading": reading_of(declares["reading"])})
+    known = {"statement": Statement.from_json(fields["statement"]), "basis": Basis(**fields["basis"])}
+    hands, export = tuple(map(Actor.from_json, fields.get("hands", ()))), fields.get("export")
+    export = export and Export(export["rows"], tuple(export["sample"]))
+    return Asked(**fields | known | {"declares": declares, "hands": hands, "export": export})
+
+
+def _decision(fields: dict[str, Any]) -> Decision:
+    return Decision(**fields | {"asked": _asked(fields["asked"])})

@@ -1,0 +1,53 @@
+"""Draft a schema from the beginning of a table, which is never stored."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from fabric_fl.data.errors import TableError
+from fabric_fl.data.formats.workbook import is_workbook
+from fabric_fl.data.mapping.infer_schema import draft_schema, headers_of
+
+MOST_BYTES = 900_000
+"""How much of a file the page's script sends. A longer text is cut there."""
+
+
+def drafted_columns(content: bytes, target: str) -> dict[str, Any]:
+    """Return a table's headers and, if a target is named, the draft of its schema.
+
+    Raises:
+        TableError: It is not a table, or has no such column.
+    """
+    if len(content) >= MOST_BYTES and not is_workbook(content[:8]):
+        content = content[: content.rfind(b"\n") + 1]  # without the row that was cut
+    with _in_memory(content) as table:
+        try:
+            headers = headers_of(table)
+            if not target:
+                return {"headers": headers}
+            schema = draft_schema(table, target)
+        except TableError as error:
+            message = error.message.replace(table.name, "the file")
+            raise TableError(message, code=error.code, remedy=error.remedy) from error
+    about = [f"{header}: {why}" for header, why in schema.left_out.items()]
+    return {"headers": headers, "schema": schema.to_yaml(), "left_out": about, "notes": list(schema.notes)}
+
+
+@contextmanager
+def _in_memory(content: bytes) -> Iterator[Path]:
+    """Give a file's content a path, on Linux without writing it anywhere."""
+    if not hasattr(os, "memfd_create"):
+        with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
+            path = Path(folder, "table")
+            path.write_bytes(content)
+            yield path
+        return
+    with os.fdopen(os.memfd_create("table"), "wb") as file:
+        file.write(content)
+        file.flush()
+        yield Path(f"/proc/self/fd/{file.fileno()}")

@@ -1,0 +1,139 @@
+"""What would be sent for a task, worked out from an organisation's own table. Nothing is sent for it."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from fabric_fl.analyses.text.headline import analysis_in
+from fabric_fl.data import ReadingOptions, Schema, Terms
+from fabric_fl.data.counts import Counts
+from fabric_fl.data.linked_schema import Crossing
+from fabric_fl.data.quality.smallgroups import SmallGroup, small_groups
+from fabric_fl.data.reader import unread_headers
+from fabric_fl.learning import DataError
+from fabric_fl.learning.registry import kind_of
+from fabric_fl.ledger.display_names import capitalised, listed
+from fabric_fl.tabular.counts_task import counts_folder, counts_to_send, version_of
+from fabric_fl.tabular.local_table import OwnRules, OwnTable
+from fabric_fl.tasks.taskgroup import COUNTS, has_rounded_counts, name_of
+from fabric_fl.workspace.dry_run import planned_kind, rehearse
+
+if TYPE_CHECKING:
+    from fl_chaincode.records import Task
+    from hlf.profile import ParticipantFile
+
+_FEW = 4
+
+
+@dataclass(frozen=True)
+class Leaving:
+    """What an organisation's participant would send of its table.
+
+    Attributes:
+        schema: What the columns mean.
+        counts: Which are sent; none where the schema says how numbers are scaled.
+        sent_before: Whether these were sent before, so that the file is not counted again.
+        records: How many of the file's would be used.
+        held_out: How many more are kept for validation: no model learns from them.
+        unread: Headers of the file that the schema does not name.
+        told: Of a study, what the organisation should know of its own patients before it joins, a sentence or two each.
+        few: Groups of too few people who share several properties, the smallest first.
+        obstacle: Message, code and remedy of what would keep the organisation from joining.
+    """
+
+    schema: Schema
+    counts: Counts
+    sent_before: bool
+    records: int
+    held_out: int
+    unread: Sequence[str]
+    told: tuple[str, ...]
+    few: Sequence[SmallGroup] = ()
+    obstacle: tuple[str, str, str] | None = None
+
+
+def leaving(
+    task: Task, terms: Terms, file: Path, holdout: float | None, reading: ReadingOptions, settings: ParticipantFile
+) -> Leaving:
+    """Read a table as `participant run` would, and return what it would send.
+
+    Args:
+        task: The task, or the one in which its data is counted.
+        terms: What the task says of everybody's tables.
+        file: The table.
+        holdout: The share that is kept for validation.
+        reading: What the file leaves open.
+        settings: The organisation's participant.json.
+
+    Raises:
+        FabricFLError: The table does not fit, or the organisation could not join with it.
+    """
+    schema, private = terms.schema, settings.private
+    is_counting, planned = task.model.kind == COUNTS, kind_of(planned_kind(task))
+    table = OwnTable(file, holdout if planned.holds_out else None, reading)
+    table.rules = OwnRules(settings.least, settings.alone, settings.copies)
+    if terms.crossing is not None:
+        return _linked(terms, terms.crossing, table, file, settings.msp_id)
+    if is_counting:
+        version = version_of(task.model.architecture)
+    else:
+        version = planned.counts if terms.counts is None else 1 + has_rounded_counts(terms.counted)
+    counts: Counts = {}
+    sent_before = False
+    if is_counting or terms.counts is not None or planned.results:
+        counts, sent_before = counts_to_send(table, schema, counts_folder(private), private, version)
+    columns, warnings, obstacle = tuple(column.name for column in schema.columns), list[str](), None
+    parts = rehearse(task, terms, counts, table, private)
+    if parts:
+        trained, kept = parts[0].records, parts[0].kept
+        columns = (*parts[0].study.columns_read, parts[0].study.target.name)
+        warnings += parts[0].told
+    else:
+        trained, kept = table.parts(schema) if version == 1 else table.records(schema, held_out=False)
+    try:
+        if planned.results or version > 1:
+            warnings += filter(None, [table.rules.require_least(schema, name_of(task))])
+        else:
+            table.require_fitting(terms.to_text())
+        for part in parts:
+            table.rules.require_alone(part.alone, name_of(task))
+    except DataError as error:
+        obstacle = error.message, error.code, error.remedy
+        warnings.append(f"You could not join: {error.message}.")
+    held_out, unread = 0 if kept is None else len(kept), unread_headers(file, schema, reading)
+    few, analysis = small_groups(trained, columns, schema.least), analysis_in(task)
+    if analysis is not None and analysis.reveals_categories:
+        warnings += _rare(small_groups(trained, columns, _FEW + 1, together=1), schema)
+    return Leaving(schema, counts, sent_before, len(trained), held_out, unread, tuple(warnings), few, obstacle)
+
+
+def _rare(groups: Sequence[SmallGroup], schema: Schema) -> Iterator[str]:
+    """Yield in which categories the organisation has one to four people, and how to keep these numbers secret."""
+    if not groups:
+        return
+    columns = dict.fromkeys(group.properties[0][0] for group in groups if group.properties[0][0] != schema.target)
+    optional = [name for name in columns if schema.column(name).flagged]
+    remedies = [f"to leave out {name}, say that your table lacks it: --absent {shlex.quote(name)}" for name in optional]
+    if required := [name for name in columns if name not in optional]:
+        remedies.append(f"to leave out {listed(required)}, ask the creator to correct the question")
+    which = "; ".join(map(str, groups))
+    yield (
+        f"You have one to four people in these categories, and members may work that out: {which}."
+        + "".join(f" {capitalised(remedy)}." for remedy in remedies)
+    )
+
+
+def _linked(terms: Terms, crossing: Crossing, table: OwnTable, file: Path, owner: str) -> Leaving:
+    """Return what one party of a linked analysis would send: its own columns, and keys that identify people."""
+    part = crossing.part(owner)
+    if part is None:
+        remedy = "Omit the table: your computer only helps to compute the result."
+        raise DataError(f"this task needs no columns from {owner}", code="FL-DATA-TYPE", remedy=remedy)
+    schema, dates = crossing.schema_of(terms.schema, owner), [w for w, kind in crossing.words.items() if kind == "date"]
+    records, _ = table.with_people(schema, part.people, dates, lambda whole: whole)
+    unread = [header for header in unread_headers(file, schema, table.reading) if header not in part.people.values()]
+    return Leaving(schema, {}, False, len(records), 0, unread, ())

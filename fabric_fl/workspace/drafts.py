@@ -1,0 +1,136 @@
+"""Questions that people are writing, or have sent: what they said of a table, and the files of the task that follows.
+
+`drafts/ID/task.yaml` and the `schema.yaml` beside it are what `fabric-fl task create` takes, too.
+"""
+
+from __future__ import annotations
+
+import datetime
+import json
+import secrets
+import shutil
+from contextlib import suppress
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+from typing import Any
+
+from fabric_fl.analyses.questions.form import Said
+from fabric_fl.errors import FabricFLError
+from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.users import Actor
+from hlf.osutil.atomic_write import PRIVATE, write_whole
+
+_DRAFT, TASK, SCHEMA = "draft.json", "task.yaml", "schema.yaml"
+
+
+class DraftMissing(FabricFLError):  # noqa: N818 -- what it is
+    """A question that somebody was writing is not there."""
+
+    code = "FL-DRAFT-UNKNOWN"
+    remedy = "Add the table again."
+
+
+@dataclass(frozen=True)
+class Draft:
+    """A question that is being written.
+
+    Attributes:
+        file: The table's id at the desk.
+        name: What its owner calls the table.
+        person: Who writes it: nobody else sees the table's records.
+        since: When the draft was begun, in UTC.
+        asked: MSP ids of those who are asked; none while nobody has chosen.
+        until: The last day on which somebody joins.
+        message: To the others.
+        task: Under which id it was sent; "" before.
+        person_id: The ID of who writes it; empty for a draft that an earlier version stored.
+    """
+
+    id: str
+    file: str
+    name: str
+    person: str
+    since: str
+    said: Said = field(default_factory=Said)
+    asked: tuple[str, ...] = ()
+    until: str = ""
+    message: str = ""
+    task: str = ""
+    person_id: str = ""
+
+    @property
+    def owner(self) -> Actor:
+        """Who writes it."""
+        return Actor(self.person, self.person_id)
+
+
+class Drafts:
+    """The questions of one desk."""
+
+    def __init__(self, desk: Desk) -> None:
+        """Name the desk."""
+        self._desk = desk
+
+    def begin(self, file: str, name: str, person: Actor | str, said: Said | None = None) -> Draft:
+        """Begin a question about a table, of which something may be known already."""
+        now = datetime.datetime.now(datetime.UTC)
+        owner, since = Actor.of(person), f"{now:%Y-%m-%d %H:%M}"
+        draft = Draft(secrets.token_hex(8), file, name, owner.name, since, said or Said(), person_id=owner.id)
+        self.folder(draft.id).mkdir(mode=0o700)
+        self.keep(draft)
+        return draft
+
+    def find(self, number: str) -> Draft:
+        """Return a question.
+
+        Raises:
+            DraftMissing: There is none of this id.
+        """
+        if len(number) == 16 and number.isalnum() and number.isascii():  # an id, never a path
+            with suppress(OSError, ValueError, TypeError, KeyError):
+                return _read(json.loads((self.folder(number) / _DRAFT).read_text(encoding="utf-8")))
+        raise DraftMissing("this draft does not exist, or was deleted")
+
+    def of(self, person: Actor, number: str) -> Draft:
+        """Return a person's own question. Use this for every ID that comes from a request.
+
+        Raises:
+            DraftMissing: There is none with this ID, or another person writes it.
+        """
+        draft = self.find(number)
+        if not draft.owner.is_same(person):
+            raise DraftMissing("another person added this table", code="FL-PAGE-ROLE", remedy="Add your own table.")
+        return draft
+
+    def all(self) -> list[Draft]:
+        """Return all questions, the newest first."""
+        drafts = []
+        for folder in self._desk.drafts.iterdir():
+            with suppress(DraftMissing):
+                drafts.append(self.find(folder.name))
+        return sorted(drafts, key=lambda draft: (draft.since, draft.id), reverse=True)
+
+    def keep(self, draft: Draft) -> None:
+        """Write down what somebody has said."""
+        text = json.dumps(asdict(draft), ensure_ascii=False, indent=1)
+        write_whole(self.folder(draft.id) / _DRAFT, text, mode=PRIVATE)
+
+    def write_task(self, draft: Draft, task: str, schema: str) -> Path:
+        """Write the files from which the task is created; return the task's."""
+        folder = self.folder(draft.id)
+        write_whole(folder / SCHEMA, schema, mode=PRIVATE)
+        write_whole(folder / TASK, task, mode=PRIVATE)
+        return folder / TASK
+
+    def delete(self, number: str) -> None:
+        """Forget a question that was not sent."""
+        with suppress(DraftMissing):
+            shutil.rmtree(self.folder(self.find(number).id), ignore_errors=True)
+
+    def folder(self, number: str) -> Path:
+        """Return where a question lies."""
+        return self._desk.drafts / number
+
+
+def _read(fields: dict[str, Any]) -> Draft:
+    return Draft(**fields | {"said": Said.from_json(fields["said"]), "asked": tuple(fields["asked"])})

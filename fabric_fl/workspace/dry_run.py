@@ -1,0 +1,80 @@
+"""Run an organisation's own part of a question on its own computer, before anything is sent."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.jobs.disclosure_preview import OwnPart, own_part
+from fabric_fl.analyses.jobs.model_kind import describe_study
+from fabric_fl.analyses.jobs.plan_check import require_planned_model
+from fabric_fl.data import Terms
+from fabric_fl.data.counts import Counts
+from fabric_fl.learning import TrainingTask
+from fabric_fl.learning.models.description import ModelRequest
+from fabric_fl.learning.registry import kind_of
+from fabric_fl.tasks.taskgroup import COUNTS, CURVES, counts_id, curves_id, name_of
+from fl_chaincode.records import Task
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from fabric_fl.tabular.local_table import OwnTable
+
+
+def planned_kind(task: Task) -> str:
+    """Return the kind of model that a question leads to; that of initial counts if no plan names one."""
+    plan = Terms.from_text(task.data).plan if task.data and task.model.kind == COUNTS else None
+    return task.model.kind if plan is None else str(plan.model.get("kind", COUNTS))
+
+
+def rehearse(task: Task, terms: Terms, counts: Counts, table: OwnTable, private: Path) -> list[OwnPart]:
+    """Return the organisation's part in each analysis of a question, after computing its first totals.
+
+    Args:
+        task: The analysis, also before it is on the ledger, or the task with its initial counts.
+        terms: The task's terms.
+        counts: The organisation's initial counts. They stand in for those of the others until these are known.
+        table: The organisation's table.
+        private: Its private folder. No analysis is recorded there as begun.
+
+    Raises:
+        FabricFLError: `participant run` would stop later with this error.
+    """
+    parts = []
+    for analysis in _analyses(task, terms, counts):
+        require_planned_model(analysis)
+        part = own_part(TrainingTask.from_spec(analysis), table, private)
+        part.study.totals(part.records, None)
+        parts.append(part)
+    return parts
+
+
+def _analyses(task: Task, terms: Terms, counts: Counts) -> Iterator[Task]:
+    """Yield the tasks that will read the table: the analysis, and then its survival curves."""
+    name, kind, plan = name_of(task), planned_kind(task), terms.plan
+    if not kind_of(kind).results:
+        return
+    is_counted = task.model.kind != COUNTS and (terms.counts is not None or plan is None)
+    if is_counted:
+        yield task
+    else:
+        expected = {column: tuple(len(task.trainers) * each for each in own) for column, own in counts.items()}
+        terms = replace(terms, counts=expected, counted=counts_id(name, kind_of(kind).counts))
+    if plan is None:
+        return
+    models = {} if is_counted else {name: plan.model}
+    if plan.curves and task.id != curves_id(name):
+        models[curves_id(name)] = {"kind": CURVES, **plan.curves}
+    for task_id, model in models.items():
+        options = {option: value for option, value in model.items() if option != "kind"}
+        try:
+            described = describe_study(ModelRequest(str(model["kind"]), options, terms, len(task.trainers)))
+        except StudyError as error:
+            if error.code == "FL-DATA-TOO-FEW":  # the other organisations may have more records
+                continue
+            raise
+        record = task.to_json() | {"id": task_id, "model": described.encoded()[0], "data": terms.to_text()}
+        yield Task.from_json(record)

@@ -1,0 +1,51 @@
+"""Recognise a newer export of a table by its rows, without keeping them."""
+
+from __future__ import annotations
+
+import hashlib
+import heapq
+from collections import Counter
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Self
+
+from fabric_fl.data import ReadingOptions
+from fabric_fl.data.mapping.matching import own_columns
+from fabric_fl.data.words import word_of
+
+_ROWS = 200_000
+_SAMPLE = 200
+_GROWTH = 2
+
+
+@dataclass(frozen=True)
+class Export:
+    """A sketch of a table's rows, with all of their columns.
+
+    Attributes:
+        rows: How many there are, up to 200,000.
+        sample: The smallest of their hashes. These are the same rows in every table that has them.
+    """
+
+    rows: int
+    sample: tuple[str, ...]
+
+    @classmethod
+    def of(cls, table: Path, reading: ReadingOptions) -> Self:
+        """Return the sketch of a file.
+
+        Raises:
+            TableError: It is not a table.
+        """
+        columns = own_columns(table, reading, _ROWS)
+        rows = Counter(zip(*(map(word_of, column.cells) for column in columns), strict=True))
+        copies = (repr((row, copy)) for row, count in rows.items() for copy in range(count))
+        hashes = (hashlib.sha256(text.encode()).hexdigest()[:10] for text in copies)
+        return cls(rows.total(), tuple(heapq.nsmallest(_SAMPLE, hashes)))
+
+    def continues(self, earlier: Export) -> bool:
+        """Return whether most rows of an earlier export are here unchanged, in a table at most twice as long."""
+        if not self.sample or self.rows > _GROWTH * earlier.rows:
+            return False
+        comparable = [each for each in earlier.sample if self.rows <= _SAMPLE or each <= self.sample[-1]]
+        return 2 * len(set(comparable) & set(self.sample)) > len(comparable)

@@ -1,0 +1,111 @@
+"""Read people's tables in a process of its own: one that unpacks to gigabytes or never ends harms no page."""
+
+from __future__ import annotations
+
+import logging
+import multiprocessing
+import tempfile
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from multiprocessing.connection import Connection
+from multiprocessing.process import BaseProcess
+from typing import Any, TypeVar
+
+from fabric_fl.data.errors import TableError
+from fabric_fl.errors import FabricFLError
+from hlf.osutil import portability
+
+logger = logging.getLogger(__name__)
+
+T = TypeVar("T")
+SECONDS = 120.0
+BYTES = 3 << 30
+"""Of memory, beside what the program takes itself."""
+_MODULES = [
+    "fabric_fl.workspace.approval_requests",
+    "fabric_fl.workspace.matching",
+    "fabric_fl.analyses.questions.builder",
+]
+_BYTES_A_SECOND = 2 << 20
+_TURNS = threading.BoundedSemaphore(2)
+"""Tables that are read at once. Others wait, because each may take `BYTES`."""
+
+
+def apart(function: Callable[..., T], *arguments: Any, seconds: float = SECONDS, most: int = BYTES) -> T:
+    """Return what a function of a module gives, computed in another process.
+
+    Args:
+        function: Is found there by its name.
+        arguments: Copied, as the result is.
+        seconds: After which it is ended.
+        most: Bytes of memory that it may take.
+
+    Raises:
+        TableError: As the function raises it; or it took too long or too much memory (FL-DATA-SIZE).
+    """
+    with _TURNS, tempfile.TemporaryDirectory(prefix="fabric-fl-table-") as folder:
+        result, refused = _await(seconds, (most, folder, function, arguments))
+    if refused is not None:
+        message, code, remedy = refused
+        raise TableError(message, code=code, remedy=remedy)
+    answer: T = result
+    return answer
+
+
+def seconds_for(size: int) -> float:
+    """Return how long reading a table of this many bytes may take."""
+    return SECONDS + size / _BYTES_A_SECOND
+
+
+def _await(seconds: float, work: tuple[Any, ...]) -> Any:
+    """Return what `_run` sends from a new process, and end that process."""
+    receiver, sender = multiprocessing.Pipe(duplex=False)
+    process = _start((sender, *work))
+    sender.close()
+    try:
+        if not receiver.poll(seconds):
+            raise _too_large(f"took longer than {seconds:g} seconds")
+        return receiver.recv()
+    except EOFError as error:
+        raise _too_large("took too much memory") from error
+    finally:
+        receiver.close()
+        process.kill()
+        process.join()
+
+
+def _start(arguments: tuple[Any, ...]) -> BaseProcess:
+    """Start `_run` from a server that has loaded its modules already, or else in a new Python, which takes longer."""
+    process: BaseProcess
+    if portability.is_posix():
+        server = multiprocessing.get_context("forkserver")
+        server.set_forkserver_preload(_MODULES)
+        # The server's socket is in the temporary folder, whose path may be too long for one, or which was emptied.
+        with suppress(OSError):
+            process = server.Process(target=_run, args=arguments, daemon=True)
+            process.start()
+            return process
+    process = multiprocessing.get_context("spawn").Process(target=_run, args=arguments, daemon=True)
+    process.start()
+    return process
+
+
+def _run(sender: Connection, most: int, folder: str, function: Callable[..., Any], arguments: tuple[Any, ...]) -> None:
+    portability.limit_memory(most)
+    tempfile.tempdir = folder  # the parent deletes it, also after killing this process
+    try:
+        sender.send((function(*arguments), None))
+    except FabricFLError as error:
+        sender.send((None, (error.message, error.code, error.remedy)))
+    except MemoryError:
+        sender.close()
+    except Exception:  # a mistake of the program; what it was stands in the page's log
+        logger.exception("a table could not be read")
+        remedy = "Save it as CSV, with names above the columns, and add it again."
+        sender.send((None, ("this table could not be read", "FL-DATA-TABLE", remedy)))
+
+
+def _too_large(why: str) -> TableError:
+    remedy = "Remove the columns and sheets that are not needed, and add it again."
+    return TableError(f"this table could not be read: it {why}", code="FL-DATA-SIZE", remedy=remedy)

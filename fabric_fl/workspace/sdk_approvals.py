@@ -1,0 +1,72 @@
+"""Approvals for an organisation's own Python programs.
+
+With `"approval": "needed"`, programs have always decided for themselves, and released ones must keep running. So they
+take part without an approval, but not unnoticed: they warn, and approvers read it on their home page. With
+`"approval": "always"` they stop, as `participant run` does.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from fabric_fl.data import ReadingOptions
+from fabric_fl.tabular.local_table import OwnTable
+from fabric_fl.tasks.taskgroup import BENEFIT, name_of
+from fabric_fl.workspace.approval_requests import Part, Permission
+from fabric_fl.workspace.approvals import ApprovalMissing, Approvals
+from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.users import House
+from fl_chaincode.records import Task
+from hlf.profile import ParticipantFile
+
+_WHO = "A Python program"
+
+
+def approval_of(
+    desk: Desk, task: Task, table: OwnTable | None, given: str | None, warn: Callable[[str], None]
+) -> str | None:
+    """Return the digest with which a program joins a task, in an organisation that requires approvals.
+
+    Args:
+        desk: The organisation's desk.
+        task: The task that the program is about to join.
+        table: The trainer's table; None if it has other data.
+        given: The digest that the caller has passed. Then the caller has compared its data with that approval.
+        warn: Gets the warning if the program takes part without an approval.
+
+    Raises:
+        ApprovalMissing: An approver has declined, or there is no approval and programs need one.
+    """
+    approvals, name = Approvals(desk), name_of(task)
+    approvals.require_no_refusal(name)
+    is_benefit = task.model.kind == BENEFIT  # The approval of the training has announced it.
+    if approvals.consent(name, is_needed=True, is_covered=lambda each: is_benefit or each.asked.digest == given).allows:
+        return given
+    settings = ParticipantFile.load(desk.profile / "participant.json")
+    try:
+        decision = Permission(desk, _part(settings, table)).require(task)
+    except ApprovalMissing:
+        if settings.approval_for_programs:
+            raise
+        warn(f'{name} has no approval for these data. Programs need one only with `"approval": "always"`.')
+        house, did = House(desk), f"took part in {name} without an approval"
+        if not any(notice["did"] == did for notice in house.notices()):
+            house.notify(_WHO, did)
+        return given
+    return given if decision is None else decision.asked.digest
+
+
+def _part(settings: ParticipantFile, table: OwnTable | None) -> Part:
+    """Return with what a program takes part. An approval of data in its memory can only cover the task."""
+    data, holdout = (None, None) if table is None else map(_as_path, table.source)
+    if table is None or not isinstance(data, Path) or not isinstance(holdout, Path | float | None):
+        return Part(settings)
+    reading = table.reading or ReadingOptions()
+    words = ("--data", str(data), *(() if holdout is None else ("--holdout", str(holdout))), *reading.arguments())
+    return Part(settings, data, holdout, reading, options=words)
+
+
+def _as_path(source: Any) -> Any:
+    return Path(source) if isinstance(source, str) else source

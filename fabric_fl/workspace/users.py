@@ -1,0 +1,392 @@
+"""The people of an organisation's house: who may do what on its pages, and a log of who did it.
+
+`desk/people.json` lists colleagues whom an administrator has let in, `desk/people.log` has a line for each thing that
+somebody did. People with a certificate of the organisation need no entry: its roles on the ledger say what they may do.
+"""
+
+from __future__ import annotations
+
+import datetime
+import hashlib
+import json
+import os
+import secrets
+import sys
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import asdict, dataclass, replace
+from pathlib import Path
+from typing import IO, Any
+
+from fabric_fl.errors import FabricFLError
+from fabric_fl.workspace.folder import Desk
+from hlf.osutil import portability
+from hlf.osutil.atomic_write import PRIVATE, write_whole
+
+READER, DATA_MANAGER, APPROVER, ASKER, ADMINISTRATOR = ROLES = (
+    "reader",
+    "data manager",
+    "approver",
+    "asker",
+    "administrator",
+)
+INVITED_SECONDS = 3 * 86400
+"""How long the link of an invitation is good."""
+CERTIFICATE = "certificate:"
+"""Begins the ID of a person who logs in with a certificate."""
+_LONGEST_NAME = 80
+_NOTICE_DAYS = 14
+_LEDGERS = {"trainer": {DATA_MANAGER}, "validator": {DATA_MANAGER}, "coordinator": {ASKER}, "admin": set(ROLES)}
+
+
+def role_name(role: str) -> str:
+    """Return what people call a role. Stored files have an earlier name for the analyst."""
+    return "analyst" if role == ASKER else role
+
+
+class PeopleError(FabricFLError):
+    """The people of the house cannot be read, or somebody is not among them."""
+
+    code = "FL-PEOPLE"
+    remedy = "`/people` lists the colleagues and their roles."
+
+
+@dataclass(frozen=True)
+class Actor:
+    """A person who adds a table, asks or decides.
+
+    Attributes:
+        name: As people read it.
+        id: A colleague's ID, or `certificate:` and the name in a certificate. It is empty if only the name is known:
+            at the command line, and in what earlier versions stored.
+        linked_by: IDs of the people who could have made this person's passkey, because they made the link.
+    """
+
+    name: str
+    id: str = ""
+    linked_by: tuple[str, ...] = ()
+
+    @classmethod
+    def of(cls, who: Actor | str) -> Actor:
+        """Return a person who may be given by name only."""
+        return cls(who) if isinstance(who, str) else who
+
+    @classmethod
+    def from_json(cls, fields: Mapping[str, Any]) -> Actor:
+        """Read what `asdict` has written."""
+        return cls(fields["name"], fields["id"], tuple(fields["linked_by"]))
+
+    def is_same(self, other: Actor) -> bool:
+        """Return whether both are one person. Names decide only if an ID is missing."""
+        return self.id == other.id if self.id and other.id else self.name.casefold() == other.name.casefold()
+
+    def may_be(self, other: Actor) -> bool:
+        """Return whether `other` could be acting under this name, and so does not count as a second person."""
+        return self.is_same(other) or other.id in self.linked_by
+
+
+@dataclass(frozen=True)
+class Passkey:
+    """What a colleague logs in and approves with. The secret half stays in the device.
+
+    Attributes:
+        id: By which the device knows it, in base64url.
+        public_key: In DER, base64.
+        count: How often the device says it has signed; 0 from those that do not count.
+        added: Day on which it was made, in UTC.
+    """
+
+    id: str
+    public_key: str
+    count: int
+    added: str
+
+
+@dataclass(frozen=True)
+class Colleague:
+    """Somebody whom an administrator has let in.
+
+    Attributes:
+        id: Stays, also where the name changes.
+        name: As the administrator wrote it.
+        roles: Of `ROLES`.
+        passkeys: The person's passkeys; none before the first visit.
+        invited: SHA-256 of the word in a link that has not been used; "" where there is none.
+        until: When that link ends, in seconds since 1970.
+        linked_by: See `Actor`.
+        link_makers: What `linked_by` becomes when the open link is used.
+    """
+
+    id: str
+    name: str
+    roles: tuple[str, ...]
+    passkeys: tuple[Passkey, ...] = ()
+    invited: str = ""
+    until: int = 0
+    linked_by: tuple[str, ...] = ()
+    link_makers: tuple[str, ...] = ()
+
+    @property
+    def can_approve(self) -> bool:
+        """Whether this colleague is an approver and has a passkey."""
+        return APPROVER in self.roles and bool(self.passkeys)
+
+    @property
+    def actor(self) -> Actor:
+        """This colleague as the person who does something."""
+        return Actor(self.name, self.id, self.linked_by)
+
+
+def too_old() -> PeopleError:
+    """Return the error for a link that is no longer valid."""
+    return PeopleError("the link was used before, or is too old", remedy="Ask your administrator for a new one.")
+
+
+def roles_of(ledgers: Iterable[str]) -> frozenset[str]:
+    """Return what somebody may do on the pages, by the roles that a certificate has on the ledger."""
+    return frozenset({READER}.union(*(_LEDGERS.get(role, set()) for role in ledgers)))
+
+
+class House:
+    """Keep who is let in. Several processes may do so at once."""
+
+    def __init__(self, desk: Desk) -> None:
+        """Name the desk whose people these are."""
+        self._desk = desk
+
+    def colleagues(self) -> tuple[Colleague, ...]:
+        """Return everybody who was let in, in that order.
+
+        Raises:
+            PeopleError: people.json cannot be read.
+        """
+        path = self._path
+        try:
+            return tuple(map(_colleague, json.loads(path.read_text(encoding="utf-8"))["people"]))
+        except FileNotFoundError:
+            return ()
+        except (OSError, ValueError, KeyError, TypeError) as error:
+            remedy = "Restore it from a backup. Or delete it, and invite all colleagues again."
+            raise PeopleError(f"{path} cannot be read: {error}", remedy=remedy) from error
+
+    @property
+    def is_new(self) -> bool:
+        """Whether no colleague was ever invited, and no administrator has decided about approvals."""
+        return not self._path.exists()
+
+    def mark_set_up(self) -> None:
+        """Record that the organisation is no longer new."""
+        with self._changing():
+            pass
+
+    def colleague(self, id_: str) -> Colleague | None:
+        """Return the colleague with this ID, or None if there is none."""
+        return next((colleague for colleague in self.colleagues() if colleague.id == id_), None)
+
+    def invite(self, name: str, roles: Iterable[str], by: Actor | str) -> tuple[Colleague, str]:
+        """Let somebody in. Return the colleague and the link's secret, which is valid once, for three days.
+
+        Raises:
+            PeopleError: The name is empty or taken, or there is no such role.
+        """
+        name = checked_name(name)
+        invited, word = self._with_link(Colleague(secrets.token_hex(8), name, _checked_roles(roles)), Actor.of(by))
+        with self._changing() as people:
+            if name.casefold() in (other.name.casefold() for other in people.values()):
+                raise PeopleError(f"{name} has already been invited", remedy="Give a new link, or another name.")
+            people[invited.id] = invited
+        self.notify(by, f"invited {name} as {', '.join(map(role_name, invited.roles))}")
+        return invited, word
+
+    def invite_again(self, id_: str, by: Actor | str) -> tuple[Colleague, str]:
+        """Return a colleague and the word of a new link: the passkey is lost, or the first link was too old."""
+        word = ""
+
+        def linked(colleague: Colleague) -> Colleague:
+            nonlocal word
+            invited, word = self._with_link(colleague, Actor.of(by))
+            return invited
+
+        colleague = self._change(id_, linked)
+        self.notify(by, f"gave {colleague.name} a new link")
+        return colleague, word
+
+    def invited(self, word: str) -> Colleague | None:
+        """Return whose link carries this word; None where it was used, or is too old."""
+        digest, now = _digest(word), time.time()
+        for colleague in self.colleagues():
+            if colleague.invited and secrets.compare_digest(colleague.invited, digest) and colleague.until > now:
+                return colleague
+        return None
+
+    def exchange(self, word: str) -> str:
+        """Return a new word in place of a link's word, which stops working; "" if that one is not valid."""
+        colleague, new = self.invited(word), secrets.token_urlsafe(24)
+        if colleague is None:
+            return ""
+        self._change(colleague.id, lambda now: replace(now, invited=_digest(new)) if now == colleague else now)
+        return new
+
+    def accept(self, word: str, passkey: Passkey) -> Colleague:
+        """Accept a passkey from the person who has the link. The link is used up, and earlier passkeys end.
+
+        Raises:
+            PeopleError: The link was used, or is too old.
+        """
+        colleague = self.invited(word)
+        if colleague is None:
+            raise too_old()
+
+        def accepted(now: Colleague) -> Colleague:
+            if now.invited != _digest(word):
+                raise too_old()
+            return replace(now, invited="", until=0, passkeys=(passkey,), linked_by=now.link_makers, link_makers=())
+
+        colleague = self._change(colleague.id, accepted)
+        self.log(colleague.name, "made a passkey")
+        return colleague
+
+    def count(self, id_: str, passkey: str, count: int) -> None:
+        """Remember how often a passkey has signed.
+
+        Raises:
+            PeopleError: It has signed no more often than before: somebody has a copy.
+        """
+
+        def counted(colleague: Colleague) -> Colleague:
+            keys = []
+            for key in colleague.passkeys:
+                if key.id == passkey:
+                    if (count or key.count) and count <= key.count:
+                        message = "this passkey's signature counter has gone backwards: it may have been copied"
+                        raise PeopleError(message, remedy="Ask your administrator for a new link.")
+                    key = replace(key, count=count)  # noqa: PLW2901 -- the same key, one signature later
+                keys.append(key)
+            return replace(colleague, passkeys=tuple(keys))
+
+        self._change(id_, counted)
+
+    def set_roles(self, id_: str, roles: Iterable[str], by: Actor | str) -> None:
+        """Set what a colleague may do from now on.
+
+        Raises:
+            PeopleError: Administrators cannot make themselves approvers.
+        """
+        given = _checked_roles(roles)
+
+        def changed(now: Colleague) -> Colleague:
+            if APPROVER in given and APPROVER not in now.roles and Actor.of(by).may_be(now.actor):
+                raise PeopleError(
+                    f"making {now.name} an approver takes a second person",
+                    remedy=f"Ask an administrator who did not get their link from {now.name}.",
+                )
+            return replace(now, roles=given)
+
+        colleague = self._change(id_, changed)
+        self.notify(by, f"made {colleague.name} {', '.join(map(role_name, given))}")
+
+    def remove(self, id_: str, by: Actor | str) -> None:
+        """Let a colleague in no more. Their sessions end at once, and their actions stay in the log."""
+        with self._changing() as people:
+            colleague = people.pop(id_, None)
+        if colleague is not None:
+            self.notify(by, f"removed {colleague.name}")
+
+    def log(self, who: str, did: str, **more: str) -> None:
+        """Write down who did something on the pages, also for whom the organisation's identity has signed."""
+        now = datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds")
+        with open_private(self._desk.root / "people.log") as file:
+            file.write(json.dumps({"at": now, "who": who, "did": did, **more}, ensure_ascii=False) + "\n")
+
+    def notify(self, who: Actor | str, did: str) -> None:
+        """Log a change in who may do what, which approvers see on their home page."""
+        self.log(Actor.of(who).name, did, about="people")
+
+    def notices(self) -> list[dict[str, str]]:
+        """Return these changes of the last two weeks, the newest first."""
+        since = (datetime.datetime.now(datetime.UTC) - datetime.timedelta(days=_NOTICE_DAYS)).isoformat()
+        return [line for line in self.logged(sys.maxsize) if line.get("about") == "people" and line["at"] > since]
+
+    def logged(self, newest: int) -> list[dict[str, str]]:
+        """Return the newest lines of the log, the last one first."""
+        try:
+            lines = (self._desk.root / "people.log").read_text(encoding="utf-8").splitlines()
+        except FileNotFoundError:
+            return []
+        return [json.loads(line) for line in reversed(lines[-newest:])]
+
+    @property
+    def _path(self) -> Path:
+        return self._desk.root / "people.json"
+
+    @property
+    def _approver_mark(self) -> Path:
+        """A file that exists once an approver has had a passkey, so that removing all approvers does not undo it."""
+        return self._desk.root / "had-an-approver"
+
+    def _with_link(self, colleague: Colleague, by: Actor) -> tuple[Colleague, str]:
+        """Return a colleague with a new link, and its word.
+
+        Someone has to make the first links. So the holder of a certificate is not recorded until the organisation has
+        had an approver: until then, they may approve their own requests anyway.
+        """
+        word, until = secrets.token_urlsafe(24), int(time.time()) + INVITED_SECONDS
+        is_founding = not self._approver_mark.exists() and not any(each.can_approve for each in self.colleagues())
+        is_recorded = by.id and not (is_founding and by.id.startswith(CERTIFICATE))
+        makers = tuple(dict.fromkeys((by.id, *by.linked_by))) if is_recorded else ()
+        return replace(colleague, invited=_digest(word), until=until, link_makers=makers), word
+
+    def _change(self, id_: str, change: Callable[[Colleague], Colleague]) -> Colleague:
+        with self._changing() as people:
+            if id_ not in people:
+                raise PeopleError("no colleague has this ID")
+            people[id_] = change(people[id_])
+            return people[id_]
+
+    @contextmanager
+    def _changing(self) -> Iterator[dict[str, Colleague]]:
+        """Lend everybody by id. What was changed is written when the block ends without an error."""
+        with open_private(self._desk.root / "people.lock") as lock:
+            portability.lock(lock, wait=True)
+            people = {colleague.id: colleague for colleague in self.colleagues()}
+            if any(each.can_approve for each in people.values()):
+                self._approver_mark.touch(PRIVATE)
+            yield people
+            text = json.dumps({"people": [asdict(person) for person in people.values()]}, indent=1, ensure_ascii=False)
+            write_whole(self._path, text + "\n", mode=PRIVATE, durable=True)
+
+
+def open_private(path: Path) -> IO[str]:
+    """Open a file for its owner alone, to write at its end."""
+    return os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, PRIVATE), "a", encoding="utf-8")
+
+
+def _digest(word: str) -> str:
+    return hashlib.sha256(word.encode()).hexdigest()
+
+
+def checked_name(name: str) -> str:
+    """Return a colleague's name with single spaces.
+
+    Raises:
+        PeopleError: It is empty, too long, or not printable.
+    """
+    name = " ".join(name.split())
+    if not name or len(name) > _LONGEST_NAME or not name.isprintable():
+        raise PeopleError("a colleague needs a name", remedy=f"Enter one of up to {_LONGEST_NAME} characters.")
+    return name
+
+
+def _checked_roles(roles: Iterable[str]) -> tuple[str, ...]:
+    given = set(roles)
+    unknown = given - set(ROLES)
+    if unknown:
+        raise PeopleError(f"there is no role {min(unknown)!r}", remedy=f"Choose of {', '.join(ROLES)}.")
+    return tuple(role for role in ROLES if role in given | {READER})
+
+
+def _colleague(entry: dict[str, Any]) -> Colleague:
+    passkeys = tuple(Passkey(**key) for key in entry["passkeys"])
+    lists = {name: tuple(entry.get(name, ())) for name in ("linked_by", "link_makers")}
+    return Colleague(**entry | lists | {"roles": tuple(entry["roles"]), "passkeys": passkeys})

@@ -1,0 +1,160 @@
+"""The chaincodes that devnet's configuration asks for, and committing their definitions.
+
+What is committed are real ``_lifecycle`` transactions in the chain.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from fabric_protos.peer import policy_pb2
+
+from hlf import policydsl
+from hlf.chaincode import Chaincode
+from hlf.channel.lifecycle_tx import (
+    ENDORSEMENT_POLICY,
+    ChaincodeDefinition,
+    definition_transaction,
+    policy_reference,
+)
+from hlf.devnet.chaincode import ChaincodeServer
+from hlf.devnet.chaincode_names import naming_problem
+from hlf.devnet.channel import Channel
+from hlf.devnet.config import ChaincodeConfig, DevnetConfig, InvalidConfig
+from hlf.devnet.definitions import Definitions
+from hlf.devnet.identity import Organization
+from hlf.devnet.inprocess_chaincode import maker
+from hlf.protoutil import Signer, new_block, sign_block
+
+
+@dataclass(frozen=True)
+class ConfiguredChaincode:
+    """A chaincode that devnet's configuration defines.
+
+    Attributes:
+        definition: As devnet commits it when the channel starts.
+        servers: Its processes, by MSP id; organisations that are missing do not run it.
+    """
+
+    definition: ChaincodeDefinition
+    servers: Mapping[str, ChaincodeServer]
+
+
+def configured_chaincodes(config: DevnetConfig) -> dict[str, ConfiguredChaincode]:
+    """Return what the configuration defines, by name.
+
+    Raises:
+        InvalidConfig: An endorsement policy cannot be read.
+    """
+    msp_ids = [each.msp_id for each in config.organizations]
+    return {
+        each.name: ConfiguredChaincode(_definition(each, each.endorsement or config.endorsement, msp_ids), each.servers)
+        for each in config.chaincodes
+    }
+
+
+def inside_makers(configured: Mapping[str, ConfiguredChaincode]) -> dict[str, Callable[[Sequence[str]], Chaincode]]:
+    """Import what makes the chaincodes that devnet executes itself, and return it by its path.
+
+    Raises:
+        InvalidConfig: It cannot be imported.
+    """
+    makers = {}
+    for name, chaincode in configured.items():
+        for path in {server.inside: None for server in chaincode.servers.values() if server.inside is not None}:
+            try:
+                makers[path] = maker(path)
+            except ImportError as error:
+                raise InvalidConfig(
+                    f"chaincodes: {name} is to be executed by devnet, and {path} cannot be imported: {error}: install "
+                    "its package where devnet runs, or give the host:port of a process"
+                ) from error
+    return makers
+
+
+def _definition(chaincode: ChaincodeConfig, endorsement: str, msp_ids: Sequence[str]) -> ChaincodeDefinition:
+    return ChaincodeDefinition(
+        name=chaincode.name,
+        version=chaincode.version,
+        sequence=chaincode.sequence,
+        validation_parameter=_validation_parameter(endorsement, msp_ids),
+        init_required=chaincode.init_required,
+    )
+
+
+def _validation_parameter(endorsement: str, msp_ids: Sequence[str]) -> bytes:
+    if endorsement == "majority":
+        return policy_reference(ENDORSEMENT_POLICY)
+    peers = ", ".join(f"'{each}.peer'" for each in msp_ids)
+    rule = {"all": f"AND({peers})", "any": f"OR({peers})"}.get(endorsement, endorsement)
+    try:
+        policy = policydsl.parse(rule)
+    except ValueError as error:
+        raise InvalidConfig(f"endorsement: {error}") from error
+    parameter: bytes = policy_pb2.ApplicationPolicy(signature_policy=policy).SerializeToString()
+    return parameter
+
+
+async def define(
+    channel: Channel,
+    configured: Mapping[str, ConfiguredChaincode],
+    orderer: Signer,
+    members: Sequence[Organization],
+) -> None:
+    """Commit the definitions that are not there yet.
+
+    They need no round of approvals: the process holds the keys of every organisation's administrator and peer, and
+    signs with them what its configuration says.
+
+    Raises:
+        InvalidConfig: As `undefined`.
+    """
+    for together in undefined(configured, channel.definitions):
+        await _commit(channel, together, orderer, members)
+
+
+def undefined(
+    configured: Mapping[str, ConfiguredChaincode], definitions: Definitions
+) -> list[list[ChaincodeDefinition]]:
+    """Return the definitions that the channel lacks, in blocks: first ones all in one.
+
+    Raises:
+        InvalidConfig: The chain has another definition of that name.
+    """
+    missing, later = [], []
+    for name, chaincode in configured.items():
+        wanted, committed = chaincode.definition, definitions.current(name)
+        if committed is None:
+            missing.append(wanted)
+        elif committed.sequence < wanted.sequence:
+            later += [replace(wanted, sequence=each) for each in range(committed.sequence + 1, wanted.sequence + 1)]
+        elif committed.sequence == wanted.sequence and committed != wanted:
+            raise InvalidConfig(
+                f"chaincodes: {name} is defined on the channel as version {committed.version}, sequence "
+                f"{committed.sequence}, with another version or endorsement policy than configured: give the new one "
+                "the next sequence, approve and commit it with the peer command, or start with another state folder"
+            )
+    for definition in missing:
+        if problem := naming_problem(definition.name, definition.version):
+            raise InvalidConfig(f"chaincodes: {problem}")
+        if definition.sequence != 1:
+            raise InvalidConfig(f"chaincodes: the first definition of {definition.name} has sequence 1")
+    # those that follow one on the chain read it, so they come a block each
+    return [together for together in (missing, *([each] for each in later)) if together]
+
+
+async def _commit(
+    channel: Channel, definitions: Sequence[ChaincodeDefinition], orderer: Signer, members: Sequence[Organization]
+) -> None:
+    with channel.ledger.snapshot() as snapshot:
+        envelopes = [
+            definition_transaction(channel.id, each, members[0].admin, [member.node for member in members], snapshot)
+            for each in definitions
+        ]
+    block = new_block(channel.ledger.height, channel.ledger.tip_hash, envelopes)
+    sign_block(block, orderer, last_config=channel.ledger.last_config())
+    committed_block = await channel.committer.commit(block)
+    refused = [status for status in committed_block.statuses if status.code != 0]
+    if refused:
+        raise InvalidConfig(f"chaincodes: the definitions were refused with code {refused[0].code}")

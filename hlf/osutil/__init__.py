@@ -1,0 +1,1 @@
+"""Helpers for files, ports, processes and HTTP."""

@@ -1,0 +1,268 @@
+"""Strict reading of a YAML or JSON document whose errors name file, line and field."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from decimal import Decimal
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from hlf.osutil.textfile import read_text
+
+_INTEGER = re.compile(r"0|-?[1-9][0-9]{0,18}")  # Python refuses to read some thousands of digits
+_NUMBER = re.compile(r"([+-]?(?:[0-9]{1,20}(?:\.[0-9]{0,20})?|\.[0-9]{1,20})(?:[eE][+-]?[0-9]{1,2})?)( ?%)?")
+
+
+class Field:
+    """One node of the document, with the path that leads to it.
+
+    Args:
+        node: As `yaml.compose` gives it.
+        path: The names that lead to it, joined by dots.
+        source: The file; nothing where the reader knows which one it is.
+        error_class: What a mistake raises.
+    """
+
+    def __init__(self, node: yaml.Node, path: str, source: str, error_class: type[Exception]) -> None:
+        self._node = node
+        self._source = source
+        self._error_class = error_class
+        self.path = path
+
+    def error(self, sentence: str) -> Exception:
+        return self._error_class(self.remark(sentence))
+
+    def remark(self, sentence: str) -> str:
+        """Return a sentence about this field that begins with its place."""
+        mark = self._node.start_mark  # what was JSON has none
+        source = f"{self._source}, line {mark.line + 1}" if mark else self._source
+        return ": ".join(part for part in (source, self.path, sentence) if part)
+
+    def mapping(self, required: tuple[str, ...], optional: tuple[str, ...] = ()) -> dict[str, Field]:
+        """Return the fields by name; refuse missing, unknown and repeated ones."""
+        if not isinstance(self._node, yaml.MappingNode):
+            raise self.error("expected fields with names")
+        fields: dict[str, Field] = {}
+        for key, value in self._node.value:
+            name = str(key.value) if isinstance(key, yaml.ScalarNode) else "?"
+            field = self._inner(value, f"{self.path}.{name}" if self.path else name)
+            # the key's own line, even where its value stands further down
+            at = self._inner(key, field.path)
+            if name not in required + optional:
+                raise at.error(f"unknown field; known are {', '.join(required + optional)}")
+            if name in fields:
+                raise at.error("given twice")
+            fields[name] = field
+        missing = [name for name in required if name not in fields]
+        if missing:
+            raise self.error(f"{', '.join(missing)} missing")
+        return fields
+
+    def without(self, *names: str) -> Field:
+        """Return these fields but for some, which are read elsewhere."""
+        if not isinstance(self._node, yaml.MappingNode):
+            return self
+        left = [(key, value) for key, value in self._node.value if getattr(key, "value", None) not in names]
+        node = yaml.MappingNode(self._node.tag, left, self._node.start_mark, self._node.end_mark)
+        return self._inner(node, self.path)
+
+    @property
+    def length(self) -> int:
+        """Return how many entries a list has; 0 for everything else."""
+        return len(self._node.value) if isinstance(self._node, yaml.SequenceNode) else 0
+
+    def sequence(self, minimum: int = 1, maximum: int = 1000) -> Iterator[Field]:
+        if not isinstance(self._node, yaml.SequenceNode):
+            raise self.error("expected a list")
+        if not minimum <= len(self._node.value) <= maximum:
+            raise self.error(f"expected {minimum} to {maximum} entries, found {len(self._node.value)}")
+        for index, node in enumerate(self._node.value):
+            yield self._inner(node, f"{self.path}[{index}]")
+
+    def string(self, pattern: str, meaning: str) -> str:
+        value = self._scalar("str", meaning)
+        if re.fullmatch(pattern, value) is None:
+            raise self.error(f"expected {meaning}, found {value!r}")
+        return value
+
+    def word(self, pattern: str, meaning: str) -> str:
+        """Return the text of a scalar that may look like a number, exactly as it is written."""
+        if self._is("int", "float"):
+            value = str(self._node.value)
+            if re.fullmatch(pattern, value) is None:
+                raise self.error(f"expected {meaning}, found {value!r}")
+            return value
+        return self.string(pattern, meaning)
+
+    @property
+    def is_null(self) -> bool:
+        return self._is("null")
+
+    def is_text(self, text: str) -> bool:
+        """Return whether this text stands there, and nothing else."""
+        return isinstance(self._node, yaml.ScalarNode) and self._node.value == text
+
+    @property
+    def is_list(self) -> bool:
+        return isinstance(self._node, yaml.SequenceNode)
+
+    @property
+    def is_mapping(self) -> bool:
+        return isinstance(self._node, yaml.MappingNode)
+
+    def named(self, pattern: str, meaning: str) -> Iterator[tuple[str, Field]]:
+        """Yield what stands under names that are the document's own, not fields that are known before."""
+        if not isinstance(self._node, yaml.MappingNode):
+            raise self.error("expected names with values")
+        names: set[str] = set()
+        for key, value in self._node.value:
+            name = self._inner(key, self.path).word(pattern, meaning)
+            if name in names:
+                raise self._inner(key, f"{self.path}.{name}").error("given twice")
+            names.add(name)
+            yield name, self._inner(value, f"{self.path}.{name}")
+
+    def integer(self, minimum: int, maximum: int) -> int:
+        meaning = f"a whole number from {minimum} to {maximum}"
+        value = self._scalar("int", meaning)
+        # YAML 1.1 also reads 0x10, 1_000 and 010 as integers: three ways to mean something else
+        if _INTEGER.fullmatch(value) is None or not minimum <= int(value) <= maximum:
+            raise self.error(f"expected {meaning}, found {value}")
+        return int(value)
+
+    def boolean(self) -> bool:
+        # YAML 1.1 also reads yes, off and on
+        return self._scalar("bool", "true or false").lower() in ("true", "yes", "on")
+
+    def number(self) -> Decimal:
+        """Return a number however people write it: `0.95`, `"0.95"`, `95 %`, `1e-3`."""
+        text = self._node.value if isinstance(self._node, yaml.ScalarNode) else ""
+        match = _NUMBER.fullmatch(text)
+        if match is None:
+            raise self.error(f"expected a number such as 0.05, found {text[:40]!r}")
+        return Decimal(match[1]) / (100 if match[2] else 1)
+
+    def plain(self) -> Any:
+        """Return the node as nested dicts, lists, strings and integers; a number with a point stays text, as written.
+
+        Every other kind of scalar is refused.
+        """
+        if isinstance(self._node, yaml.MappingNode):
+            names = tuple(str(key.value) for key, _ in self._node.value)
+            return {name: field.plain() for name, field in self.mapping((), names).items()}
+        if isinstance(self._node, yaml.SequenceNode):
+            return [field.plain() for field in self.sequence(minimum=0)]
+        if self._node.tag == "tag:yaml.org,2002:int":
+            return self.integer(-(2**53) + 1, 2**53 - 1)
+        if self._node.tag == "tag:yaml.org,2002:float":
+            return str(self._node.value)
+        return self._scalar("str", "text or a whole number")
+
+    def json(self) -> Any:
+        """Return the node as JSON has it: also true, false, null, and numbers with a point."""
+        if isinstance(self._node, yaml.MappingNode):
+            return {name: field.json() for name, field in self.named(r"[^\x00-\x1f]{1,200}", "a name")}
+        if isinstance(self._node, yaml.SequenceNode):
+            return [field.json() for field in self.sequence(minimum=0)]
+        if self._is("float"):
+            return float(self.number())
+        if self._is("bool"):
+            return self.boolean()
+        return None if self.is_null else self.plain()
+
+    def _inner(self, node: yaml.Node, path: str) -> Field:
+        return Field(node, path, self._source, self._error_class)
+
+    def _is(self, *kinds: str) -> bool:
+        return isinstance(self._node, yaml.ScalarNode) and self._node.tag in {
+            f"tag:yaml.org,2002:{kind}" for kind in kinds
+        }
+
+    def _scalar(self, kind: str, meaning: str) -> str:
+        if not isinstance(self._node, yaml.ScalarNode):
+            raise self.error(f"expected {meaning}")
+        if self._node.tag != f"tag:yaml.org,2002:{kind}":
+            quote = " (put it in quotes)" if kind == "str" else ""
+            raise self.error(f"expected {meaning}, found {self._node.value!r}{quote}")
+        return str(self._node.value)
+
+
+def load(path: Path, error_class: type[Exception]) -> Field:
+    """Read the one document in the file at `path`.
+
+    Raises:
+        Exception: As `error_class`: the file cannot be read, is not YAML or is empty.
+    """
+    try:
+        text = read_text(path)
+    except OSError as error:
+        raise error_class(f"{path} cannot be read: {error.strerror or error}") from error
+    except UnicodeDecodeError as error:
+        raise error_class(f"{path} cannot be read: {error}") from error
+    return loads(text, str(path), error_class)
+
+
+def loads(text: str, path: str, error_class: type[Exception]) -> Field:
+    """Parse one YAML document. Error messages name `path` as its source.
+
+    Raises:
+        Exception: As `error_class`: it is not YAML or is empty.
+    """
+    try:
+        node = yaml.compose(text, Loader=yaml.SafeLoader)
+    except yaml.MarkedYAMLError as error:
+        line = error.problem_mark.line + 1 if error.problem_mark else 1
+        raise error_class(f"{path}, line {line}: not valid YAML: {error.problem or error.context}") from error
+    except yaml.YAMLError as error:
+        raise error_class(f"{path}: not valid YAML: {error}") from error
+    except RecursionError as error:
+        raise error_class(f"{path}: not valid YAML: nested too deeply") from error
+    if node is None:
+        raise error_class(f"{path} is empty")
+    return Field(node, "", path, error_class)
+
+
+def load_json(path: Path, error_class: type[Exception]) -> Field:
+    """Read the JSON in the file at `path`.
+
+    Raises:
+        Exception: As `error_class`: the file cannot be read or is not JSON.
+    """
+    try:
+        text = read_text(path)
+    except (OSError, UnicodeDecodeError) as error:
+        raise error_class(f"{path}: {error}") from error
+    return loads_json(text, str(path), error_class)
+
+
+def loads_json(text: str, path: str, error_class: type[Exception]) -> Field:
+    """Read JSON, whose errors name no line: programs write it, and its tabs are not valid YAML.
+
+    Raises:
+        Exception: As `error_class`: it is not JSON.
+    """
+    try:
+        value = json.loads(
+            text,
+            object_pairs_hook=lambda pairs: yaml.MappingNode(
+                "tag:yaml.org,2002:map", [(_json_node(name), _json_node(inner)) for name, inner in pairs]
+            ),
+            parse_float=lambda number: yaml.ScalarNode("tag:yaml.org,2002:float", number),
+        )
+    except (ValueError, RecursionError) as error:
+        raise error_class(f"{path}: no JSON: {error}".removeprefix(": ")) from error
+    return Field(_json_node(value), "", path, error_class)
+
+
+def _json_node(value: Any) -> yaml.Node:
+    """Return a value of JSON as YAML's parser would give it."""
+    if isinstance(value, yaml.Node):
+        return value
+    if isinstance(value, list):
+        return yaml.SequenceNode("tag:yaml.org,2002:seq", [_json_node(item) for item in value])
+    kind = {str: "str", bool: "bool", int: "int", float: "float", type(None): "null"}[type(value)]
+    return yaml.ScalarNode(f"tag:yaml.org,2002:{kind}", value if kind == "str" else json.dumps(value))

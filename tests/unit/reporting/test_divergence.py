@@ -1,0 +1,63 @@
+"""A task with `worst`: validators do not attest a model that is much worse than the one before it."""
+
+from __future__ import annotations
+
+import pytest
+from organisations import ORGANISATIONS, TASK, Consortium
+
+from fabric_fl.cli.round import metric_text
+from fabric_fl.ledger.status import ScoreBoard, ScoredRound
+from fabric_fl.reporting.best_model import diverges
+from fl_chaincode.records import ABORT, Settlement
+
+OVERSHOOTING = {"step": "fedavg", "learning_rate": "200"}
+
+
+@pytest.fixture
+def consortium(tmp_path):
+    return Consortium(tmp_path)
+
+
+def test_after_three_rounds_that_diverge_the_validators_end_the_task(consortium: Consortium) -> None:
+    consortium.create_task(worst=3, server=OVERSHOOTING, patience_s=30)
+    consortium.run([consortium.participant(organisation) for organisation in ORGANISATIONS])
+    ledger = consortium.ledgers["Org1MSP"]
+    assert ledger.status(TASK).state == "cancelled"
+    assert ledger.latest_model(TASK).j == 0
+    assert [round_.status for round_ in ledger.rounds(TASK)[:3]] == ["aborted"] * 3
+    assert len(ledger.rounds(TASK)) <= 4  # the fourth, to which nobody submits any more
+    assert not ledger.attestations(TASK, 1)
+    assert len(ledger.status(TASK).cancel_wanted_by) >= 2  # the quorum; who comes third finds the task ended
+
+
+def test_a_model_that_learns_is_attested_as_ever(consortium: Consortium) -> None:
+    consortium.create_task(worst=2, rounds=2, patience_s=30)
+    consortium.run([consortium.participant(organisation) for organisation in ORGANISATIONS])
+    ledger = consortium.ledgers["Org1MSP"]
+    assert (ledger.status(TASK).state, ledger.latest_model(TASK).j) == ("finished", 2)
+    assert not any(step == f"voted to {ABORT}" for _, step, _ in consortium.steps)
+
+
+@pytest.mark.parametrize(
+    ("losses", "diverged"),
+    [
+        ([], False),
+        ([700_000], False),
+        ([700_000, 350_000, 900_000], False),
+        ([700_000, 250_000, 900_000], True),
+        ([700_000, 900_000, 250_000], False),
+        ([10**12], True),
+        ([0, 3], False),
+    ],
+)
+def test_a_task_diverges_whose_newest_loss_is_far_above_the_best(losses: list[int], diverged: bool) -> None:
+    def scored(j: int, loss: int) -> ScoredRound:
+        return ScoredRound(j, j, (), Settlement(TASK, j, j, 0, {}, {}, (), {"loss": loss}))
+
+    unsettled = ScoredRound(99, 99, (), None)
+    rounds = (*(scored(j, loss) for j, loss in enumerate(losses, 1)), unsettled)
+    assert diverges(ScoreBoard(TASK, rounds, {})) is diverged
+
+
+def test_a_capped_loss_is_marked() -> None:
+    assert (metric_text("loss", 10**12), metric_text("loss", 693_147)) == ("≥1000000 (capped)", "0.6931")

@@ -1,0 +1,81 @@
+"""How a task's result is told: worked out by hand from the counts and metrics below."""
+
+import pytest
+from scenes import COUNTS, SCHEMA
+
+from fabric_fl.aggregation.millionths import CAP
+from fabric_fl.data import Terms
+from fabric_fl.data.schema import Number, Schema, YesNo
+from fabric_fl.reporting.model_quality import decimals, guesses, outcome
+
+DATA = Terms(SCHEMA, COUNTS, "heart-data").to_text()  # 355 of 500 said no
+PATIENTS = 42
+
+
+def measured(accuracy: float, loss: float, patients: int = PATIENTS) -> dict[str, int]:
+    return {"accuracy": round(accuracy * 1e6), "loss": round(loss * 1e6), "num_examples": patients * 10**6}
+
+
+def told(settled, data=DATA, loss="binary_crossentropy") -> str:
+    return outcome(loss, data, settled).sentence
+
+
+def test_a_yes_or_no_is_told_in_records_beside_the_simplest_answer():
+    assert told({1: measured(0.62, 0.7), 2: measured(0.857, 0.4)}) == (
+        "The common model is right for 86 of 100 records; always answering “no” is right for 71."
+    )
+
+
+def test_few_records_tell_no_small_difference():
+    # two standard errors of 0.76 on 42 records are 0.13, and on 10,000 0.009
+    assert told({1: measured(0.76, 0.5)}).endswith("42 records are too few to detect a difference.")
+    assert told({1: measured(0.76, 0.5, 10_000)}) == (
+        "The common model is right for 76.0 of 100 records; always answering “no” is right for 71.0."
+    )
+
+
+def test_the_best_model_is_the_first_with_the_lowest_loss():
+    summary = outcome(
+        "binary_crossentropy", DATA, {3: measured(0.9, 0.4), 4: measured(0.8, 0.3), 5: measured(0.9, 0.3)}
+    )
+
+    assert (summary.best, summary.last, summary.newest, summary.examples) == (4, 5, 0.9, PATIENTS)
+    assert summary.sentence.startswith("The common model is right for 80 of 100 records")  # it is the one to use
+
+
+def test_the_simplest_guess_follows_from_the_counts():
+    guess = guesses("binary_crossentropy", Terms.from_text(DATA))
+
+    assert guess["accuracy"] == 0.71
+    assert guess["loss"] == pytest.approx(0.6022, abs=1e-4)  # -(0.71 ln 0.71 + 0.29 ln 0.29)
+    assert guesses("binary_crossentropy", None) == {"auc": 0.5}
+
+
+def test_a_number_is_told_in_its_unit():
+    # half of 200 births at 2,000 g and half at 4,000 g: 1,000 g from their mean
+    weight = Number(name="weight", low="0", high="6400", unit="g")
+    counts = [0] * 64
+    counts[19] = counts[39] = 100  # cells of 100 g, whose middles are 1,950 and 3,950
+    schema = Schema((weight, YesNo(name="first_child")), "weight")
+    terms = Terms(schema, {"weight": (0, *counts), "first_child": (0, 100, 100)}, "births-data")
+    loss = {"loss": 250_000, "num_examples": 30 * 10**6}
+
+    assert told({1: loss}, terms.to_text(), "mean_squared_error") == (
+        "The common model is typically off by 500 g; always giving the average would be off by 1,000 g."
+    )
+
+
+def test_what_nobody_counted_is_told_without_a_guess():
+    assert told({1: measured(0.9, 0.3)}, None) == "The common model is right for 90 of 100 examples."
+    assert told({1: {"accuracy": 900_000}}, None) == "The common model is right for about 90 of 100 examples."
+    assert told({1: {"loss": 250_000}}, None) == "The common model's loss is 0.250."
+    assert told({1: {"loss": 250_000}}, "{broken") == "The common model's loss is 0.250."
+    assert outcome("binary_crossentropy", None, {}) is None
+
+
+def test_a_model_that_went_wrong_is_told_so():
+    assert "diverged" in told({1: {"loss": CAP}}, None)
+
+
+def test_more_records_carry_more_decimals():
+    assert [decimals(count) for count in (None, 0, 38, 9_999, 10_000, 10**6)] == [3, 2, 2, 2, 3, 4]

@@ -1,0 +1,375 @@
+"""A table as a doctor has it becomes a question that others can answer."""
+
+import datetime
+from dataclasses import replace
+
+import numpy as np
+import pytest
+from click.testing import CliRunner
+
+from fabric_fl.analyses.questions.builder import task_file, understand
+from fabric_fl.analyses.questions.columns import parsed
+from fabric_fl.analyses.questions.form import ALONG, NEXT, OFTEN, SOON, WHO, Said
+from fabric_fl.cli import main
+from fabric_fl.data import ReadingOptions, Terms
+from fabric_fl.data.errors import TableError
+from fabric_fl.data.mapping.build_preview import look
+from fabric_fl.tasks.taskfile import read_task_file
+
+DAY = datetime.date(2020, 3, 1)
+
+
+def records(count=120, **changed):
+    """Return people of a ward: each third had a relapse, each second the therapy."""
+    for number in range(count):
+        days = 100 + 37 * number % 900
+        yield {
+            "Patient no": 7000 + 13 * number,
+            "Surgery": f"{DAY + datetime.timedelta(number):%d.%m.%Y}",
+            "Last seen": f"{DAY + datetime.timedelta(number + days):%d.%m.%Y}",
+            "Relapse": "ja" if number % 3 == 0 else "nein",
+            "Therapy": "yes" if number % 2 else "no",
+            "Age": 30 + 7 * number % 50,
+            "Tumour size (mm)": 5 + 11 * number % 60,
+        } | {name: value(number) for name, value in changed.items()}
+
+
+@pytest.fixture
+def table(tmp_path):
+    """Write a table with a title above its header, as exports have it; return its path."""
+
+    def written(rows):
+        rows = list(rows)
+        lines = ["Ward 3, export of Monday", "", ";".join(rows[0]), *(";".join(map(str, row.values())) for row in rows)]
+        (tmp_path / "table").write_text("\n".join(lines))
+        return tmp_path / "table"
+
+    return written
+
+
+def answered(path, said, **form):
+    """Return a question after a form, and with harmless answers about the study's design."""
+    seen = understand(path, said)
+    said = said.with_form(form, seen.said)
+    seen = understand(path, said)
+    design = {need.field: "no" if "else end" in need.text else "yes" for need in seen.open if need.stays}
+    return (
+        understand(path, said.with_form(design | {"trees": "1"} if said.trees else design, seen.said))
+        if design
+        else seen
+    )
+
+
+def column(seen, name):
+    """Return one column as it was read."""
+    return next(each.line for each in seen.columns if each.line.name == name)
+
+
+def test_two_dates_and_a_yes_or_no_make_a_question_about_time(table):
+    seen = understand(table(records()), Said())
+
+    assert seen.question == "Does therapy affect the time to relapse?"
+    assert seen.fits == (SOON, OFTEN, ALONG, NEXT, WHO)
+    assert [need.text for need in seen.open] == ["Was therapy randomised?"]
+    assert (seen.look.records, column(seen, "Relapse").summary) == (120, "yes: 40, no: 80")
+    assert column(seen, "time until then").dates == ("Surgery", "Last seen")
+    assert {each.header: each.why for each in seen.left_out} == {
+        "Patient no": "it may identify a person",
+        "Surgery": "dates, used only for the follow-up time",
+        "Last seen": "dates, used only for the follow-up time",
+    }
+    size = column(seen, "Tumour size")
+    assert (size.first, size.column.low, size.column.high) == (["5 mm", "16 mm", "27 mm"], "0", "100")
+
+
+def test_its_task_file_is_one_that_the_command_line_takes(table, tmp_path):
+    seen = answered(table(records()), Said(trial="yes", ranges={"Tumour size": ("1", "200")}))
+    (tmp_path / "schema.yaml").write_text(seen.schema)
+    text = task_file(seen, ["A", "B", "C"], {"therapy-relapse"}.__contains__, until="2026-01-31", message="Please!")
+    (tmp_path / "task.yaml").write_text(text)
+    spec = read_task_file(tmp_path / "task.yaml").spec
+    plan = Terms.from_text(spec["data"]).plan
+
+    assert (spec["id"], spec["model"]["kind"], spec["start"]) == ("therapy-relapse-2", "cox", "joined")
+    assert (plan.trial, plan.curves["time"], plan.curves["by"]) == (True, "Follow-up time", "Therapy")
+    assert plan.design == {"first-day": True, "before-randomisation": True, "competing-events": False}
+    assert '"high":"200"' in spec["data"]
+    assert "Patient" not in spec["data"]
+
+
+def test_the_analyst_can_fix_the_time_at_which_the_groups_are_compared(table):
+    path = table(records())
+
+    assert answered(path, Said(trial="no")).plan.at is None
+    assert answered(path, Said(trial="no"), at="365.25").plan.at == 365.25
+
+
+def without_dates(rows):
+    return [{name: value for name, value in row.items() if name not in ("Surgery", "Last seen")} for row in rows]
+
+
+def test_a_trial_with_a_yes_or_no_outcome_is_asked_as_a_trial(table):
+    rows = without_dates(records(Therapy=lambda number: "AB"[number % 2]))
+    seen = answered(table(rows), Said(used=()), trial="yes", control="B")
+
+    assert seen.question == "Does therapy affect how often relapse occurs?"
+    assert (seen.model, seen.plan.about, seen.plan.trial) == (
+        {"kind": "logistic", "columns": ["Therapy"], "reference": {"Therapy": "B"}},
+        "Therapy",
+        True,
+    )
+    # 2.80 / sqrt(120 · 1/3 · 2/3 · 1/4) = 1.085 in log odds, around odds of 1/2: 22.5 and 46.2 in 100
+    assert seen.detectable.endswith("14 in 100 or more by therapy. With yours only: 24 in 100.")
+
+
+def test_people_in_whom_the_analyst_calls_the_outcome_impossible_are_excluded_by_the_plan(table):
+    path = table(without_dates(records(Sex=lambda number: "male" if number % 3 == 1 else "female")))
+    asked = answered(path, Said(trial="no"))
+    (need,) = asked.open
+
+    assert need.text == "Relapse occurred in none of your 40 people with sex male. Is it possible in them?"
+    assert answered(path, Said(trial="no"), **{need.field: "no"}).plan.impossible == {"Sex": ("male",)}
+    assert answered(path, Said(trial="no"), **{need.field: "yes"}).plan.impossible == {}
+
+
+@pytest.mark.parametrize(("groups", "control"), [(("aspirin", "placebo"), "placebo"), (("liquorice", "sugar"), "")])
+def test_the_control_group_is_guessed_only_from_a_word_that_says_so(table, groups, control):
+    seen = understand(table(records(Therapy=lambda number: groups[number % 2])), Said())
+    assert [need.chosen for need in seen.needs if need.field == "control"] == [control]
+
+
+def test_a_column_stays_in_use_when_another_one_is_asked_about(table):
+    path = table(records())
+    shown = understand(path, Said()).said
+    said = Said().with_form({"columns": "1", "about": "Age", "use:Age": "1"}, shown)
+    assert shown.about == "Therapy"
+    assert "Therapy" in understand(path, said).said.used
+
+
+def test_an_answer_about_randomisation_does_not_count_for_another_column(table):
+    said = Said(trial="yes")
+    shown = understand(table(records()), said).said
+
+    assert said.with_form({"about": "Therapy", "trial": "yes"}, shown).trial == "yes"
+    assert said.with_form({"about": "Age", "trial": "yes"}, shown).trial == ""
+
+
+def test_a_column_that_was_not_known_on_the_first_day_stops_the_question(table):
+    path, said = table(records()), Said(trial="no", used=())
+    seen = understand(path, said)
+    form = {need.field: "no" for need in seen.open}
+
+    stopped = understand(path, said.with_form(form, seen.said))
+
+    assert stopped.schema == ""
+    assert stopped.open[0].text.startswith("People who got therapy later had to survive until then")
+
+
+def test_what_it_can_detect_says_between_whom(table):
+    path = table(records(Grade=lambda number: ("I", "II", "III")[number % 3]))
+
+    assert "or more by therapy." in understand(path, Said()).detectable
+    assert "for each 10 years more of age." in understand(path, Said(about="Age")).detectable
+    assert understand(path, Said(about="Grade")).detectable == ""  # each grade has its own difference
+
+
+def test_a_wide_table_starts_with_the_columns_of_the_sentence_and_warns_of_too_many(table):
+    path = table(records(**{f"Sign {each}": lambda number, each=each: number // each % 2 for each in range(2, 16)}))
+
+    assert understand(path, Said()).said.used == ("Relapse", "Therapy", "time until then")
+    assert understand(path, Said(kind=ALONG)).advice.startswith("Use at most twelve columns.")  # 3 · 40 relapses
+
+
+def test_remarks_are_not_used_and_an_age_is_no_follow_up_time(table):
+    seen = understand(table(without_dates(records(Remarks=lambda number: ("ok", "call")[number % 5 > 0]))), Said())
+
+    assert "Remarks" not in seen.said.used
+    assert (seen.times, SOON in seen.fits) == ((), False)
+
+
+def test_a_time_without_a_unit_is_asked_about(table):
+    path = table(without_dates(records(time=lambda number: 1 + number % 40)))
+
+    assert understand(path, Said(trial="no")).open[0].text == "In which unit is “time”?"
+    assert parsed(answered(path, Said(trial="no"), **{"unit.time": "months"}).schema).column("time").unit == "months"
+
+
+def test_no_curves_are_planned_if_there_are_no_groups(table):
+    seen = answered(table(records()), Said(trial="no", about="Age"))
+
+    assert (bool(seen.schema), seen.plan.curves) == (True, {})
+
+
+def test_dates_are_taken_in_the_order_of_time(table):
+    turned = ({"Last seen": row.pop("Last seen"), **row} for row in records())
+    seen = understand(table(turned), Said(trial="no"))
+
+    assert (seen.said.since, seen.said.until) == ("Surgery", "Last seen")
+
+
+def test_codes_are_asked_about_and_stay_in_the_organisation(table):
+    def last(number):  # 2 has happened to each third, after 10 days and not after 100
+        return f"{DAY + datetime.timedelta(number + (10 if number % 3 == 0 else 100)):%d.%m.%Y}"
+
+    path = table(records(Relapse=lambda number: 2 if number % 3 == 0 else 1, **{"Last seen": last}))
+    (need,) = understand(path, Said(trial="no")).open
+    assert [(option.value, option.hint) for option in need.options] == [
+        ("1", "80 people, half of them followed for less than 100 days."),
+        ("2", "40 people, half of them followed for less than 10 days. Probably this one."),
+    ]
+
+    told = answered(path, Said(trial="no"), **{need.field: "2"})
+    assert column(told, "Relapse").summary == "yes: 40, no: 80"
+    assert parsed(told.schema).column("Relapse").means_yes == ()  # elsewhere, 1 may mean yes
+
+
+def test_labels_and_legends_name_the_columns_and_the_own_table_is_still_read(table):
+    header = "Mutation as found (A = none, B = point mutation)"
+    path = table(records(**{header: lambda number: "AB"[number % 5 > 1]}))
+    assert answered(path, Said(trial="no")).model["columns"][-1] == "Mutation as found"
+
+    seen = answered(path, Said(trial="no"), **{f"label:{header}": "FLT3", "label:Relapse": "Recurrence"})
+    own = look(path, parsed(seen.schema), seen.reading)
+
+    assert seen.question == "Does therapy affect the time to recurrence?"
+    assert (own.is_ready, own.lines[-2].name, own.lines[-2].summary) == (True, "FLT3", "none: 48, point mutation: 72")
+    clash = understand(path, Said(trial="no", labels={header: "age"}))
+    assert clash.open[0].text == f"“{header}” cannot be called “age”."
+
+
+def test_a_correction_starts_as_the_earlier_question(table):
+    path = table(records())
+    first = answered(path, Said(kind=OFTEN, trial="yes", used=("Age",), labels={"Therapy": "Tamoxifen"}))
+    terms = Terms(parsed(first.schema), plan=replace(first.plan, model=first.model))
+
+    again = answered(path, Said.correcting("tamoxifen-relapse", terms))
+
+    assert (again.schema, again.model) == (first.schema, first.model)
+    assert again.plan == replace(first.plan, replaces="tamoxifen-relapse")
+
+
+def test_a_draft_that_an_earlier_version_stored_opens():
+    stored = {"kind": "soon", "used": ["a"], "yes": {"a": "2"}, "ranges": {}, "dates": "", "missing": ["?"]}
+
+    assert Said.from_json(stored) == Said("soon", used=("a",), reading=ReadingOptions(missing=("?",), yes={"a": "2"}))
+
+
+def test_a_column_that_was_read_as_the_wrong_kind_gets_its_right_one(table):
+    path = table(records(Ward=lambda number: number % 4 + 1, Score=lambda number: number % 5))
+
+    assert column(understand(path, Said()), "Score").column.kind == "category"
+    changed = understand(path, Said(kinds={"Score": "number", "Tumour size (mm)": "category"}))
+    assert (column(changed, "Score").column.kind, column(changed, "Score").first) == ("number", ["0", "1", "2"])
+    assert changed.left_out[-1].why == "free text, or too many different words"
+
+
+def test_two_words_that_are_called_yes_and_no_are_asked_about(table):
+    path = table(records(Ward=lambda number: ("east", "west")[number % 3 > 0]))
+    west = ReadingOptions(yes={"Ward": "west"})
+
+    assert understand(path, Said(kinds={"Ward": "yes-no"})).open[0].text.startswith("“Ward” has east and west.")
+    assert column(understand(path, Said(kinds={"Ward": "yes-no"}, reading=west)), "Ward").summary == "yes: 80, no: 40"
+    back = understand(path, Said(kinds={"Ward": "category"}, reading=west))
+    assert column(back, "Ward").summary == "east: 40, west: 80"
+
+
+def test_cells_that_do_not_fit_are_asked_about_only_if_their_column_is_used(table):
+    path = table(records(Age=lambda number: "n/k" if number in (4, 9) else 30 + number % 50))
+
+    (need,) = understand(path, Said(trial="no")).open
+    assert need.text == "“n/k” in “Age” is not a number."
+    assert need.why.startswith("It is in 2 rows, first in row 8.")  # below a title, a blank and the header
+    assert answered(path, Said(trial="no", used=())).schema
+    assert "Age" not in understand(path, Said(trial="no"), keeps_reading=False).schema
+    known = answered(path, Said(trial="no"), **{need.field: need.options[0].value})
+    assert "Age" in known.schema
+    assert "n/k" not in known.schema  # the words of this table stay here
+
+
+def test_the_age_is_counted_from_a_date_of_birth(table):
+    rows = list(records(Born=lambda number: f"01.03.{1940 + number % 30}"))
+    for row in rows:
+        del row["Age"]
+    seen = understand(table(rows), Said(trial="no"))
+
+    assert column(seen, "age").first == ["80 years", "79 years", "78 years"]  # on 1, 2 and 3 March 2020
+    assert (seen.said.born, seen.said.aged, seen.said.since) == ("Born", "Surgery", "Surgery")
+    assert column(understand(table(rows), Said(born="Surgery")), "age").dates == ("Surgery", "Last seen")
+
+
+def test_a_range_that_is_none_is_said_and_harms_nothing(table):
+    seen = understand(table(records()), Said(trial="no", ranges={"Age": ("90", "18"), "Tumour size": ("a", "inf")}))
+
+    assert [need.text for need in seen.open] == [
+        "The plausible range of “Age” cannot be 90 to 18.",
+        "The plausible range of “Tumour size” cannot be a to inf.",
+    ]
+    assert column(seen, "Age").column.high == "120"
+
+
+def test_a_day_that_may_be_a_month_is_asked_about(table):
+    def day(number):
+        return f"{1 + number % 12:02}/{1 + number % 11:02}/{2010 + number // 100}"
+
+    path = table(records(**{"Surgery": day, "Last seen": lambda number: day(number).replace("201", "202")}))
+    assert understand(path, Said(trial="no")).open[0].text == "What comes first in the dates of your table?"
+    assert answered(path, Said(trial="no"), dates="day-first").schema
+
+
+@pytest.mark.parametrize(
+    ("said", "kind"),
+    [
+        (Said(kind=ALONG), "logistic"),
+        (Said(kind=ALONG, target="Age"), "linear"),
+        (Said(kind=OFTEN, target="Age", trial="no"), "linear"),
+        (Said(kind=NEXT, trees=True), "trees"),
+        (Said(kind=WHO), "summary"),
+    ],
+)
+def test_each_sentence_has_its_model(table, said, kind):
+    assert understand(table(records()), said, keeps_reading=False).model["kind"] == kind
+
+
+def test_a_table_with_only_the_cases_is_not_sent(table):
+    path = table(records(Relapse=lambda number: "no" if number == 5 else "yes"))
+
+    (need,) = understand(path, Said(kind=ALONG, target="Relapse")).open
+    assert need.text == "119 of 120 records have yes in “Relapse”."
+
+
+def test_what_is_no_table_is_refused(tmp_path):
+    (tmp_path / "table").write_bytes(np.random.default_rng(0).bytes(4000))
+
+    with pytest.raises(TableError):
+        understand(tmp_path / "table", Said())
+
+
+def test_the_command_line_drafts_the_same_question(table):
+    path = table(records())
+    options = ("--ask", "soon", "--about", "Therapy", "--trial", "--trainer", "A", "--trainer", "B", "--trainer", "C")
+    ended = CliRunner().invoke(main, ["task", "draft", str(path), *options])
+    seen = understand(path, Said(kind=SOON, about="Therapy", trial="yes"), keeps_reading=False)
+
+    assert ended.output.startswith("Does therapy affect the time to relapse?\nSmallest difference that it would detect")
+    assert path.with_name("schema.yaml").read_text() == seen.schema
+    assert path.with_name("task.yaml").read_text() == task_file(seen, ["A", "B", "C"], lambda _: False)
+
+
+def test_the_command_line_says_what_only_people_know(table):
+    path = table(records(Relapse=lambda number: 2 if number % 3 == 0 else 1))
+    refused = CliRunner().invoke(main, ["task", "draft", str(path), "--ask", "soon"])
+
+    assert "which is yes? Say --yes Relapse=1 or --yes Relapse=2" in refused.output
+    assert not path.with_name("task.yaml").exists()
+
+
+def test_two_columns_that_sound_the_same_keep_their_names(table):
+    called = understand(table(records(relapsed=lambda number: number % 5)), Said(trial="no")).called
+
+    assert (called["Relapse"], called["relapsed"], called["Therapy"]) == ("Relapse", "relapsed", "therapy")
+
+
+def test_that_a_column_was_randomised_does_not_pass_to_the_one_that_replaces_it():
+    said, form = Said(OFTEN, "relapse", "therapy", trial="yes"), {"about": "therapy", "trial": "yes"}
+    assert said.with_form(form | {"target": "death"}, said).trial == "yes"
+    assert said.with_form(form | {"target": "therapy"}, said).trial == ""

@@ -1,0 +1,293 @@
+"""A task from a form: judged by the contract, and created as the command line would create it."""
+
+import html
+import io
+import re
+import urllib.parse
+import zipfile
+from dataclasses import fields
+from html.parser import HTMLParser
+
+import pytest
+import yaml
+from contract.contract_scenario import ORG1, ORG2, ORG3, ORGANISATIONS, TASK, Scenario
+from mirrored import RecordedLedger
+from served_pages import ATTRIBUTES, ServedPages
+
+from fabric_fl.aggregation import decode_model, write
+from fabric_fl.coordinator import read_task_file
+from fabric_fl.data import Terms, read_schema
+from fabric_fl.errors import FabricFLError
+from fabric_fl.learning import SavedModel, describe_mlp
+from fabric_fl.learning.models.defaults import describe_model_of
+from fabric_fl.ledger import LedgerRefused
+from fabric_fl.tasks.create import create_task
+from fabric_fl.web.auth.roles import require_signing
+from fl_chaincode import canonical
+from fl_chaincode.records import Task
+from fl_chaincode.training.spec_parser import specification
+from hlf.devnet.identity import Organization
+
+ORGANISATION = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
+FORM = {"id": "sepsis", "inputs": "12", "trainers": [ORG1, ORG2, ORG3], "validators": [ORG1, ORG2, ORG3], "k": "3"}
+
+
+class RecordedScenario(Scenario):
+    """A played task whose blocks are kept."""
+
+    LEDGER = RecordedLedger
+
+
+@pytest.fixture
+def pages(tmp_path):
+    scenario = RecordedScenario()
+    scenario.create()
+    with ServedPages(scenario.ledger, tmp_path, ORGANISATION, signs=True) as served:
+        yield served
+
+
+def verdict(pages, **changes) -> str:
+    query = urllib.parse.urlencode(FORM | changes, doseq=True)
+    page = pages.get(f"/tasks/new?{query}")
+    assert page.status == 200
+    aside = page.text.partition('<aside id="verdict"')[2].partition("</aside>")[0]
+    return re.sub(r"\s+", " ", re.sub(r"<[^>]+>", " ", aside))
+
+
+def test_the_form_says_what_the_contract_would_say(pages):
+    assert "It would create this task." in verdict(pages)
+    assert "FL-TASK-QUORUM" in verdict(pages, q="1")
+    assert "q" in verdict(pages, q="two")
+    assert "FL-ARGUMENT-INVALID" in verdict(pages, id="Sepsis 2026")
+    assert "FL-MODEL-OPTION" in verdict(pages, inputs="0")
+    assert "FL-TASK-FORM" in verdict(pages, inputs="1000000", hidden="100000")
+    assert "FL-TOKEN" in verdict(pages, budget="5")  # Org1 has none
+    assert "FL-CONFLICT" in verdict(pages, id=TASK)
+    assert "It would create this task." in verdict(pages, learning_rate="0,05", max_examples="10 000")
+
+
+def test_the_files_are_those_that_the_command_takes(pages, tmp_path):
+    query = urllib.parse.urlencode(FORM, doseq=True)
+    archive = zipfile.ZipFile(io.BytesIO(pages.get(f"/tasks/new/files?{query}").body))
+    archive.extractall(tmp_path)
+
+    draft = read_task_file(tmp_path / "sepsis" / "task.yaml")
+    assert draft.spec["id"] == "sepsis"
+    assert decode_model(draft.initial).tensors.shapes == ((12, 16), (16,), (16, 1), (1,))
+    assert pages.get(f"/tasks/new/files?{query}&q=1").status == 422
+
+
+@pytest.mark.parametrize(
+    ("field", "value", "code"), [("q", 1, "FL-TASK-QUORUM"), ("purpose", "sepsis", "FL-DECLARATION-UNKNOWN")]
+)
+def test_page_and_command_refuse_a_task_in_the_same_words(pages, tmp_path, field, value, code):
+    query = urllib.parse.urlencode(FORM, doseq=True)
+    zipfile.ZipFile(io.BytesIO(pages.get(f"/tasks/new/files?{query}").body)).extractall(tmp_path)
+    file = tmp_path / "sepsis" / "task.yaml"
+    file.write_text(yaml.safe_dump(yaml.safe_load(file.read_text()) | {field: value}))
+    connected = pages.acting.connected
+    with pytest.raises(LedgerRefused) as refused:
+        create_task(connected.ledger, pages.store, ORG1, read_task_file(file))
+
+    assert refused.value.code == code
+    said = letters(html.unescape(verdict(pages, **{field: value})))
+    assert letters(refused.value.message) in said
+    assert letters(refused.value.remedy) in said
+
+
+def letters(text):
+    """Return a text without what a page and a terminal set differently: spaces, and the marks around commands."""
+    return re.sub(r"[\s`]", "", text)
+
+
+def test_a_coordinator_who_is_logged_in_creates_the_task_and_the_page_takes_it_over(pages):
+    cookie = {"Cookie": pages.cookie(pages.log_in().token)}
+    query = urllib.parse.urlencode(FORM, doseq=True)
+    form = pages.get(f"/tasks/new?{query}", **cookie).text
+    token = re.search(r'formaction="/tasks" name="form_token" value="([^"]+)"', form)[1]
+
+    assert pages.post("/tasks", query).status == 403  # nobody is logged in
+    assert pages.post("/tasks", query, **cookie).status == 403  # another site's form
+    created = pages.post("/tasks", f"{query}&form_token={token}", **cookie)
+    assert (created.status, created.headers["Location"]) == (303, "/tasks/sepsis")
+    pages.follow()
+    assert "sepsis is on the ledger." in verdict(pages)
+    assert pages.get("/tasks/sepsis").status == 200
+    model = pages.get("/api/v1/tasks/sepsis").json["task"]["model"]
+    assert len(pages.store.read(model["initial"], model["size"])) == model["size"]
+
+
+def test_updates_are_masked_unless_people_say_otherwise(pages):
+    form = dict(Form(pages.get("/tasks/new").text).sent)
+    assert (form["groups"], form["min_updates"]) == ("1", "3")
+    assert "Updates are masked in 1 group" in verdict(
+        pages, masks="asked", groups="1", min_updates="3", scoring="standing"
+    )
+    unticked = verdict(pages, masks="asked", scoring="standing")
+    assert "Validators can read each update, but not the records." in unticked
+    assert "FL-TASK-MASKING" in verdict(pages, masks="asked", groups="1", trainers=[ORG1, ORG2], k="2", min_updates="2")
+
+
+PATIENTS = "Name;Alter;died\n" + "".join(f"A. {number};{30 + number};{'yn'[number % 2]}\n" for number in range(40))
+
+
+def drafted(pages, content, target="", **headers):
+    query = urllib.parse.urlencode({"target": target})
+    return pages.ask("POST", f"/tasks/new/columns?{query}", content, **headers)
+
+
+def test_the_form_takes_a_table_and_proposes_its_columns(pages):
+    assert drafted(pages, PATIENTS).json == {"headers": ["Name", "Alter", "died"]}
+    draft = drafted(pages, PATIENTS, "died").json
+    assert "{name: Alter, kind: number, unit: years, low: 0, high: 120, decimals: 0}" in draft["schema"]
+    assert draft["left_out"] == ["Name: it may identify a person"]
+    refused = drafted(pages, "<html>", "died")
+    assert (refused.status, refused.json["message"][:22]) == (422, "the file is a web page")
+    masks = {"masks": "asked", "groups": "1", "min_updates": "3", "scoring": "standing"}
+    assert "It would create this task." in verdict(pages, columns=draft["schema"], **masks)
+    assert "still to be answered" in verdict(pages, columns=draft["schema"].replace("low: 0", "low: '???'"), **masks)
+
+
+def test_a_task_of_a_table_is_created_once_its_data_is_counted(pages):
+    columns = drafted(pages, PATIENTS, "died").json["schema"]
+    query = urllib.parse.urlencode(FORM | {"columns": columns, "scoring": "standing"}, doseq=True)
+    cookie = {"Cookie": pages.cookie(pages.log_in().token)}
+    token = re.search(r'name="form_token" value="([^"]+)"', pages.get(f"/tasks/new?{query}", **cookie).text)[1]
+    created = pages.post("/tasks", f"{query}&form_token={token}", **cookie)
+    assert (created.status, created.headers["Location"]) == (303, "/tasks/sepsis")
+    pages.follow()
+    assert pages.get("/api/v1/tasks/sepsis-data").json["task"]["model"]["kind"] == "counts"
+
+
+def test_a_tasks_model_can_be_downloaded(tmp_path):
+    scenario = RecordedScenario()
+    described = describe_mlp([4, 1])
+    blob = write(described.initial, tmp_path / "initial")
+    scenario.create(model=described.to_spec(blob))
+    with ServedPages(scenario.ledger, tmp_path, ORGANISATION) as pages:
+        pages.store.put(blob.path, blob.digest)
+        answer = pages.get(f"/tasks/{TASK}/model")
+    assert answer.headers["Content-Disposition"] == f'attachment; filename="{TASK}-0.flmodel"'
+    (tmp_path / "saved").write_bytes(answer.body)
+    assert SavedModel.load(tmp_path / "saved").weights == described.initial
+
+
+def test_an_existing_task_is_a_template(pages):
+    page = pages.get(f"/tasks/new?template={TASK}").text
+
+    assert f"The model is that of <b>{TASK}</b>" in page
+    assert "It would create this task." in verdict(pages, template=TASK)
+
+
+SCHEMA = """\
+columns:
+- {name: age, kind: number, low: 18, high: 100, decimals: 1}
+- {name: sick, kind: yes-no}
+target: sick
+"""
+EVERY_FIELD = {
+    "id": "whole",
+    "sending": "sealed",
+    "trainers": list(ORGANISATIONS),
+    "k": 5,
+    "min_updates": 5,
+    "rounds": 17,
+    "patience_s": 41,
+    "training": {"optimizer": "sgd", "learning_rate": "0.003", "epochs": 3, "batch_size": 8},
+    "server": {
+        "step": "fedadam",
+        "learning_rate": "0.01",
+        "beta_1": "0.8",
+        "beta_2": "0.95",
+        "epsilon": "0.002",
+        "initial_preconditioner_value": "0.1",
+    },
+    "quantisation": {"f": 22, "bound": 1 << 26},
+    "max_examples": 999,
+    "aggregation": {"rule": "norm-bound", "norm": "12.5"},
+    "scoring": {"rule": "standing", "cap_percent": 150, "checking_percent": 10},
+    "budget": 50,
+    "horizon_rounds": 7,
+    "purpose": "sepsis",
+    "stop": {"metric": "auc", "direction": "max", "target": 950_000, "patience": 4, "min_delta": 1000},
+    "start": "joined",
+    "masking": {"groups": 1, "v": 2},
+    "metrics": ["auc", "recall.each"],
+    "worst": 3,
+    "privacy": {"batches": 12, "clip": "0.5", "noise": "1.1"},
+    "worth": "none",
+    "seed": 7,
+}
+
+
+def test_a_copy_has_every_field_of_its_original(tmp_path):
+    (tmp_path / "schema.yaml").write_text(SCHEMA)
+    schema = read_schema(tmp_path / "schema.yaml")
+    counts = {"age": (0, 60, *[0] * 62, 40), "sick": (0, 70, 30)}
+    described = describe_model_of(schema, "keras", 4)
+    scenario = RecordedScenario(organisations=5)
+    for organisation in scenario.organisations:
+        scenario.declare(organisation, purpose="sepsis")
+        scenario.call(organisation, "privacy:Declare", {"purpose": "sepsis", "epsilon": "100", "delta": "0.00001"})
+    blob = write(described.initial, tmp_path / "initial")
+    changes = EVERY_FIELD | {"data": Terms(schema, counts, "whole-data").to_text(), "model": described.to_spec(blob)}
+    original = scenario.create(**changes)
+    # a new field is to be set here; the kinds of columns from several organisations fix nearly all of the others, and a
+    # copy of a study that is repeated begins a series of its own; a task with noise has no own layers
+    assert {field.name for field in fields(Task)} - {"crossing", "series", "own"} == original.keys() - {"schema"}
+    scenario.mint(ORG1, 50, "for-the-copy")
+
+    with ServedPages(scenario.ledger, tmp_path, ORGANISATION, signs=True) as pages:
+        pages.store.put(blob.path, blob.digest)
+        form = Form(pages.get("/tasks/new?template=whole").text)
+        query = urllib.parse.urlencode([*((name, value) for name, value in form.sent if name != "id"), ("id", "copy")])
+        archive = zipfile.ZipFile(io.BytesIO(pages.get(f"/tasks/new/files?{query}").body))
+        archive.extractall(tmp_path)
+        cookie = {"Cookie": pages.cookie(pages.log_in().token)}
+        token = re.search(r'name="form_token" value="([^"]+)"', pages.get(f"/tasks/new?{query}", **cookie).text)[1]
+        assert pages.post("/tasks", f"{query}&form_token={token}", **cookie).status == 303
+        pages.follow()
+        copy = pages.get("/api/v1/tasks/copy").json["task"]
+
+    assert copy == original | {"id": "copy"}
+    draft = read_task_file(tmp_path / "copy" / "task.yaml")
+    own = {"sponsor": "", "masking": {"groups": 1}}  # the version of its masks is chosen when it is created
+    assert specification("task", canonical.encode(draft.spec).decode()).to_json() == copy | own
+
+
+class Form(HTMLParser):
+    """What a browser sends of the page's large form.
+
+    Attributes:
+        sent: Names and values.
+    """
+
+    def __init__(self, page):
+        super().__init__()
+        self.sent, self._within, self._select = [], False, ""
+        self.feed(page)
+
+    def handle_starttag(self, tag, attributes):
+        given = dict(attributes)
+        if tag == "form":
+            self._within = given.get("class") == "fields"
+        if tag == "select":
+            self._select = given.get("name")
+        if not self._within:
+            return
+        if tag == "input" and "name" in given and (given.get("type") != "checkbox" or "checked" in given):
+            self.sent.append((given["name"], given["value"]))
+        if tag == "option" and self._select and "selected" in given:
+            self.sent.append((self._select, given["value"]))
+
+
+def test_without_the_option_nobody_has_the_organisation_sign(tmp_path):
+    with ServedPages(None, tmp_path, ORGANISATION) as pages:
+        session = pages.log_in().token
+        refused = pages.post("/tasks", "", Authorization=f"Bearer {session}")
+
+        assert refused.status == 403
+        assert "FL-PAGE-ROLE" in refused.text
+        with pytest.raises(FabricFLError) as elsewhere:
+            require_signing(pages.acting)
+        assert elsewhere.value.message in html.unescape(refused.text)

@@ -1,0 +1,331 @@
+"""What the pages and the API say of a played task."""
+
+import contextlib
+import csv
+import http.client
+import io
+import json
+import re
+from html.parser import HTMLParser
+from pathlib import Path
+
+import pytest
+import python_calamine
+from contract.contract_scenario import ORG1, ORG2, ORG3, TASK, Scenario
+from mirrored import RecordedLedger
+from scenes import RUNNING, Consortium, consortium
+from served_pages import ATTRIBUTES, ServedPages
+from waiting import wait_for
+
+from fabric_fl.ledger.status import Action
+from fabric_fl.reporting.actions import duty_of
+from fabric_fl.web.state import News
+from fl_chaincode.training import open_votes, pending_actions
+from hlf.devnet.identity import Organization
+
+HOSTILE = '=cmd|"/c calc"!A1 <script>alert(1)</script> {{ 7 * 7 }}'
+PATHS = (
+    *("/", "/tasks", f"/tasks/{TASK}", f"/tasks/{TASK}/rounds/1", f"/tasks/{TASK}/rounds/2", f"/tasks/{TASK}/pay"),
+    *("/participants", f"/participants/{ORG2}", "/todo", "/tokens"),
+)
+
+
+class RecordedScenario(Scenario):
+    """A played task whose blocks are kept."""
+
+    LEDGER = RecordedLedger
+
+
+@pytest.fixture(scope="module")
+def played():
+    scenario = RecordedScenario()
+    scenario.call(ORG2, "participants:Update", {"name": HOSTILE, "description": HOSTILE})
+    scenario.create(budget=300)
+    scores = {ORG1: 5_000, ORG2: 3_000, ORG3: -2_000}
+    scenario.losses[1] = {ORG1: 250_000, ORG2: 300_000, ORG3: 350_000}
+    scenario.submit_and_reveal(1)
+    for who in (ORG1, ORG2):
+        scenario.attest(who, 1, scores=scores)
+    scenario.attest(ORG3, 1, scores=scores, wrong="by mistake")
+    scenario.call(ORG1, "rounds:Commit", TASK, 1, scenario.aggregate(1))
+    for who in (ORG1, ORG2):
+        scenario.open(who, 1, scores)
+    scenario.call(ORG1, "rounds:Settle", TASK, 1)
+    scenario.submit(ORG1, 2)
+    order = {"request_id": "more", "to": ORG3, "amount": 7}
+    scenario.call(ORG3, "tokens:Issue", order)
+    scenario.call(ORG2, "prices:Publish", {"request_id": "p", "services": {"gpu": 3}, "description": HOSTILE})
+    return scenario
+
+
+@pytest.fixture(scope="module")
+def pages(played, tmp_path_factory):
+    organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
+    with ServedPages(played.ledger, tmp_path_factory.mktemp("pages"), organisation) as served:
+        yield served
+
+
+class Texts(HTMLParser):
+    """What a reader sees, and the elements around it."""
+
+    def __init__(self, page: str) -> None:
+        super().__init__()
+        self.text, self.tags = "", []
+        self.feed(page)
+
+    def handle_starttag(self, tag, attrs):
+        self.tags.append((tag, dict(attrs)))
+
+    def handle_data(self, data):
+        self.text += f"{data} "
+
+
+def read(pages, path: str) -> str:
+    answer = pages.get(path)
+    assert answer.status == 200, answer.text
+    return re.sub(r"\s+", " ", Texts(answer.text).text)
+
+
+def test_the_task_says_what_it_waits_for_and_how_it_goes(pages):
+    text = read(pages, f"/tasks/{TASK}")
+
+    assert "1 of 2 models" in text
+    assert re.search(rf"Waiting for an update from .*{ORG2}", text)
+    assert "The common model's loss is 0.250." in text  # the lower median of what two have opened
+    assert "A model is accepted when 2 of 3 validators have computed the same bytes: any two of these three" in text
+
+
+def test_the_round_says_who_dissented_and_who_signed(pages):
+    text = read(pages, f"/tasks/{TASK}/rounds/1")
+
+    assert "The validators got 2 different results." in text
+    assert "outvoted" in text
+    assert "attestations:Submit somebody Org3MSP" in text
+
+
+def test_pay_is_shown_with_its_calculation(pages):
+    text = read(pages, f"/tasks/{TASK}/pay")
+
+    assert "150 of 300 tokens were paid." in text
+    assert "Round 1: 150 tokens" in text
+
+
+def test_what_waits_for_a_person_comes_with_its_command(pages):
+    text = read(pages, "/todo")
+
+    assert "Agree to 7 new tokens for Org3MSP" in text
+    assert "fabric-fl tokens issue Org3MSP 7 --request-id more --profile FOLDER" in text
+
+
+def test_a_participants_command_names_the_data_that_its_task_needs():
+    def command(**task):
+        return duty_of(Action(task["id"], 1, "updates:Submit", "now"), task).command
+
+    arrays = {"id": "sugar", "model": {"kind": "keras"}}
+    table = {"id": "sugar", "model": {"kind": "keras"}, "data": "{}"}
+    counting = {"id": "sugar-data", "model": {"kind": "counts"}, "data": "{}"}
+    assert command(**arrays).endswith("run sugar --data my-data.npz --holdout my-holdout.npz")
+    assert command(**table) == command(**counting) == "fabric-fl participant run sugar --data FILE.csv --holdout 0.2"
+
+
+def test_everything_that_the_contract_may_ask_for_is_said_in_words():
+    for module in (pending_actions, open_votes):
+        functions = re.findall(r'"([a-z]+:[A-Z][A-Za-z]+)"', Path(module.__file__).read_text())
+        assert len(functions) > 4
+        for function in functions:
+            about = dict.fromkeys(("absent", "validators", "q", "subject", "request_id", "to", "amount"), "x")
+            duty = duty_of(Action(TASK, 1, function, "now", "suspend", about=about))
+            assert not duty.what.startswith("call "), function
+
+
+def test_commands_name_the_folder_where_the_reader_sits_at_its_machine(played, tmp_path):
+    organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
+    with ServedPages(played.ledger, tmp_path, organisation, profile="/srv/our net/org1") as pages:
+        assert "--request-id more --profile '/srv/our net/org1'" in read(pages, "/todo")
+
+
+@pytest.mark.parametrize("path", PATHS)
+def test_what_participants_call_themselves_is_text(pages, path):
+    page = Texts(pages.get(path).text)
+
+    assert [attributes for tag, attributes in page.tags if tag == "script" and "src" not in attributes] == []
+    assert "49" not in re.sub(r"\d{3,}", "", page.text)
+    if path in (f"/participants/{ORG2}", "/participants", "/tokens"):
+        assert HOSTILE in page.text
+
+
+def test_what_participants_call_themselves_is_text_in_a_spreadsheet_too(pages):
+    answer = pages.get(f"/tasks/{TASK}/pay.csv")
+    rows = list(csv.DictReader(io.StringIO(answer.body.decode("utf-8-sig"))))
+
+    assert [row["name"][:2] for row in rows if row["organisation"] == ORG2] == ["'="]
+    # the only vote on its update that is not its own, and 5/8 of 150 tokens
+    assert (rows[0]["organisation"], rows[0]["score"], rows[0]["paid"]) == (ORG1, "0.005000", "94")
+
+    book = python_calamine.load_workbook(io.BytesIO(pages.get(f"/tasks/{TASK}/pay.xlsx").body))
+    _, *cells = book.get_sheet_by_index(0).to_python()
+    assert [row[2] for row in cells if row[1] == ORG2] == [
+        row["name"][1:] for row in rows if row["organisation"] == ORG2
+    ]
+    assert cells[0][3:] == [0.005, 94]
+
+
+def test_the_api_answers_what_the_ledger_holds(pages, played):
+    overview = pages.get("/api/v1/overview").json
+    assert [(task["id"], task["round"], task["waits"][0]["what"]) for task in overview["tasks"]] == [
+        (TASK, 2, "update")
+    ]
+    round_ = pages.get(f"/api/v1/tasks/{TASK}/rounds/1").json
+    assert round_["record"] == played.round(1)
+    assert {part["msp_id"]: part["agrees"] for part in round_["parts"]} == {ORG1: True, ORG2: True, ORG3: False}
+
+
+def test_what_is_not_there_is_said_with_a_remedy(pages):
+    for path in ("/tasks/none", f"/tasks/{TASK}/rounds/9", "/participants/Org9MSP"):
+        assert pages.get(path).status == 404
+        answer = pages.get(f"/api/v1{path}")
+        assert answer.status == 404
+        assert answer.json["remedy"]
+
+
+def events(pages, path: str, count: int, **headers: str) -> list[dict]:
+    """Read so many events from a stream."""
+    connection = http.client.HTTPConnection("127.0.0.1", pages.port, timeout=60)
+    connection.request("GET", path, headers={name.replace("_", "-"): text for name, text in headers.items()})
+    response, received = connection.getresponse(), []
+    while len(received) < count:
+        event = {}
+        while line := response.readline().decode().rstrip("\n"):
+            name, _, value = line.partition(": ")
+            event[name] = value
+        if "data" in event:
+            received.append(event)
+    response.close()
+    connection.close()
+    return received
+
+
+def test_a_reader_of_events_misses_none_and_continues_where_it_stopped(pages, played):
+    calls = [call for block in played.ledger.blocks for call in block.calls]
+
+    received = events(pages, "/api/v1/events?after=0-0", len(calls))
+    assert [json.loads(event["data"])["transaction"] for event in received] == [call.transaction for call in calls]
+    again = events(pages, "/api/v1/events", 3, Last_Event_ID=received[-4]["id"])
+    assert again == received[-3:]
+
+
+def test_a_reader_who_was_told_nothing_yet_misses_nothing_either(played, tmp_path):
+    organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
+    whole = played.ledger.blocks
+    last = max(index for index, block in enumerate(whole) if block.calls)
+    played.ledger.blocks = whole[:last]
+    try:
+        with ServedPages(played.ledger, tmp_path, organisation) as pages:
+            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", pages.port, timeout=60)) as connection:
+                connection.request("GET", "/api/v1/events")
+                with connection.getresponse() as answer:
+                    name, _, seen = answer.readline().decode().strip().partition(": ")
+            played.ledger.blocks = whole
+            pages.follow()  # while nobody reads
+
+            assert name == "id"
+            (event,) = events(pages, "/api/v1/events", 1, Last_Event_ID=seen)
+            assert json.loads(event["data"])["transaction"] == whole[last].calls[0].transaction
+    finally:
+        played.ledger.blocks = whole
+
+
+def test_an_open_page_is_told_once_that_something_is_new(pages):
+    number = pages.service.news.number
+    assert events(pages, f"/changes?seen={number - 1}", 1)[0]["event"] == "changed"
+    pages.service.news.tell()
+    assert events(pages, "/changes", 1, Last_Event_ID=str(number))[0]["id"] == str(number + 1)
+
+
+def test_a_deleted_copy_is_said_and_not_a_crash(played, tmp_path):
+    organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
+    with ServedPages(played.ledger, tmp_path, organisation) as pages:
+        pages.service.mirror.delete()
+
+        assert pages.get("/tasks").status == 503
+        assert pages.get("/api/v1/tasks").json["code"] == "FL-COORDINATOR-COPY"
+
+
+def test_changes_that_follow_one_another_are_one_piece_of_news():
+    news = News(0.5)
+    for _ in range(9):
+        news.tell()
+    assert news.number == 1
+
+    wait_for(lambda: news.number == 2)  # for the eight that came after the first
+    news.tell(at_once=True)
+    assert news.number == 3
+
+
+@pytest.fixture(scope="module")
+def hospitals(tmp_path_factory):
+    """A finished task of 40 rounds, one that runs, and one whose data is being counted."""
+    organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
+    with ServedPages(consortium(worse=ORG3).ledger, tmp_path_factory.mktemp("hospitals"), organisation) as served:
+        yield served
+
+
+def test_a_task_begins_with_its_result(hospitals):
+    text = read(hospitals, "/tasks/heart")
+
+    assert "Predicts death from age, sex, systolic pressure and diabetes." in text
+    assert "The model is right for 86 in 100 records; always saying “no” is right for 71." in text
+    assert "On the records of Lakeview Medical Centre , the newest model is worse than the first." in text
+    assert text.index("right for 86") < text.index("fabric-fl models predict heart") < text.index("Round 39")
+
+
+def test_the_data_is_told_in_words_and_totals(hospitals):
+    text = read(hospitals, "/tasks/heart/data")
+
+    assert "died predicted Yes or no no 355 yes 145 Records without it were excluded, and not counted." in text
+    assert "sex One of 2 kinds female 200 male 300 At most 9 missing in each organisation" in text
+    assert "systolic_pressure A number from 50 to 260 mmHg" in text
+    assert "42 missing" in text
+
+
+def test_counting_and_training_are_one_task(hospitals):
+    listed = read(hospitals, "/tasks")
+    assert "stroke Waiting for two organisations" in listed
+    assert "stroke-data" not in listed + read(hospitals, "/")
+
+    text = read(hospitals, "/tasks/stroke")
+    assert "Your question has been sent to two organisations." in text
+    assert "fabric-fl participant run stroke --data FILE.csv --holdout 0.2 --profile FOLDER" in text
+    assert "This task is one step of stroke" in read(hospitals, "/tasks/stroke-data")
+    assert hospitals.get("/api/v1/tasks").json["tasks"][0]["id"] == "stroke-data"
+
+
+def test_rounds_that_paid_the_same_are_one_line(hospitals):
+    text = read(hospitals, "/tasks/heart/pay")
+
+    assert "Rounds 3 to 40: 99 tokens each" in text
+    assert re.findall(r"Round \d+: \d+ tokens", text) == ["Round 2: 91 tokens", "Round 1: 99 tokens"]
+
+
+def test_organisations_that_share_a_name_are_told_apart(tmp_path):
+    scenario = Consortium({ORG1: "City Hospital", ORG2: "City hospital ", ORG3: "Lakeview"})
+    organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
+    with ServedPages(scenario.ledger, tmp_path, organisation) as pages:
+        text = read(pages, "/participants")
+
+    assert "City Hospital (Org1MSP)" in text
+    assert "City hospital (Org2MSP)" in text
+    assert "Lakeview Cardiology" in text  # its name alone, then what it does
+
+
+def test_a_report_stands_alone(hospitals):
+    answer = hospitals.get("/tasks/heart/report.html")
+    text = re.sub(r"\s+", " ", Texts(answer.text).text)
+
+    assert answer.headers["Content-Disposition"] == 'attachment; filename="heart-report.html"'
+    assert re.findall(r"(?:src=|url\(|@import|<script|<link)", answer.text) == []
+    assert "Closing report, 2023-11-14 heart" in text
+    assert "The common model is right for 86 of 100 records" in text
+    assert "Riverside Hospital set 4 000 tokens aside." in text
+    assert "and 48 went back." in text
+    assert "Report so far" in read(hospitals, f"/tasks/{RUNNING}/report")

@@ -1,0 +1,60 @@
+"""The first page: it says in people's words what waits for them, and sends nobody to a command line."""
+
+from __future__ import annotations
+
+import json
+import re
+from html import unescape
+
+from contract.contract_scenario import ORG1, ORG2, ORG3
+from scenes import SCHEMA, Consortium
+from served_pages import ATTRIBUTES, ServedPages
+
+from fabric_fl.data import Terms
+from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.tabular.counts_task import counting_spec, describe_counts
+from fabric_fl.workspace.folder import Desk
+from fl_chaincode.canonical import H
+from hlf.devnet.identity import Organization
+
+QUESTION = "Does diabetes change how soon death comes?"
+
+
+def home(scenario, folder, msp_id):
+    """Return what somebody with all roles reads on the first page of an organisation."""
+    organisation = Organization.create("org", msp_id, client_attributes=ATTRIBUTES)
+    with ServedPages(scenario.ledger, folder, organisation, desk=Desk(folder), signs=True) as pages:
+        page = pages.get("/", Cookie=pages.cookie(pages.log_in().token)).text
+    return " ".join(unescape(re.sub(r"<[^>]+>", " ", page)).split())
+
+
+def test_before_the_first_question_there_is_one_thing_to_do(tmp_path):
+    text = home(Consortium(), tmp_path, ORG1)
+
+    assert "Drop a table here, or choose a file" in text
+    assert "Waiting for you You have nothing to do." in text
+
+
+def test_who_is_asked_reads_the_question(tmp_path):
+    scenario = Consortium()
+    scenario.play_task("heart", 1, 1)
+    heart, described = json.loads(json.dumps(scenario.read("tasks:Read", "heart"))), describe_counts(SCHEMA)
+    model = {"kind": described.kind, "architecture": described.architecture, "loss": "none"}
+    spec = counting_spec(heart | {"id": "soon", "start": "joined"}, model | {"initial": H("soon"), "size": 9}, SCHEMA)
+    asked = Terms(SCHEMA, plan=Plan(QUESTION, {"kind": "cox"}))
+    scenario.call(ORG1, "tasks:Create", spec | {"data": asked.to_text()})
+    scenario.call(ORG1, "tasks:Join", "soon-data")
+
+    text = home(scenario, tmp_path, ORG2)
+
+    assert f"{QUESTION} This question waits for University Clinic North to join. Take part here" in text
+    assert "soon waits" not in text
+
+
+def test_who_does_not_take_part_is_named(tmp_path):
+    scenario = Consortium()
+    scenario.play_task("heart", 1, 1)
+    scenario.count("soon")
+    scenario.call(ORG3, "tasks:Decline", "soon-data")
+
+    assert "to join Lakeview Medical Centre does not take part." in home(scenario, tmp_path, ORG2)

@@ -1,0 +1,263 @@
+"""Taking part in a browser: a table is brought, matched, and a participation begins. Nothing here trains."""
+
+from __future__ import annotations
+
+import html
+import json
+import random
+import re
+import urllib.parse
+from pathlib import Path
+
+import pytest
+from contract.contract_scenario import ORG1, ORG2
+from scenes import consortium
+from served_pages import ATTRIBUTES, ServedPages
+
+from fabric_fl.cli.support.saved_data_args import reading_in
+from fabric_fl.jobs.exit_status import last_word
+from fabric_fl.jobs.lock import only_job
+from fabric_fl.ledger.mirror import mirrored_ledger
+from fabric_fl.reporting.withdrawal_text import REFUSED, TAKEN_BACK
+from fabric_fl.workspace.approvals import ON_PAPER, ApprovalMissing
+from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.job_supervisor import NEEDS, WAITS
+from fl_chaincode.records import Decline
+from hlf.devnet.identity import Organization
+
+PAGE = "/tasks/stroke/part"
+
+
+def patients(status="Status"):
+    """A list as a German ward keeps it: a title, other headers, w and m, 1 and 2, and a word for no value."""
+    draw = random.Random(3)
+    rows = ["Patientenliste Station 3;;;;;", f"Fallnr;Alter;Geschlecht;RR syst.;Diabetes;{status}"]
+    for number in range(80):
+        age, pressure = draw.randint(30, 90), draw.randint(100, 180)
+        rows.append(f"{number};{age};{'mw'[number % 2]};{pressure};{draw.choice(['ja', 'nein'])};{1 + number % 4 // 3}")
+    rows[12] = "10;entf.;m;130;ja;1"
+    return "\r\n".join(rows).encode("cp1252")
+
+
+@pytest.fixture(scope="module")
+def pages(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("pages")
+    organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
+    with ServedPages(consortium().ledger, folder, organisation, desk=Desk(folder), signs=True) as served:
+        yield served
+
+
+class Visitor:
+    """Somebody with a browser that knows forms, and no scripts but the one that sends a table."""
+
+    def __init__(self, pages):
+        token = pages.log_in().token
+        self.pages, self.headers = pages, {"Cookie": pages.cookie(token)}
+        self.token = pages.people.form_token(token)
+
+    def read(self, path=PAGE):
+        self.page = self.pages.get(path, **self.headers).text
+        return " ".join(html.unescape(re.sub(r"<[^>]+>", " ", self.page)).split())
+
+    def post(self, path, **fields):
+        sent = urllib.parse.urlencode({"form_token": self.token, **fields})
+        answer = self.pages.post(path, sent, **self.headers)
+        return self.read(answer.headers["Location"]) if answer.status == 303 else answer
+
+    def drop(self, content, name="Liste.csv", task="stroke"):
+        kept = self.pages.ask("PUT", f"/files?name={name}", content, X_Form_Token=self.token, **self.headers).json
+        return self.post(f"/tasks/{task}/part/file", file=kept["id"])
+
+    def fields(self, **changes):
+        """Return what the page's form would send, with some fields changed."""
+        fields = dict(re.findall(r'<input type="hidden" name="(shown)" value="([^"]*)">', self.page))
+        for name, options in re.findall(r'<select name="([^"]+)"[^>]*>(.*?)</select>', self.page, re.DOTALL):
+            listed = re.findall(r'<option value="([^"]*)"( selected)?>', options)
+            fields[name] = next((each for each in listed if each[1]), listed[0])[0]
+        return {name: html.unescape(value) for name, value in fields.items()} | changes
+
+
+def records(pages, kind):
+    with pages.service.reading() as reading:
+        return list(mirrored_ledger(reading, pages.service.caller).records(kind))
+
+
+def test_somebody_matches_an_own_table_and_takes_part(pages):
+    visitor = Visitor(pages)
+    text = visitor.read()
+    assert "Your table needs these columns" in text
+    assert "sex female or male" in text
+
+    text = visitor.drop(patients())
+    assert "Liste.csv 80 records, 6 columns" in text
+    assert "4 still open Which of your columns is “systolic_pressure”?" in text
+    assert "What does “w” in “Geschlecht” mean? It is in 40 rows, first in row 4." in text
+    assert 'name="begin"' not in visitor.page
+
+    means = {
+        "means.1": json.dumps(["age", "entf.", ""]),
+        "means.2": json.dumps(["sex", "w", "female"]),
+        "column.systolic_pressure": "RR syst.",
+        "column.died": "Status",
+    }
+    text = visitor.post(PAGE, **visitor.fields(begin="yes", **means))
+    assert "“Status” has 1 and 2. Which one means death? 1 60 people 2 20 people" in text
+
+    text = visitor.post(PAGE, **visitor.fields(begin="yes", **{"yes.died": "2"}))
+    assert "Nothing has started yet." in text  # the data manager has not seen how the table is read now
+    assert pages.taking.parts.wish("stroke") is None
+
+    text = visitor.post(PAGE, **visitor.fields(begin="yes"))
+    assert "Your organisation is joining now." in text
+    wish = pages.taking.parts.wish("stroke")
+    assert wish.person == "user.org1"
+    options = " ".join(wish.words)
+    assert "--holdout 0.2" in options
+    assert "entf." not in options  # every user of the computer reads a process's arguments
+    reading = " ".join(reading_in(Path(wish.words[wish.words.index("--reading") + 1])).arguments())
+    for said in ("--yes died=2", "--level sex=w=female", "--missing entf.", "--column Status=died"):
+        assert said in reading
+
+    text = visitor.post(f"{PAGE}/end")
+    assert "80 records" in text  # nothing that was said is lost
+
+
+def test_the_two_ways_out_say_what_comes_of_them(tmp_path):
+    organisation = Organization.create("org2", ORG2, client_attributes=ATTRIBUTES)
+    with ServedPages(consortium().ledger, tmp_path, organisation, desk=Desk(tmp_path), signs=True) as pages:
+        visitor, taking = Visitor(pages), pages.taking
+        assert f"Decline this question {REFUSED} Decline" in visitor.read()
+        text = visitor.post(f"{PAGE}/refuse")
+        assert REFUSED in text
+        assert "Decline this question" not in text
+        assert [decline.participant for decline in records(pages, Decline)] == [ORG2]
+
+        visitor.drop(patients())  # and still it can
+        file = taking.choices.of("stroke").file
+        taking.parts.begin("stroke", ["--data", "x"], file=file)
+        text = visitor.read()
+        assert "Pause You can resume later." in text
+        assert f"Withdraw from this question {TAKEN_BACK} This copy of your table is deleted." in text
+        visitor.post(f"{PAGE}/end")
+        assert [kept.id for kept in taking.files.all()] == [file]
+        taking.parts.begin("stroke", ["--data", "x"], file=file)
+        text = visitor.post(f"{PAGE}/end", for_good="yes")
+        assert taking.parts.wish("stroke") is None
+        assert taking.files.all() == []
+        assert "Drop your table here" in text
+
+
+def test_the_next_table_needs_no_answers(pages):
+    visitor = Visitor(pages)
+    visitor.read()
+    said = pages.taking.choices.of("stroke").said
+    assert said.levels == {"sex": {"w": "female"}}
+    pages.taking.choices.remember(said)
+
+    (pages.taking.desk.parts / "stroke.match").unlink()  # as for a new question
+    text = visitor.drop(patients())
+
+    assert "Your table fits. 79 of 80 records have all required values." in text
+    assert "“entf.” counts as missing. Change" in text
+    text = visitor.post(PAGE, **visitor.fields(undo="missing.entf."))
+    assert "“entf.” in “Alter” is not a number." in text
+
+
+def test_who_corrects_a_cell_and_brings_the_file_again_answers_nothing_twice(tmp_path):
+    organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
+    with ServedPages(consortium().ledger, tmp_path, organisation, desk=Desk(tmp_path), signs=True) as pages:
+        visitor = Visitor(pages)
+        visitor.read()
+        visitor.drop(patients())
+        answers = {
+            "means.2": json.dumps(["sex", "w", "female"]),
+            "column.systolic_pressure": "RR syst.",
+            "column.died": "Status",
+        }
+        visitor.post(PAGE, **visitor.fields(**answers))
+        text = visitor.post(PAGE, **visitor.fields(**{"yes.died": "2"}))
+        assert "1 still open “entf.” in “Alter” is not a number. It is in row 13." in text
+
+        text = visitor.drop(patients().replace(b"entf.", b"61"), name="Liste-neu.csv")
+
+        assert "80 of 80 records have all required values." in text
+
+        text = visitor.drop(patients("Ausgang"), name="andere.csv")  # another table is another matter
+
+        assert "What does “w” in “Geschlecht” mean?" in text
+
+
+def test_what_is_no_table_is_said_with_its_own_name(pages):
+    visitor = Visitor(pages)
+
+    text = visitor.drop(b"$FL2@(#) SPSS DATA FILE", name="umfrage.sav")
+
+    assert "Umfrage.sav is an SPSS file" in text
+    assert "In SPSS: File, Save as, CSV." in text
+    assert "Drop your table here" in text
+
+
+def test_who_may_not_bring_tables_does_not_see_them(pages):
+    refused = pages.get(PAGE)
+    assert refused.status == 403
+    assert "data manager" in refused.text
+
+
+def test_a_made_up_table_or_answer_is_refused(pages):
+    visitor = Visitor(pages)
+
+    assert visitor.post(f"{PAGE}/file", file="../../connection").status == 404
+    assert visitor.post(PAGE, **{"means.1": "[1"}).status == 422
+
+
+def test_where_somebody_approves_the_page_asks_before_anything_runs(tmp_path):
+    organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
+    with ServedPages(
+        consortium().ledger, tmp_path, organisation, desk=Desk(tmp_path), signs=True, approval=True
+    ) as pages:
+        visitor = Visitor(pages)
+        visitor.read()
+        visitor.drop(patients())
+        answers = {
+            "means.1": json.dumps(["age", "entf.", ""]),
+            "means.2": json.dumps(["sex", "w", "female"]),
+            "column.systolic_pressure": "RR syst.",
+            "column.died": "Status",
+        }
+        visitor.post(PAGE, **visitor.fields(**answers))
+        text = visitor.post(PAGE, **visitor.fields(**{"yes.died": "2"}))
+        assert "Request approval" in text
+
+        visitor.post(PAGE, **visitor.fields(begin="yes"))
+
+        asked = pages.taking.approvals.asked("stroke")
+        assert asked.by == "user.org1"
+        assert 0 < asked.statement.records < 79  # some are kept for scoring
+        assert "In sex, w means female." in asked.statement.match
+        assert "Liste.csv" in visitor.read("/tasks/stroke/approval")
+        assert asked.statement.title in visitor.read("/")
+        assert 'href="/tasks/stroke/approval">Review the request' in visitor.page
+        private, parts = pages.taking.settings.private, pages.taking.parts
+        text = visitor.read()  # before any process has said so
+        assert "Waiting for approval" in text
+        assert "joining now" not in text
+        with pytest.raises(ApprovalMissing), only_job(private, "stroke"), last_word(private, "stroke"):
+            raise ApprovalMissing("nobody has approved it")  # as `participant run` says
+        assert "Waiting for approval" in visitor.read()
+        assert parts.state("stroke").name == NEEDS
+
+        pages.taking.approvals.refuse("stroke", asked.digest, "Dr Data", ON_PAPER, "The ethics vote is missing")
+
+        assert "Dr Data has declined: The ethics vote is missing" in visitor.read()
+        assert "Dr Data has declined it: The ethics vote is missing" in visitor.read("/")
+        assert "Review the request" not in visitor.page
+
+        pages.taking.approvals.approve("stroke", asked.digest, "Dr Data", ON_PAPER)
+
+        assert parts.state("stroke").name == WAITS  # so the page starts it again
+        assert "Your organisation is joining now." in visitor.read()
+
+        visitor.post("/tasks/stroke/approval/take-back", why="A patient has objected.")
+
+        assert parts.wish("stroke") is None
+        assert pages.taking.files.all() == []

@@ -1,0 +1,89 @@
+"""What a passkey's answer must say before anybody believes it."""
+
+import json
+
+import pytest
+from authenticator import SoftPasskey, letters
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+
+from fabric_fl.web.auth.passkeys import PasskeyError, made, signed, works_at
+
+HERE = "http://localhost:8686"
+
+
+@pytest.mark.parametrize(
+    "key",
+    [
+        ec.generate_private_key(ec.SECP256R1()),
+        ed25519.Ed25519PrivateKey.generate(),
+        rsa.generate_private_key(65537, 2048),
+    ],
+    ids=["ecdsa", "ed25519", "rsa"],
+)
+def test_a_signature_holds_for_its_question_and_key_alone(key):
+    device = SoftPasskey(HERE, key)
+    passkey = made(device.make(b"come in"), HERE, b"come in")
+
+    assert signed(device.sign(b"may we?"), passkey, HERE, b"may we?") == 1
+    assert signed(device.sign(b"may we?"), passkey, HERE, b"may we?") == 2
+    with pytest.raises(PasskeyError, match="another challenge"):
+        signed(device.sign(b"may we?"), passkey, HERE, b"may they?")
+    other = made(SoftPasskey(HERE).make(b"come in"), HERE, b"come in")
+    with pytest.raises(PasskeyError, match="is not valid"):
+        signed(device.sign(b"may we?"), other, HERE, b"may we?")
+
+
+@pytest.mark.parametrize("origin", ["http://localhost:8687", "https://localhost:8686", "https://evil.example"])
+def test_what_was_signed_at_another_page_is_refused(origin):
+    device = SoftPasskey(HERE)
+    passkey = made(device.make(b"x"), HERE, b"x")
+
+    device.origin = origin
+    for answer, judge in (
+        (device.make(b"x"), made),
+        (device.sign(b"x"), lambda *said: signed(said[0], passkey, *said[1:])),
+    ):
+        with pytest.raises(PasskeyError, match="another page"):
+            judge(answer, HERE, b"x")
+    with pytest.raises(PasskeyError, match="another page"):
+        signed(SoftPasskey(HERE).sign(b"x", crossOrigin=True), passkey, HERE, b"x")
+
+
+def test_the_device_must_have_looked_who_is_there():
+    device = SoftPasskey(HERE)
+    device.flags = 0x01  # somebody touched it
+
+    with pytest.raises(PasskeyError, match="did not verify") as refused:
+        made(device.make(b"x"), HERE, b"x")
+    assert "PIN" in refused.value.remedy
+
+
+def test_an_answer_to_make_one_does_not_sign():
+    device = SoftPasskey(HERE)
+    passkey = made(device.make(b"x"), HERE, b"x")
+
+    with pytest.raises(PasskeyError):
+        signed(device.make(b"x"), passkey, HERE, b"x")
+
+
+@pytest.mark.parametrize(
+    "answer", ["", "{", "[]", "null", "{}", '{"id": 1}', json.dumps({"clientDataJSON": letters(b"[]")})]
+)
+def test_what_is_no_answer_is_refused(answer):
+    with pytest.raises(PasskeyError):
+        made(answer, HERE, b"x")
+
+
+@pytest.mark.parametrize(
+    ("origin", "works"),
+    [
+        ("http://localhost:8686", True),
+        ("https://fl.hospital.example", True),
+        ("http://127.0.0.1:8686", False),
+        ("https://192.0.2.1", False),
+        ("https://[::1]:8686", False),
+        ("http://fl.hospital.example", False),
+    ],
+)
+def test_browsers_have_passkeys_for_names_alone(origin, works):
+    assert works_at(origin) is works

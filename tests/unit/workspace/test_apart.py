@@ -1,0 +1,68 @@
+"""What a table does to the process that reads it, it does to that process alone."""
+
+import os
+import subprocess
+import sys
+import tempfile
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from fabric_fl.data.errors import TableError
+from fabric_fl.workspace.isolated import apart
+
+
+def refuse(message):
+    raise TableError(message, code="FL-DATA-HEADER", remedy="Write names above the columns.")
+
+
+def test_the_answer_and_the_refusal_of_another_process_are_those_of_the_function():
+    assert apart(divmod, 17, 5) == (3, 2)
+    with pytest.raises(TableError, match="no header") as error:
+        apart(refuse, "no header")
+    assert (error.value.code, error.value.remedy) == ("FL-DATA-HEADER", "Write names above the columns.")
+
+
+def test_a_process_that_takes_too_much_or_never_ends_is_refused():
+    with pytest.raises(TableError, match="too much memory"):
+        apart(bytearray, 8 << 30)
+    with pytest.raises(TableError, match="it took longer than"):
+        apart(time.sleep, 3600, seconds=0.5)
+
+
+def test_temporary_files_are_deleted_whatever_the_process_did():
+    assert not os.path.lexists(apart(tempfile.mkdtemp))
+
+
+@pytest.mark.parametrize(
+    ("folder", "meanwhile"), [("t" * 110, "pass"), ("t", "shutil.rmtree(*Path(tempfile.gettempdir()).iterdir())")]
+)
+def test_tables_are_read_if_the_temporary_folder_has_a_long_path_or_was_emptied(tmp_path, folder, meanwhile):
+    (tmp_path / folder).mkdir()
+    program = f"""
+import shutil, tempfile
+from pathlib import Path
+from fabric_fl.workspace.isolated import apart
+print(apart(abs, -1))
+{meanwhile}
+print(apart(abs, -2))
+"""
+
+    environment = os.environ | {"TMPDIR": str(tmp_path / folder)}
+    ended = subprocess.run([sys.executable, "-c", program], env=environment, capture_output=True, check=True)
+
+    assert ended.stdout.split() == [b"1", b"2"]
+
+
+def busy(seconds):
+    began = time.time()
+    time.sleep(seconds)
+    return began, time.time()
+
+
+def test_no_more_than_two_tables_are_read_at_once():
+    with ThreadPoolExecutor(4) as pool:
+        spans = list(pool.map(lambda _: apart(busy, 0.3), range(4)))
+
+    assert max(sum(start <= moment < end for start, end in spans) for moment, _ in spans) <= 2

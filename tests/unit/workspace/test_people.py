@@ -1,0 +1,128 @@
+"""Who is let in at the pages of a house, and what each may do there."""
+
+import json
+import time
+
+import pytest
+
+from fabric_fl.workspace.folder import Desk
+from fabric_fl.workspace.users import House, Passkey, PeopleError, roles_of
+
+KEY = Passkey("a2V5", "MFkw", 0, "2026-01-01")
+
+
+@pytest.fixture
+def house(tmp_path):
+    return House(Desk(tmp_path))
+
+
+def test_an_invited_colleague_comes_in_once_by_the_link(house):
+    invited, word = house.invite("  Anna \n Weber ", ["approver"], "Eve")
+
+    assert (invited.name, invited.roles) == ("Anna Weber", ("reader", "approver"))
+    assert house.invited(word) == invited
+    assert house.accept(word, KEY).passkeys == (KEY,)
+    assert house.invited(word) is None
+    with pytest.raises(PeopleError, match="used before"):
+        house.accept(word, KEY)
+
+
+def test_a_link_is_good_for_three_days(house, monkeypatch):
+    _, word = house.invite("Anna", ["approver"], "Eve")
+    now = time.time()
+
+    monkeypatch.setattr(time, "time", lambda: now + 3 * 86400 - 10)
+    assert house.invited(word) is not None
+    monkeypatch.setattr(time, "time", lambda: now + 3 * 86400 + 10)
+    assert house.invited(word) is None
+
+
+def test_the_word_of_a_link_does_not_stand_in_the_file(house, tmp_path):
+    _, word = house.invite("Anna", [], "Eve")
+
+    for file in (tmp_path / "desk").iterdir():
+        assert word not in file.read_text()
+        assert file.stat().st_mode & 0o077 == 0
+
+
+def test_a_new_link_ends_the_passkey_that_was_lost_once_it_is_used(house):
+    anna, word = house.invite("Anna", [], "Eve")
+    house.accept(word, KEY)
+
+    _, word = house.invite_again(anna.id, "Eve")
+    assert house.colleague(anna.id).passkeys == (KEY,)
+    passkey = Passkey("bmV1", "MFkw", 0, "2026-02-01")
+    house.accept(word, passkey)
+    assert house.colleague(anna.id).passkeys == (passkey,)
+
+
+def test_a_passkey_that_has_signed_no_more_often_is_a_copy(house):
+    anna, word = house.invite("Anna", [], "Eve")
+    house.accept(word, KEY)
+
+    house.count(anna.id, KEY.id, 0)  # devices that do not count
+    house.count(anna.id, KEY.id, 7)
+    for copied in (7, 3, 0):
+        with pytest.raises(PeopleError, match="may have been copied"):
+            house.count(anna.id, KEY.id, copied)
+
+
+@pytest.mark.parametrize("name", ["", "  ", "x" * 81, "a\0b"])
+def test_a_colleague_has_a_name(house, name):
+    with pytest.raises(PeopleError, match="needs a name"):
+        house.invite(name, [], "Eve")
+
+
+def test_two_colleagues_have_two_names(house):
+    house.invite("Anna", [], "Eve")
+    with pytest.raises(PeopleError, match="already been invited"):
+        house.invite("ANNA", [], "Eve")
+
+
+def test_nobody_gets_a_role_that_does_not_exist(house):
+    with pytest.raises(PeopleError, match="no role 'root'"):
+        house.invite("Anna", ["root"], "Eve")
+
+
+def test_a_file_that_cannot_be_read_lets_nobody_in_and_is_not_written_over(house, tmp_path):
+    house.invite("Anna", [], "Eve")
+    path = tmp_path / "desk" / "people.json"
+    path.write_text(path.read_text()[:-9])
+
+    for asked in (house.colleagues, lambda: house.invite("Berta", [], "Eve")):
+        with pytest.raises(PeopleError, match=r"people\.json cannot be read"):
+            asked()
+
+
+def test_the_log_says_who_did_what(house):
+    anna, _ = house.invite("Anna", ["reader"], "Eve")
+    house.set_roles(anna.id, ["approver"], "Eve")
+    house.remove(anna.id, "Eve")
+
+    assert [(line["who"], line["did"]) for line in house.logged(2)] == [
+        ("Eve", "removed Anna"),
+        ("Eve", "made Anna reader, approver"),
+    ]
+    assert house.colleagues() == ()
+
+
+@pytest.mark.parametrize(
+    ("ledgers", "may"),
+    [
+        ((), {"reader"}),
+        (("auditor",), {"reader"}),
+        (("trainer",), {"reader", "data manager"}),
+        (("coordinator", "validator"), {"reader", "asker", "data manager"}),
+        (("admin",), {"reader", "data manager", "approver", "asker", "administrator"}),
+    ],
+)
+def test_a_certificate_says_what_its_owner_may_do(ledgers, may):
+    assert roles_of(ledgers) == may
+
+
+def test_what_is_kept_is_json_that_people_can_read(house, tmp_path):
+    house.invite("Änne", ["approver"], "Eve")
+
+    kept = json.loads((tmp_path / "desk" / "people.json").read_text())["people"][0]
+    assert (kept["name"], kept["roles"]) == ("Änne", ["reader", "approver"])
+    assert "Änne" in (tmp_path / "desk" / "people.json").read_text()

@@ -25,7 +25,7 @@ from fabric_fl.analyses.findings import Estimate, Findings
 from fabric_fl.analyses.presentation import Context, Headline
 from fabric_fl.analyses.registry import analysis_of, new_study
 from fabric_fl.analyses.report import Report
-from fabric_fl.data import Schema, SchemaError, Table, Terms
+from fabric_fl.data import DataSpec, Schema, SchemaError, Table
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.counts import count_in_threes
 from fabric_fl.data.random_rounding import chance_of
@@ -199,7 +199,7 @@ def analysed(model: Model, effect: float, seed: int) -> tuple[Study, Report]:
     chances = [chance_of(random.bytes(16)) for _ in tables]
     own = [count_in_threes(table, chance) for table, chance in zip(tables, chances, strict=True)]
     counts = {name: tuple(map(sum, zip(*(each[name] for each in own), strict=True))) for name in own[0]}
-    terms = replace(Terms(tables[0].schema, counts, "question-data-2"), plan=Plan("?", about=model.about))
+    terms = replace(DataSpec(tables[0].schema, counts, "question-data-2"), plan=Plan("?", about=model.about))
     study = new_study(model.kind, {"organisations": len(tables), **model.options}, terms)
     parts = [(study.at_home(table, chance), study.usable(table)) for table, chance in zip(tables, chances, strict=True)]
     committed = None

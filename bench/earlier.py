@@ -12,8 +12,8 @@ from pathlib import Path
 import numpy as np
 
 from fabric_fl.learning import DataError
-from fabric_fl.learning.disclosure.differencing_guard import Studies
-from fabric_fl.learning.disclosure.record_hashes import Read
+from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
+from fabric_fl.learning.disclosure.record_hashes import RecordHashes
 
 SITES, STUDIES, COLUMNS, DRAWS = 3, 10, 6, 5
 TABLES = "pbc", "cancer", "mgus2", "colon"
@@ -29,7 +29,7 @@ def shares(table: str, seed: int) -> list[float]:
     names = [name for name in rows[0] if name.lower() not in NUMBERS and len({row[name] for row in rows}) > 1]
     generator, told = np.random.default_rng(seed), list[float]()
     with tempfile.TemporaryDirectory() as folder:
-        sites = [Studies(Path(folder) / str(site)) for site in range(SITES)]
+        sites = [DifferencingGuard(Path(folder) / str(site)) for site in range(SITES)]
         for study in range(STUDIES):
             wanted = [names[place] for place in generator.choice(len(names), min(COLUMNS, len(names)), replace=False)]
             complete = left = 0
@@ -41,7 +41,9 @@ def shares(table: str, seed: int) -> list[float]:
                     name: np.array([studies.keyed.of(name, rows[number][name]) for number in mine], np.uint64)
                     for name in wanted
                 }
-                read = Read(hashes, np.array([studies.keyed.of("patient", str(number)) for number in mine], np.uint64))
+                read = RecordHashes(
+                    hashes, np.array([studies.keyed.of("patient", str(number)) for number in mine], np.uint64)
+                )
                 try:
                     taken = studies.choose(str(study), read, 10).taken
                     studies.begin(str(study), str(study), read.take(taken), 10)

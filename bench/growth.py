@@ -28,10 +28,10 @@ from bench.rounds import WARM_UP, organisations
 from bench.usage import peak, processor
 from bench.workload import SIZES
 from fabric_fl.analyses.registry import study_class
-from fabric_fl.data import Table, Terms, read_schema, read_table
+from fabric_fl.data import DataSpec, Table, read_schema, read_table
 from fabric_fl.data.random_rounding import chance_of
-from fabric_fl.learning.disclosure.differencing_guard import Studies
-from fabric_fl.learning.disclosure.record_hashes import Read
+from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
+from fabric_fl.learning.disclosure.record_hashes import RecordHashes
 from fabric_fl.network.engine import find_program
 
 ORGANISATIONS = (3, 8, 16, 32, 64)
@@ -136,7 +136,7 @@ def write_table(file: Path, records: int) -> None:
 
 def round_of_analysis(table: Table) -> Callable[[], object]:
     """Return what computes one organisation's totals for a round of a logistic regression."""
-    study = study_class("logistic")("logistic", {"organisations": 3}, Terms(table.schema))
+    study = study_class("logistic")("logistic", {"organisations": 3}, DataSpec(table.schema))
     return partial(study.at_home(table, chance_of(b"bench")).totals, study.usable(table), None)
 
 
@@ -151,8 +151,8 @@ def main() -> None:
         table = read_table(folder / "table.csv", schema)
         if what == "study":  # an organisation's part in it: who takes part beside earlier studies, and one round's sums
             began = time.process_time()
-            studies = Studies(folder / "private")
-            read = Read.of_table(studies.keyed, table, [column.name for column in schema.columns])
+            studies = DifferencingGuard(folder / "private")
+            read = RecordHashes.of_table(studies.keyed, table, [column.name for column in schema.columns])
             studies.begin("a", "a", read.take(studies.choose("a", read, schema.least).taken), schema.least)
             round_of_analysis(table)()
         print(json.dumps({"seconds": time.process_time() - began, "bytes": peak()}))

@@ -20,7 +20,7 @@ import numpy as np
 from fabric_fl.aggregation import ModelBlob
 from fabric_fl.learning import NumpyTrainer, TFFTrainer, TrainingTask, describe_keras_model, describe_mlp
 from fabric_fl.learning.models.description import ModelDescription
-from fabric_fl.learning.privacy.noise_trial import Worth, worth_of
+from fabric_fl.learning.privacy.noise_trial import BaselineComparison, worth_of
 from fabric_fl.learning.tff.runtime import tensorflow
 from fabric_fl.tasks.dp_calibration import least_noise
 from fabric_fl.tasks.taskfields import FIELDS
@@ -54,7 +54,7 @@ def patients() -> tuple[Array, Array]:
     return np.column_stack([x, *flags]).astype(np.float32), frame["recur"].to_numpy(np.int64)
 
 
-def by_default(x: Array, y: Array, epsilon: str | None, draw: int) -> Worth:
+def by_default(x: Array, y: Array, epsilon: str | None, draw: int) -> BaselineComparison:
     """Return what a model is worth on other records, if a task file says nothing but an epsilon."""
     order = np.random.default_rng(draw).permutation(len(x))
     kept, order = order[2100:2900], order[:2100]

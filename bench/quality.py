@@ -12,7 +12,7 @@ from sklearn.metrics import roc_auc_score
 from bench.results import Result
 from fabric_fl.analyses.boosting.trees import Trees, without_privacy
 from fabric_fl.analyses.regression.design_matrix import in_units
-from fabric_fl.data import ReadingOptions, SchemaError, Table, Terms, read_table
+from fabric_fl.data import DataSpec, ReadingOptions, SchemaError, Table, read_table
 from fabric_fl.data.counts import count
 from fabric_fl.data.schemafile import schema_of
 from fabric_fl.examples.datasets import TRADES
@@ -50,7 +50,7 @@ def _area(trade: str, tables: list[Table], split: int) -> tuple[float, float, fl
     held_out = [table.take(held) for table, held in zip(tables, kept, strict=True)]
     counts = [count(table) for table in tables]
     totals = {name: tuple(map(sum, zip(*(numbers[name] for numbers in counts), strict=True))) for name in counts[0]}
-    terms = Terms(tables[0].schema, totals, trade)
+    terms = DataSpec(tables[0].schema, totals, trade)
     areas = []
     for told, options in ((terms, {}), (terms, {"strict": True}), (without_privacy(terms), {})):
         study = Trees("trees", {"organisations": len(tables), **options}, told)

@@ -27,15 +27,15 @@ from fabric_fl.aggregation import ModelBlob, RoundInputs, UpdateInput, aggregate
 from fabric_fl.analyses.stats.paired_test import Differences
 from fabric_fl.cli.support.session import open_session
 from fabric_fl.coordinator import create_task, read_task_file
-from fabric_fl.data import SchemaError, Terms
+from fabric_fl.data import DataSpec, SchemaError
 from fabric_fl.data.schemafile import schema_of
 from fabric_fl.learning import NumpyTrainer, TrainingTask, describe_mlp
 from fabric_fl.learning.trainer import make_update, training_seed
-from fabric_fl.learning.trainer_checks import trained
+from fabric_fl.learning.trainer_checks import train_and_validate
 from fabric_fl.network import lifecycle
 from fabric_fl.network.consortium import Consortium
 from fabric_fl.tabular.benefit.creation import judging_task
-from fabric_fl.tabular.benefit.holdout_predictions import Judged
+from fabric_fl.tabular.benefit.holdout_predictions import HoldoutPredictions
 from fabric_fl.tabular.benefit.local_baseline import Ridge, best_alone
 from fabric_fl.tabular.benefit.task import differences_of
 from hlf.osutil.strictyaml import loads
@@ -108,14 +108,14 @@ class Patients:
         gains = []
         for site, own in enumerate(alone):
             new, chance = self.drawn(site, NEW)
-            said = Judged.of(NumpyTrainer(self.tables[site], new), task, common, own)
+            said = HoldoutPredictions.of(NumpyTrainer(self.tables[site], new), task, common, own)
             far = [((part[:, 0] - chance) ** 2).mean() for part in (said.own, said.common)]
             gains.append(far[0] - far[1])
         return float(np.mean(gains))
 
 
 def training_task(case: Case, name: str) -> TrainingTask:
-    terms = Terms(schema_of(loads(case.schema, name, SchemaError)))
+    terms = DataSpec(schema_of(loads(case.schema, name, SchemaError)))
     described = describe_mlp([case.columns, 1])
     return TrainingTask(
         *("numpy-mlp", described.architecture, described.loss, "sgd", RATE, EPOCHS, BATCH, EXAMPLES),
@@ -131,7 +131,7 @@ def together(trainers: Sequence[NumpyTrainer], task: TrainingTask, initial: Mode
         base, updates = write(model, folder / "base"), []
         for site, trainer in enumerate(trainers):
             who = f"Org{site + 1}MSP"
-            result = trained(trainer, task, model, training_seed(task.id, number, who))
+            result = train_and_validate(trainer, task, model, training_seed(task.id, number, who))
             made = make_update(
                 *(result,), task=task.id, round=number, participant=who, base=base.digest, f=F, bound=BOUND,
                 rule={"rule": "none"},
@@ -158,7 +158,10 @@ def simulated(case: Case, seed: int) -> tuple[Differences, float, list[str]]:
         best_alone(trainer, task, task.id, f"Org{site + 1}MSP", initial, ROUNDS)
         for site, trainer in enumerate(trainers)
     ]
-    each = [Judged.of(trainer, task, common, own).differences() for trainer, own in zip(trainers, alone, strict=True)]
+    each = [
+        HoldoutPredictions.of(trainer, task, common, own).differences()
+        for trainer, own in zip(trainers, alone, strict=True)
+    ]
     total = sum(each[1:], each[0])
     return total, patients.gain(task, common, alone), [sums.verdict for sums in each]
 
@@ -225,7 +228,7 @@ def run(case: Case, seed: int, name: str, profiles: list[Path], folder: Path) ->
 
     def take_part(me: Participant) -> None:
         me.run(name)
-        said[me.msp_id] = me.worth(name)
+        said[me.msp_id] = me.benefit(name)
 
     try:
         for me in participants:

@@ -118,7 +118,7 @@ def plot(ledger: FLLedger, task: str, metric: str | None = None) -> Axes:
         raise FabricFLError(
             f"{task} is an analysis, and has no metrics to plot",
             code="FL-NOTEBOOK-METRIC",
-            remedy=f"Read its table: me.results({task!r}).",
+            remedy=f"Read its table: me.analysis_table({task!r}).",
         )
     settled = {scored.round: scored.settlement.metrics for scored in ledger.scores(task).rounds if scored.settlement}
     told = outcome(record.model.loss, record.data, settled)

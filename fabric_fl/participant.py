@@ -25,12 +25,12 @@ from fabric_fl.aggregation import AggregationWorker
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.jobs import workflow
 from fabric_fl.jobs.context import Observer
-from fabric_fl.jobs.organisation import Choices, Follow, Member
+from fabric_fl.jobs.organisation import Follow, OrganisationContext, RunOptions
 from fabric_fl.jobs.preconditions import NotNamedError
 from fabric_fl.jobs.privacy_budget import Spending, SpentFile
 from fabric_fl.jobs.wait_notices import Listener
 from fabric_fl.learning import NoData, Trainer, TrainingTask
-from fabric_fl.learning.base_trainer import Holding
+from fabric_fl.learning.base_trainer import BaseTrainer
 from fabric_fl.learning.factory import trainer_for_task
 from fabric_fl.learning.torch.distributed import rank
 from fabric_fl.ledger import FLLedger, LedgerRefused
@@ -141,7 +141,7 @@ class Participant:
         self._resources = contextlib.ExitStack()
         self._made = contextlib.ExitStack()  # closes the trainer that `train` has made
         self._given: Trainer | None = None  # the trainer that this one has replaced
-        self._member = Member(
+        self._member = OrganisationContext(
             msp_id,
             ledger,
             private,
@@ -265,8 +265,8 @@ class Participant:
         Raises:
             FabricFLError: As `run`; or the data do not fit the task.
         """
-        member, choices = self._member, Choices(stop, accept, without_noise, progress, approval)
-        record = member.outage.outlast(lambda: Question(self.ledger, task).current, stop)
+        member, choices = self._member, RunOptions(stop, accept, without_noise, progress, approval)
+        record = member.outage.call_with_retry(lambda: Question(self.ledger, task).current, stop)
         has_trainer = data is None and holdout is None and not options
         table = None
         if has_trainer:
@@ -288,8 +288,6 @@ class Participant:
 
     def result(self, task: str) -> Result:
         """Return a task's last committed model, scores and history, without taking part.
-
-        `results`, with an s, returns the table of an analysis.
 
         Raises:
             LedgerRefused: There is no such task.
@@ -373,7 +371,7 @@ class Participant:
                 cause and run again.
         """
         self._use_given()
-        return workflow.run(self._member, task, Choices(stop, accept, without_noise, progress, approval))
+        return workflow.run(self._member, task, RunOptions(stop, accept, without_noise, progress, approval))
 
     def latest(self, task: str) -> CommittedModel:
         """Fetch the newest committed model, or the initial one before the first round."""
@@ -460,7 +458,7 @@ class Participant:
         kept = Comparison.kept(self._member.private, task)
         return kept if kept is not None and kept.model == number_to_use(self.ledger, task) else None
 
-    def worth(self, task: str) -> str:
+    def benefit(self, task: str) -> str:
         """Compute a masked task's benefit: how much better the common model is than the organisations' own models.
 
         Each organisation adds the masked errors of both models on its held-out records. The call waits for the others
@@ -477,8 +475,8 @@ class Participant:
         """
         return workflow.benefit(self._member, task)
 
-    def results(self, task: str) -> Any:
-        """Return the table of an analysis as a pandas DataFrame with all digits; `result` returns model and scores.
+    def analysis_table(self, task: str) -> Any:
+        """Return the table of an analysis as a pandas DataFrame with all digits.
 
         Its `attrs` have the title, single numbers such as the AIC as `facts`, and the `notes`.
 
@@ -486,6 +484,8 @@ class Participant:
             FabricFLError: The task is not an analysis, nothing was committed yet, or pandas is not installed.
         """
         return inference.table_of(self.latest(task))
+
+    worth, results = benefit, analysis_table  # Released programs use these names.
 
     def history(self, task: str) -> pd.DataFrame:
         """Return the metrics of a task's models as a DataFrame, indexed by the model's number."""
@@ -522,7 +522,7 @@ class Participant:
         if task.id in self.creator.modules and data is not None:
             options = {"model": deepcopy(self.creator.modules[task.id]), **options}
         trainer = trainer_for_task(task, data, holdout, options)
-        if type(table) is OwnTable and isinstance(trainer, Holding):
+        if type(table) is OwnTable and isinstance(trainer, BaseTrainer):
             trainer.table = table
         self._made.close()
         self._made.callback(trainer.close)
@@ -543,7 +543,7 @@ class Participant:
     def _result(self, model: CommittedModel) -> Result:
         build = partial(self._builder(model.task), self._member.with_own_layers(model))
         if not self.has_left:
-            return self._member.outage.outlast(partial(Result.read, self.ledger, model, build))
+            return self._member.outage.call_with_retry(partial(Result.read, self.ledger, model, build))
         with contextlib.suppress(GatewayError):  # Peers may refuse an organisation that was dismissed.
             return Result.read(self.ledger, model, build)
         return Result.of_model_only(model, build)

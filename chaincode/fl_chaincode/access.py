@@ -8,7 +8,7 @@ from fl_chaincode.args import MSP_ID, shown
 from fl_chaincode.caller import Caller
 from fl_chaincode.errors import FLError
 from fl_chaincode.records import ACTIVE, SUSPENDED, Consortium, Participant
-from fl_chaincode.state import Points
+from fl_chaincode.state import KeyReader
 
 
 def check_certificate(caller: Caller) -> None:
@@ -24,7 +24,7 @@ def check_role(caller: Caller, role: str) -> None:
         raise FLError("FL-CALLER-ROLE", f"this needs a certificate with {role} in its attribute fl.roles")
 
 
-def check_active(state: Points, organisation: str) -> None:
+def check_active(state: KeyReader, organisation: str) -> None:
     refuse_inactive(organisation, state.get(Participant, organisation))
 
 
@@ -35,7 +35,7 @@ def refuse_inactive(organisation: str, participant: Participant | None) -> None:
         raise FLError("FL-PARTICIPANT-INACTIVE", f"{organisation} is {participant.status}")
 
 
-def check_owner(state: Points, organisation: str) -> None:
+def check_owner(state: KeyReader, organisation: str) -> None:
     """Refuse an organisation that may not spend its tokens: an unregistered or a suspended one.
 
     One that has withdrawn may: it keeps what it earned, and rounds that it took part in may still pay it.
@@ -45,7 +45,7 @@ def check_owner(state: Points, organisation: str) -> None:
         refuse_inactive(organisation, participant)
 
 
-def consortium(state: Points) -> Consortium:
+def consortium(state: KeyReader) -> Consortium:
     stored = state.get(Consortium)
     if stored is None:
         raise FLError("FL-CONSORTIUM-UNKNOWN", "the consortium is not written yet")

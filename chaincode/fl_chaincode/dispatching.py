@@ -48,9 +48,9 @@ def dispatch(
         return Outcome(canonical.encode(plain(entry.rule(Reader(state), *who, *decoded.values()))))
     writer = Writer(state)
     _judge_certificate(caller, entry)
-    if entry.ahead is not None:
+    if entry.prefetch is not None:
         participant = Participant.key_of(caller.msp_id)
-        writer.ahead((participant, *entry.ahead(caller, *decoded.values())))
+        writer.prefetch((participant, *entry.prefetch(caller, *decoded.values())))
     _judge_organisation(writer, caller, entry)
     extra = (tuple(consortium),) if entry.configured else ()
     record = entry.rule(writer, caller, *decoded.values(), *extra)

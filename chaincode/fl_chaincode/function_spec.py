@@ -35,8 +35,8 @@ class Write:
         owner: whether it must be registered and not suspended: one that has withdrawn still disposes of what it owns.
         optional: how many of the last arguments may be left out.
         configured: whether the rule also gets the operator's list of organisations.
-        ahead: called with the caller and the decoded arguments; returns keys that the rule reads in any case, so that
-            the peer is asked once.
+        prefetch: called with the caller and the decoded arguments; returns keys that the rule reads in any case, so
+            that the peer is asked once.
     """
 
     rule: Callable[..., Any]
@@ -46,4 +46,4 @@ class Write:
     owner: bool = False
     optional: int = 0
     configured: bool = False
-    ahead: Callable[..., Iterable[str]] | None = None
+    prefetch: Callable[..., Iterable[str]] | None = None

@@ -16,24 +16,24 @@ from fl_chaincode.records import (
     Update,
     Vote,
 )
-from fl_chaincode.state import Points
+from fl_chaincode.state import KeyReader
 
 
-def task(state: Points, task_id: str) -> Task:
+def task(state: KeyReader, task_id: str) -> Task:
     stored = state.get(Task, task_id)
     if stored is None:
         raise FLError("FL-TASK-UNKNOWN", f"there is no task {shown(task_id)}")
     return stored
 
 
-def head(state: Points, task_id: str) -> Head:
+def head(state: KeyReader, task_id: str) -> Head:
     stored = state.get(Head, task_id)
     if stored is None:
         raise FLError("FL-TASK-UNKNOWN", f"there is no task {shown(task_id)}")
     return stored
 
 
-def round_record(state: Points, task_id: str, number: int) -> Round:
+def round_record(state: KeyReader, task_id: str, number: int) -> Round:
     """Return a round's record from the ledger, which still says open when all have submitted."""
     stored = state.get(Round, task_id, number)
     if stored is None:
@@ -42,7 +42,7 @@ def round_record(state: Points, task_id: str, number: int) -> Round:
     return stored
 
 
-def started(state: Points, task_id: str, number: int) -> Round:
+def started(state: KeyReader, task_id: str, number: int) -> Round:
     """Return a round's record from the ledger. Refuse a round that still waits for the task's trainers."""
     stored = round_record(state, task_id, number)
     if stored.status == WAITING:
@@ -50,20 +50,20 @@ def started(state: Points, task_id: str, number: int) -> Round:
     return stored
 
 
-def joined(state: Points, task: Task) -> tuple[str, ...]:
+def joined(state: KeyReader, task: Task) -> tuple[str, ...]:
     """Return which of a task's trainers have joined it."""
     kind: type[Join | Masking] = Join if task.masking is None else Masking
     records = state.get_many(kind, [(task.id, trainer) for trainer in task.trainers])
     return tuple(record.participant for record in records if record is not None)
 
 
-def maskings(state: Points, task: Task) -> list[Masking]:
+def maskings(state: KeyReader, task: Task) -> list[Masking]:
     """Return with what a masked task's trainers have joined it."""
     records = state.get_many(Masking, [(task.id, trainer) for trainer in task.trainers])
     return [record for record in records if record is not None]
 
 
-def effective(state: Points, round_: Round) -> Round:
+def effective(state: KeyReader, round_: Round) -> Round:
     """Return a round as the protocol sees it: SEALED as soon as every selected participant has submitted."""
     return round_.effective(submitted(state, round_)) if round_.status == OPEN else round_
 
@@ -86,13 +86,13 @@ def settlement_keys(round_: Round) -> list[str]:
     return [Model.key_of(round_.task, round_.j), *attestation_keys(round_), *openings]
 
 
-def submitted(state: Points, round_: Round) -> tuple[str, ...]:
+def submitted(state: KeyReader, round_: Round) -> tuple[str, ...]:
     """Return which of the selected have submitted, in order of selection."""
     updates = state.get_many(Update, [(round_.task, round_.number, participant) for participant in round_.selected])
     return tuple(update.participant for update in updates if update is not None)
 
 
-def attestations(state: Points, round_: Round) -> dict[str, Attestation]:
+def attestations(state: KeyReader, round_: Round) -> dict[str, Attestation]:
     """Return what the round's validators have attested, by organisation in sorted order."""
     stored = state.get_many(
         Attestation, [(round_.task, round_.number, organisation) for organisation in round_.validators]
@@ -100,23 +100,23 @@ def attestations(state: Points, round_: Round) -> dict[str, Attestation]:
     return {attestation.organisation: attestation for attestation in stored if attestation is not None}
 
 
-def openings(state: Points, round_: Round) -> dict[str, Opening]:
+def openings(state: KeyReader, round_: Round) -> dict[str, Opening]:
     stored = state.get_many(Opening, [(round_.task, round_.number, organisation) for organisation in round_.validators])
     return {opening.organisation: opening for opening in stored if opening is not None}
 
 
-def voters(state: Points, round_: Round, kind: str, attempt: int) -> tuple[str, ...]:
+def voters(state: KeyReader, round_: Round, kind: str, attempt: int) -> tuple[str, ...]:
     """Return which of the round's validators have voted so in this attempt."""
     return tuple(vote.organisation for vote in votes(state, round_, kind, attempt))
 
 
-def votes(state: Points, round_: Round, kind: str, attempt: int) -> tuple[Vote, ...]:
+def votes(state: KeyReader, round_: Round, kind: str, attempt: int) -> tuple[Vote, ...]:
     """Return the votes of the round's validators in this attempt."""
     keys = [(round_.task, round_.number, kind, attempt, organisation) for organisation in round_.validators]
     return tuple(vote for vote in state.get_many(Vote, keys) if vote is not None)
 
 
-def model(state: Points, task_id: str, j: int) -> Model:
+def model(state: KeyReader, task_id: str, j: int) -> Model:
     stored = state.get(Model, task_id, j)
     if stored is None:
         task(state, task_id)

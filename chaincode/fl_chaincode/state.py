@@ -55,14 +55,14 @@ class State(Protocol):
         ...
 
 
-class Points:
+class KeyReader:
     """Reads of records by their keys."""
 
     def __init__(self, state: State) -> None:
         self._state = state
         self._read: dict[str, bytes | None] = {}
 
-    def ahead(self, keys: Iterable[str]) -> None:
+    def prefetch(self, keys: Iterable[str]) -> None:
         """Ask the peer once for what will be read, instead of once for each record.
 
         A transaction depends on all that it has read: a writing function names only what it is going to read anyhow.
@@ -78,12 +78,12 @@ class Points:
 
     def get_many(self, kind: type[R], keys: Iterable[Sequence[str | int]]) -> list[R | None]:
         names = [kind.key_of(*key) for key in keys]
-        self.ahead(names)
+        self.prefetch(names)
         contents = [self._read[name] for name in names]
         return [None if data is None else kind.decode(data) for data in contents]
 
 
-class Reader(Points):
+class Reader(KeyReader):
     """What a query sees."""
 
     def scan(self, kind: type[R], *beginning: str | int) -> Iterator[R]:
@@ -110,7 +110,7 @@ def span(kind: type[Record], *beginning: str | int) -> tuple[str, str]:
     return prefix + "/", prefix + "0"  # "0" is the character after "/"
 
 
-class Writer(Points):
+class Writer(KeyReader):
     """What a writing function sees."""
 
     def __init__(self, state: State) -> None:

@@ -16,7 +16,7 @@ from fabric_fl.analyses.descriptive.summary_table import summed_rows
 from fabric_fl.analyses.legacy.regression import Regression
 from fabric_fl.analyses.legacy.summary import Summary
 from fabric_fl.analyses.legacy.survival import Survival
-from fabric_fl.analyses.regression.client import Rounds
+from fabric_fl.analyses.regression.client import FederatedRegression
 from fabric_fl.analyses.regression.coefficient_table import baseline
 from fabric_fl.analyses.regression.diagnostics import tested_columns
 from fabric_fl.analyses.regression.extra_sums import Additions
@@ -66,7 +66,7 @@ def _regression(study: Regression, _model: Model, report: Report) -> dict[str, A
     }
 
 
-def _rounds(study: Rounds, model: Model, report: Report) -> dict[str, Any]:
+def _rounds(study: FederatedRegression, model: Model, report: Report) -> dict[str, Any]:
     fit = fit_of(study, model)
     records = [record for record in report.records if record["term"] != "intercept"]
     rows = [
@@ -199,7 +199,7 @@ def _scaling(study: Study) -> tuple[float, float]:
 
 _HOW: Mapping[type[Study], Callable[..., dict[str, Any]]] = {
     Regression: _regression,
-    Rounds: _rounds,
+    FederatedRegression: _rounds,
     Survival: _survival,
     Curves: _curves,
     LifeTable: _life_table,

@@ -18,13 +18,13 @@ from fabric_fl.analyses.boosting.trees import BITS, Grown, Trees
 from fabric_fl.analyses.computation import Model, Study
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.legacy.regression import Regression
-from fabric_fl.analyses.regression.client import Rounds
+from fabric_fl.analyses.regression.client import FederatedRegression
 from fabric_fl.analyses.regression.design_matrix import Factor, Predictors
 from fabric_fl.analyses.regression.fit import Fit, fit_of
 from fabric_fl.analyses.regression.likelihood import LINEAR, LOGISTIC, POISSON
 from fabric_fl.analyses.regression.prediction import Predictions
 from fabric_fl.data.schema import CELLS, Column, Number
-from fabric_fl.data.spec import Terms
+from fabric_fl.data.spec import DataSpec
 
 FEW = 10
 """Where fewer people were counted, the page warns."""
@@ -98,7 +98,7 @@ def calculator_of(study: Study, model: Model) -> Calculator:
     """
     if isinstance(study, Trees):
         return _of_trees(study, study.grown(model))
-    if isinstance(study, Rounds):
+    if isinstance(study, FederatedRegression):
         return _of_rounds(study, model)
     if isinstance(study, Regression):
         fit = study.fit(model)
@@ -112,7 +112,7 @@ def _none(message: str) -> StudyError:
     return StudyError(message, code="FL-CALCULATOR", remedy="`fabric-fl results TASK` shows what it has found.")
 
 
-def _of_rounds(study: Rounds, model: Model) -> Calculator:
+def _of_rounds(study: FederatedRegression, model: Model) -> Calculator:
     fit = fit_of(study, model)
     predictors, joined = study.predictors(fit.course), dict[str, dict[int, int]]()
     for column, level, other in study.design.joins(study.verdicts(fit.course).why):
@@ -125,7 +125,7 @@ def _of_rounds(study: Rounds, model: Model) -> Calculator:
     return replace(it, covariance=_covariance(study, fit))
 
 
-def _covariance(study: Rounds, fit: Fit) -> tuple[tuple[float, ...], ...]:
+def _covariance(study: FederatedRegression, fit: Fit) -> tuple[tuple[float, ...], ...]:
     """Return the covariance of a logistic calculator's start and weights; nothing if the totals do not give it."""
     course, scores = fit.course, fit.known.get("logits", np.zeros(0))
     if study.kind != LOGISTIC or fit.spread is None or study.is_robust(course) or not (study.common or scores.any()):
@@ -220,7 +220,7 @@ def _of_trees(study: Trees, grown: Grown) -> Calculator:
     )
 
 
-def _field(terms: Terms, column: Column, joined: Mapping[int, int], *, needed: bool) -> Field:
+def _field(terms: DataSpec, column: Column, joined: Mapping[int, int], *, needed: bool) -> Field:
     """Return what people fill in for a column, with what was counted of it."""
     counts = None if terms.counts is None else terms.counts[column.name][1:]
     common: dict[str, Any] = {"name": column.name, "needed": needed, "joined": dict(joined)}

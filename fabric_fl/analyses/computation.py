@@ -20,7 +20,7 @@ from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.parsing.chunk import Mask
 from fabric_fl.data.random_rounding import Chance
 from fabric_fl.data.schema import YesNo, canonical
-from fabric_fl.data.spec import Terms
+from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.table import Table
 
 Model = npt.NDArray[Any]
@@ -64,7 +64,7 @@ class Study(ABC):
     _table: Table | None = None
     _own_flow: OwnFlow | None = None
 
-    def __init__(self, kind: str, fields: Mapping[str, Any], terms: Terms) -> None:
+    def __init__(self, kind: str, fields: Mapping[str, Any], terms: DataSpec) -> None:
         options = Options(kind, fields)
         self.kind, self.terms = kind, terms
         self.target = terms.schema.column(terms.schema.target)
@@ -266,7 +266,7 @@ class Study(ABC):
         """
 
 
-def impossible_levels(terms: Terms) -> dict[str, list[int]]:
+def impossible_levels(terms: DataSpec) -> dict[str, list[int]]:
     """Return by column the codes of the levels in which the plan calls the outcome impossible.
 
     Raises:
@@ -284,7 +284,7 @@ def impossible_levels(terms: Terms) -> dict[str, list[int]]:
     return codes
 
 
-def require_records(terms: Terms, columns: Iterable[Term], smallest: int) -> None:
+def require_records(terms: DataSpec, columns: Iterable[Term], smallest: int) -> None:
     """Reject a regression for which fewer than `least` records were counted for each of its columns.
 
     Args:

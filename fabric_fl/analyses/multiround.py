@@ -23,7 +23,7 @@ BITS = 40
 _DIGITS = 8  # of a number that everybody writes alike
 
 
-class Repeating(Study):
+class MultiRoundStudy(Study):
     """A study of several rounds."""
 
     width = 12

@@ -20,7 +20,7 @@ from typing import Any, Self
 import numpy as np
 
 from fabric_fl.data.parsing.chunk import Mask
-from fabric_fl.data.random_rounding import Chance, in_threes
+from fabric_fl.data.random_rounding import Chance, round_to_base_3
 from fabric_fl.data.schema import LEAST, YesNo
 from fabric_fl.data.table import Table
 
@@ -313,5 +313,5 @@ def _reasons(columns: Iterable[str], impossible: Iterable[str]) -> tuple[tuple[s
 def _rounded(count: int, label: str, chance: Chance) -> int:
     """Return a count as others may read it: right on average, the same each time, and never from 1 to 8."""
     if count >= LEAST:
-        return in_threes(count, f"flow {label}", chance)
+        return round_to_base_3(count, f"flow {label}", chance)
     return _ROUNDED_UP * (chance(f"flow {label}\n{count}") < count / _ROUNDED_UP)

@@ -18,7 +18,7 @@ from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.clarifications import Question
 from fabric_fl.data.errors import OpenQuestionError
 from fabric_fl.data.labels import spoken
-from fabric_fl.data.spec import Terms
+from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.table import Table
 
 if TYPE_CHECKING:
@@ -120,7 +120,7 @@ class Analysis(ABC):
     reveals_categories: ClassVar[bool] = False
     companion: ClassVar[int] = 0
 
-    def __init__(self, kind: str, fields: Mapping[str, Any], terms: Terms) -> None:
+    def __init__(self, kind: str, fields: Mapping[str, Any], terms: DataSpec) -> None:
         self.kind, self.fields, self.terms = kind, dict(fields), terms
         self.target = terms.schema.column(terms.schema.target)
 
@@ -132,7 +132,7 @@ class Analysis(ABC):
         return cls
 
     @classmethod
-    def new_study(cls, kind: str, fields: Mapping[str, Any], terms: Terms) -> Study:
+    def new_study(cls, kind: str, fields: Mapping[str, Any], terms: DataSpec) -> Study:
         """Return what computes a new task, in the newest version that has these options."""
         return cls.computed_by(None)(kind, fields, terms)
 

@@ -17,7 +17,7 @@ from fabric_fl.learning.plugins import PACKAGE, AddedKindError, added_kind, requ
 if TYPE_CHECKING:
     from fabric_fl.analyses.computation import Study
     from fabric_fl.analyses.presentation import Analysis
-    from fabric_fl.data.spec import Terms
+    from fabric_fl.data.spec import DataSpec
 
 STUDIES: Mapping[str, str] = {
     "linear": "fabric_fl.analyses.kinds.regressions:Linear",
@@ -47,7 +47,7 @@ def analysis_class(kind: str) -> type[Analysis]:
     return analysis
 
 
-def analysis_of(kind: str, options: str | Mapping[str, Any], terms: Terms) -> Analysis | None:
+def analysis_of(kind: str, options: str | Mapping[str, Any], terms: DataSpec) -> Analysis | None:
     """Return the object that says everything about an analysis; None for other kinds of models.
 
     Args:
@@ -109,7 +109,7 @@ def is_study(kind: str, architecture: str) -> bool:
     return added is not None and as_study(added.made) is not None
 
 
-def new_study(kind: str, fields: Mapping[str, Any], terms: Terms) -> Study:
+def new_study(kind: str, fields: Mapping[str, Any], terms: DataSpec) -> Study:
     """Return the study that a new task is, by what people say of it.
 
     Raises:
@@ -122,7 +122,7 @@ def new_study(kind: str, fields: Mapping[str, Any], terms: Terms) -> Study:
     return analysis_class(kind).new_study(kind, fields if "v" in fields else {FLOW: True, **fields}, terms)
 
 
-def read_study(kind: str, architecture: str, terms: Terms) -> Study:
+def read_study(kind: str, architecture: str, terms: DataSpec) -> Study:
     """Return the study that a task's record describes.
 
     Raises:
@@ -139,7 +139,7 @@ def read_study(kind: str, architecture: str, terms: Terms) -> Study:
         raise StudyError(f"the task's model does not describe an analysis: {error}") from error
 
 
-def _added(kind: str, fields: Mapping[str, Any], terms: Terms) -> Study:
+def _added(kind: str, fields: Mapping[str, Any], terms: DataSpec) -> Study:
     """Return a study that another package knows; its options name the package."""
     added = added_kind(kind)
     made = None if added is None else as_study(added.made)

@@ -242,7 +242,7 @@ def check_study(task: Task, before: Files | Finding, result: AggregationResult |
     """
     from fabric_fl.analyses.computation import Model as StudyModel
     from fabric_fl.analyses.registry import read_study
-    from fabric_fl.data import Terms
+    from fabric_fl.data import DataSpec
 
     if task.data is None or isinstance(before, Finding) or isinstance(result, Finding):
         return
@@ -250,7 +250,7 @@ def check_study(task: Task, before: Files | Finding, result: AggregationResult |
     def numbers(file: BlobFile) -> StudyModel:
         return read_model(file.path, file.digest, file.size, file.verified).tensors.flat()
 
-    study = read_study(task.model.kind, task.model.architecture, Terms.from_text(task.data))
+    study = read_study(task.model.kind, task.model.architecture, DataSpec.from_text(task.data))
     base = numbers(before[0])
     if not study.follows(base if base.any() else None, numbers(result.model)):
         what = "trees" if task.model.kind == "trees" else "numbers"

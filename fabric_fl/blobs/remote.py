@@ -79,7 +79,7 @@ class Remote:
     @cached_property
     def _place(self) -> tuple[Any, str]:
         try:
-            filesystem, root = http_client.within(self.opening_s, self._open)
+            filesystem, root = http_client.call_with_timeout(self.opening_s, self._open)
         except ImportError as error:
             raise StoreDriverError(f"{self} cannot be used: {error}") from error
         return filesystem, root.rstrip("/")
@@ -268,7 +268,7 @@ class Remote:
             raise BlobUnreachableError(f"{self} cannot be read: {self._silence} a moment ago")
         try:
             filesystem, root = self._place
-            return http_client.within(
+            return http_client.call_with_timeout(
                 self.repeats_s + (_ANSWER_S if seconds is None else seconds),
                 lambda: call(filesystem, f"{root}/{digest}"),
             )
@@ -284,7 +284,9 @@ class Remote:
             raise StoreWaitError(f"the blob store {self} cannot be written: {self._silence} a moment ago")
         try:
             filesystem, root = self._place
-            return http_client.within(self.repeats_s + longest(size), lambda: call(filesystem, f"{root}/{digest}"))
+            return http_client.call_with_timeout(
+                self.repeats_s + longest(size), lambda: call(filesystem, f"{root}/{digest}")
+            )
         except BlobStoreError:
             raise
         except Exception as error:

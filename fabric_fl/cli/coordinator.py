@@ -101,7 +101,7 @@ def serve(
     from fabric_fl.web.views.new_question import go_on
     from fabric_fl.web.views.participate import Participating
     from fabric_fl.workspace.folder import Desk
-    from fabric_fl.workspace.users import House
+    from fabric_fl.workspace.users import UserStore
     from fl_chaincode.caller import Caller
     from hlf.profile import ConnectionProfile
 
@@ -115,7 +115,7 @@ def serve(
         here = str(loaded.folder.absolute()) if listening.rules.open else ""
         mirror = Mirror.of(loaded.folder)
         service = Service(session.network, settings.chaincode, caller, mirror, health, here)
-        people = People(settings.msp_id, folder / "session.key", service.msps, House(Desk(loaded.folder)))
+        people = People(settings.msp_id, folder / "session.key", service.msps, UserStore(Desk(loaded.folder)))
         members = _members(profile, session, home or loaded.folder.parent)
         organisation = ConnectedOrganisation(
             session,

@@ -17,7 +17,7 @@ from fabric_fl.cli.support.printed_commands import remember, remember_arguments
 from fabric_fl.cli.support.session import with_profile
 
 if TYPE_CHECKING:
-    from fabric_fl.data import ReadingOptions, Schema, Terms
+    from fabric_fl.data import DataSpec, ReadingOptions, Schema
     from fabric_fl.data.errors import Problem
     from fl_chaincode.records import Task
 
@@ -539,7 +539,7 @@ def _bars(cells: Sequence[int]) -> str:
     return "".join(" ▁▂▃▄▅▆▇█"[-(-8 * pair // highest)] for pair in pairs)
 
 
-def _terms(task: str, profile: Path | None) -> Terms:
+def _terms(task: str, profile: Path | None) -> DataSpec:
     from fabric_fl.cli.support.session import open_session
     from fabric_fl.tasks.taskgroup import Question
 
@@ -549,9 +549,9 @@ def _terms(task: str, profile: Path | None) -> Terms:
         return _terms_of(Question(session.ledger, task).current)
 
 
-def _terms_of(task: Task) -> Terms:
-    from fabric_fl.data import SchemaError, Terms
+def _terms_of(task: Task) -> DataSpec:
+    from fabric_fl.data import DataSpec, SchemaError
 
     if task.data is None:
         raise SchemaError(f"{task.id} has no schema", remedy="Its trainers provide arrays instead of tables.")
-    return Terms.from_text(task.data)
+    return DataSpec.from_text(task.data)

@@ -138,9 +138,9 @@ def _draft_question(
 ) -> None:
     """Write the files of a question, which are those that the pages write, and say what it could show."""
     from fabric_fl.analyses.questions.builder import task_file, understand
-    from fabric_fl.analyses.questions.form import Said
+    from fabric_fl.analyses.questions.form import QuestionForm
 
-    said = Said(kind, target, about, trial="yes" if trial else "no", reading=options)
+    said = QuestionForm(kind, target, about, trial="yes" if trial else "no", reading=options)
     asked = understand(file, said, keeps_reading=False)
     if not asked.schema:
         why = dict.fromkeys(f"{need.sentence}." if need.sentence else f"{need.text} {need.why}" for need in asked.open)

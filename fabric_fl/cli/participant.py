@@ -289,7 +289,7 @@ def _conclude(me: Participant, model: CommittedModel, own: OwnData | None) -> No
 def _worth(me: Participant, task: str, lines: LiveLines) -> str:
     """Return what all together have learnt about the worth of a task's models; "" where that is not known."""
     try:
-        return me.worth(task)
+        return me.benefit(task)
     except KeyboardInterrupt:
         lines.say(f"Stopped. The others are waiting to compute the benefit of {task}: the same command continues.")
     except FabricFLError as error:  # the training itself has ended well
@@ -311,7 +311,7 @@ def _kind_of(task: str, profile: Path, *, wait: bool) -> str | None:
             question = Question(session.ledger, task)
             return question.task or question.counts
 
-        while (record := outage.outlast(asked)) is None:
+        while (record := outage.call_with_retry(asked)) is None:
             if not wait or len(task) > LONGEST_ID:
                 remedy = f"{_meant(task, session.ledger)}{_NO_TASK}"
                 raise FabricFLError(f"there is no task {task}", code="FL-TASK-UNKNOWN", remedy=remedy)
@@ -347,10 +347,10 @@ def _take_part(
 
 def _load(me: Participant, task: Task) -> None:
     """Read the organisation's table, which its trainer then keeps. Arrays were read when the trainer was made."""
-    from fabric_fl.data import Terms
+    from fabric_fl.data import DataSpec
 
     if me.table is not None and task.data is not None:
-        terms = Terms.from_text(task.data)
+        terms = DataSpec.from_text(task.data)
         if terms.crossing is None:
             me.table.records(terms.schema)
         elif terms.crossing.part(me.msp_id) is not None:

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from fabric_fl.ledger.refusals import Refusal
     from fabric_fl.ledger.status import ScoreBoard
     from fabric_fl.reporting.contributions import Contributions
-    from fabric_fl.reporting.round_scores import Worth
+    from fabric_fl.reporting.round_scores import RoundScore
     from fl_chaincode.records import Settlement, Task
 
 _HEADINGS = {NUM_EXAMPLES: "EXAMPLES"}
@@ -95,14 +95,14 @@ def scores(
         _show_metrics(record, settlements[-1].j, measured)
 
 
-def _marks(worths: Sequence[Mapping[str, Worth]], msp_id: str) -> list[int]:
+def _marks(worths: Sequence[Mapping[str, RoundScore]], msp_id: str) -> list[int]:
     return [mark for settled in worths if msp_id in settled and (mark := settled[msp_id].mark) is not None]
 
 
 def _for_programs(
     task: Task,
     board: ScoreBoard,
-    worths: Sequence[Mapping[str, Worth]],
+    worths: Sequence[Mapping[str, RoundScore]],
     measured: Mapping[str, Mapping[str, int]],
     refused: Sequence[Refusal],
 ) -> dict[str, Any]:
@@ -127,7 +127,7 @@ def _for_programs(
 
 
 def _show_totals(
-    task: Task, board: ScoreBoard, worths: Sequence[Mapping[str, Worth]], contributed: Contributions
+    task: Task, board: ScoreBoard, worths: Sequence[Mapping[str, RoundScore]], contributed: Contributions
 ) -> None:
     from fabric_fl.reporting.pay_sentences import POINTS, masked, points
 
@@ -171,10 +171,10 @@ def _bar(contribution: float) -> str:
     return _BARS[min(len(_BARS) - 1, round(4 * contribution))]
 
 
-def _show_rounds(task: Task, settlements: Sequence[Settlement], worths: Sequence[Mapping[str, Worth]]) -> None:
+def _show_rounds(task: Task, settlements: Sequence[Settlement], worths: Sequence[Mapping[str, RoundScore]]) -> None:
     from fabric_fl.reporting.pay_sentences import loss_text, points
 
-    def earned(settlement: Settlement, settled: Mapping[str, Worth], msp_id: str) -> str:
+    def earned(settlement: Settlement, settled: Mapping[str, RoundScore], msp_id: str) -> str:
         return f"{''.join(map(points, _marks([settled], msp_id))) or '-'} / {settlement.payments.get(msp_id, 0)}"
 
     rows = [

@@ -13,10 +13,11 @@ if TYPE_CHECKING:
     from fabric_fl.data.reader import Examination, examine, read_table
     from fabric_fl.data.schema import Schema
     from fabric_fl.data.schemafile import read_schema
-    from fabric_fl.data.spec import Terms
+    from fabric_fl.data.spec import DataSpec, Terms
     from fabric_fl.data.table import Table
 
 __all__ = [
+    "DataSpec",
     "Examination",
     "ReadingOptions",
     "Schema",
@@ -38,6 +39,6 @@ __getattr__ = loader(
         "Schema": "schema",
         "read_schema": "schemafile",
         "Table": "table",
-        "Terms": "spec",
+        **dict.fromkeys(("DataSpec", "Terms"), "spec"),
     },
 )

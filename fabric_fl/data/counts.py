@@ -15,7 +15,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.data.errors import TableError
-from fabric_fl.data.random_rounding import Chance, in_threes
+from fabric_fl.data.random_rounding import Chance, round_to_base_3
 from fabric_fl.data.schema import CELLS, Column, Number, Schema
 from fabric_fl.data.table import Table
 
@@ -56,7 +56,7 @@ def count_in_threes(table: Table, chance: Chance) -> Counts:
         given = table.given(column.name)
         values = table.values[column.name][given].astype(np.int64)
         exact = [len(table) - len(values), *np.bincount(column.cells_of(values), minlength=column.cells).tolist()]
-        told = (in_threes(size, f"{column.name} {place}", chance) for place, size in enumerate(exact))
+        told = (round_to_base_3(size, f"{column.name} {place}", chance) for place, size in enumerate(exact))
         counted[column.name] = tuple(told)
     _require_room(counted)
     return counted

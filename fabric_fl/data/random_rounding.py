@@ -14,7 +14,7 @@ Chance = Callable[[str], float]
 """Returns a number from 0 to 1 for a text: in an organisation always the same one, which nobody else knows."""
 
 
-def in_threes(size: int, label: str, chance: Chance) -> int:
+def round_to_base_3(size: int, label: str, chance: Chance) -> int:
     """Return a count as others may read it: a multiple of three, right on average.
 
     Args:
@@ -27,7 +27,7 @@ def in_threes(size: int, label: str, chance: Chance) -> int:
 
 def nobody_or_three(size: int, label: str, chance: Chance) -> int:
     """Return the same where it matters whether there is anybody: 0 is told only for nobody."""
-    return 3 if 0 < size < 3 else in_threes(size, label, chance)
+    return 3 if 0 < size < 3 else round_to_base_3(size, label, chance)
 
 
 def running(counts: Iterable[int], label: str, chance: Chance) -> list[int]:
@@ -35,7 +35,7 @@ def running(counts: Iterable[int], label: str, chance: Chance) -> list[int]:
 
     Args:
         counts: The exact ones.
-        label: As for `in_threes`.
+        label: As for `round_to_base_3`.
         chance: The organisation's own.
     """
     total, told = int(3 * chance(label)), []
@@ -50,7 +50,7 @@ def levels_in_threes(values: Iterable[float], label: str, chance: Chance) -> lis
 
     Args:
         values: The exact ones.
-        label: As for `in_threes`.
+        label: As for `round_to_base_3`.
         chance: The organisation's own.
     """
     offset = chance(label)

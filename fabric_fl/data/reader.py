@@ -43,7 +43,15 @@ from fabric_fl.data.options import ReadingOptions, meanings
 from fabric_fl.data.parsing.booleans import Meanings
 from fabric_fl.data.parsing.categories import OTHER, words_of
 from fabric_fl.data.parsing.chunk import Block, Integers, Mask, missing_in
-from fabric_fl.data.parsing.column_parser import DATES, DECIMAL, FOLLOWED, NOTHING, READINGS, ColumnPlan, Strand
+from fabric_fl.data.parsing.column_parser import (
+    DATES,
+    DECIMAL,
+    FOLLOWED,
+    NOTHING,
+    READINGS,
+    ColumnCandidate,
+    ColumnPlan,
+)
 from fabric_fl.data.parsing.dates import ORDERS, YEAR_FIRST
 from fabric_fl.data.parsing.header import (
     Header,
@@ -691,7 +699,7 @@ class _Reading:
             text = f"{plan.column.name}: has formulas that have not been calculated yet"
             self._findings.problems.append(Problem(f"{text}; open the file in a spreadsheet and save it"))
 
-    def _without_effect(self, plan: ColumnPlan, column: Number, strand: Strand) -> Iterator[str]:
+    def _without_effect(self, plan: ColumnPlan, column: Number, strand: ColumnCandidate) -> Iterator[str]:
         """Yield what the owner has said of a column that does not hold."""
         unit = self._options.units.get(column.name)
         if plan.named is not None and unit not in (None, plan.named):
@@ -794,7 +802,7 @@ def _ambiguous(column: str, question: str, row: int = 0) -> TableError:
     return OpenQuestionError(f"{where}: {open_} Both are plausible", asked, remedy, column)
 
 
-def _are_equal(one: Strand, other: Strand) -> bool:
+def _are_equal(one: ColumnCandidate, other: ColumnCandidate) -> bool:
     return all(a is b or np.array_equal(a, b) for a, b in zip(one.parts, other.parts, strict=True))
 
 

@@ -33,7 +33,7 @@ Array = npt.NDArray[np.float32]
 
 
 @dataclass(frozen=True)
-class Terms:
+class DataSpec:
     """The schema on which the participants of a task agreed, and what they counted together.
 
     Attributes:
@@ -65,7 +65,7 @@ class Terms:
         return canonical(fields)
 
     @classmethod
-    def from_text(cls, text: str) -> Terms:
+    def from_text(cls, text: str) -> DataSpec:
         """Read what a task's record holds.
 
         Raises:
@@ -112,9 +112,11 @@ class Terms:
         return None if self.plan is None else self.plan.population
 
     @property
-    def uncounted(self) -> Terms:
+    def uncounted(self) -> DataSpec:
         """The terms of the task in which data is counted: the columns, and the plan to which people agree there."""
-        return Terms(self.schema, policy=None if self.policy is None else Policy(self.policy.actions), plan=self.plan)
+        return DataSpec(
+            self.schema, policy=None if self.policy is None else Policy(self.policy.actions), plan=self.plan
+        )
 
     def inputs(self, table: Table) -> Array:
         """Return the model's input for complete records, float32 `[n, schema.width]`."""
@@ -192,7 +194,7 @@ def _of_headers(reading: ReadingOptions, names: Collection[str]) -> ReadingOptio
     )
 
 
-def read_terms(path: Path) -> Terms:
+def read_terms(path: Path) -> DataSpec:
     """Read a file with a schema, or with the terms of a task as its record holds them.
 
     Raises:
@@ -201,7 +203,7 @@ def read_terms(path: Path) -> Terms:
     root = load(path, SchemaError)
     text = read_text(path)
     written = text.startswith("{") and any(f'"{name}":' in text for name in ("counted", "policy", "plan"))
-    return Terms.from_text(text) if written else Terms(schema_of(root))
+    return DataSpec.from_text(text) if written else DataSpec(schema_of(root))
 
 
 def _counts(schema: Schema, counts: Any) -> Counts:
@@ -215,3 +217,7 @@ def _counts(schema: Schema, counts: Any) -> Counts:
         if not all(type(number) is int and 0 <= number < 1 << 53 for number in numbers):
             raise SchemaError(f"the task's counts of {column.name} are not counts")
     return {name: tuple(counts[name]) for name in names}
+
+
+Terms = DataSpec
+"""The earlier name, which released programs use."""

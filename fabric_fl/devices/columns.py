@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from fabric_fl.data import ReadingOptions, Terms
+from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.data.parsing.categories import missing_words, words_of
 from fabric_fl.data.schema import CELLS, Category, Column, Number, YesNo
 from fabric_fl.data.schemafile import units_of
@@ -23,7 +23,7 @@ def columns_of(data: str, reading: ReadingOptions | None = None) -> list[dict[st
     Raises:
         DataError: A device cannot read one of them.
     """
-    terms = Terms.from_text(data)
+    terms = DataSpec.from_text(data)
     if terms.policy is not None:
         raise learns_from_logs()
     target = terms.schema.column(terms.schema.target)
@@ -31,7 +31,7 @@ def columns_of(data: str, reading: ReadingOptions | None = None) -> list[dict[st
     return [_column(terms, column, reading) for column in (*terms.schema.features, target)]
 
 
-def _column(terms: Terms, column: Column, reading: ReadingOptions) -> dict[str, Any]:
+def _column(terms: DataSpec, column: Column, reading: ReadingOptions) -> dict[str, Any]:
     missing = missing_words(column, terms.schema.missing)
     names = (column.name, *column.aliases)
     fields: dict[str, Any] = {"name": column.name, "kind": column.kind, "flagged": column.flagged}

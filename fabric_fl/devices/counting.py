@@ -11,7 +11,7 @@ import time
 import numpy as np
 import numpy.typing as npt
 
-from fabric_fl.data import ReadingOptions, Schema, Table, TableError, Terms
+from fabric_fl.data import DataSpec, ReadingOptions, Schema, Table, TableError
 from fabric_fl.data.counts import MOST
 from fabric_fl.data.parsing.chunk import Integers, missing_in
 from fabric_fl.data.schema import CELLS, Column, Number
@@ -42,7 +42,7 @@ class DeviceTable(OwnTable):
 
     def parts(self, schema: Schema) -> tuple[Table, Table | None]:
         """Ask the devices, and return a table that has the same counts as theirs together."""
-        data = Terms(schema).to_text()
+        data = DataSpec(schema).to_text()
         work = {"kind": "counts", "columns": columns_of(data, self.reading)}
         size = sum(map(_width, schema.columns))
         while not self._gathering.can_begin("counting", work):

@@ -14,7 +14,7 @@ import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, Tensors, quantise
 from fabric_fl.aggregation.quantisation import dequantise
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.policy import Policy
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.models.description import ModelDescription
@@ -137,7 +137,7 @@ def training_task(policy: Policy = POLICY) -> TrainingTask:
         epochs=2,
         batch_size=60,
         max_examples=10_000,
-        data=Terms(policy.schema, policy=policy).to_text(),
+        data=DataSpec(policy.schema, policy=policy).to_text(),
     )
 
 

@@ -22,7 +22,7 @@ logger = logging.getLogger(__name__)
 Observer = Callable[[str, str, int], None]
 
 
-class Patience:
+class PhaseTimer:
     """How long a phase has lasted here. No rule of the ledger looks at a clock: a process votes when it has waited.
 
     Args:
@@ -47,7 +47,7 @@ class Patience:
 
 
 @dataclass
-class Participation:
+class JobContext:
     """The means of taking part: identity, ledger, journal, stores, trainer.
 
     Attributes:

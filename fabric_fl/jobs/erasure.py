@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from fabric_fl.jobs.journal import Journal, tasks_with_keys
-from fabric_fl.learning.disclosure.differencing_guard import Studies
+from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 
 
 def forget_secrets(private: Path) -> None:
@@ -15,4 +15,4 @@ def forget_secrets(private: Path) -> None:
     """
     for task in tasks_with_keys(private):
         Journal(private, task).forget_masking()
-    Studies(private).forget_all_copies()
+    DifferencingGuard(private).forget_all_copies()

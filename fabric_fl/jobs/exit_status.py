@@ -1,4 +1,4 @@
-"""What a job said when it ended, for whoever looks after it: `said.json` in the task's private folder.
+"""What a job said when it ended, for whoever looks after it: `read_exit_status.json` in the task's private folder.
 
 A job that is killed says nothing, and may simply be started again.
 """
@@ -20,7 +20,7 @@ _PEOPLES = ("FL-APPROVAL-", "FL-DATA-", "FL-MASK-SHOWN", "FL-PLAN-", "FL-PRIVACY
 
 
 @dataclass(frozen=True)
-class LastWord:
+class ExitStatus:
     """How a job ended.
 
     Attributes:
@@ -54,10 +54,10 @@ def last_word(private: Path, task: str) -> Iterator[None]:
     _write(file)
 
 
-def said(private: Path, task: str) -> LastWord | None:
+def read_exit_status(private: Path, task: str) -> ExitStatus | None:
     """Return how the last job for a task ended; None where it was killed or still runs, or there was none."""
     with suppress(OSError, ValueError, TypeError):
-        return LastWord(**json.loads((private / task / _FILE).read_text(encoding="utf-8")))
+        return ExitStatus(**json.loads((private / task / _FILE).read_text(encoding="utf-8")))
     return None
 
 
@@ -68,6 +68,6 @@ def forget(private: Path, task: str) -> None:
 
 def _write(file: Path, code: str = "", message: str = "", remedy: str = "") -> None:
     now = datetime.datetime.now(datetime.UTC)
-    word = LastWord(code, message, remedy, f"{now:%Y-%m-%d %H:%M}")
+    word = ExitStatus(code, message, remedy, f"{now:%Y-%m-%d %H:%M}")
     with suppress(OSError):  # the error itself is what counts
         write_whole(file, json.dumps(asdict(word), ensure_ascii=False), mode=PRIVATE)

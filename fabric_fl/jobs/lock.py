@@ -45,7 +45,7 @@ class JobRunningError(FabricFLError):
 
 
 @dataclass(frozen=True)
-class Job:
+class LockOwner:
     """Who takes part in a task.
 
     Attributes:
@@ -89,7 +89,7 @@ def only_job(private: Path, task: str, waits: Callable[[str], None] | None = Non
     with lock:
         _take(lock, folder, task, waits)
         now = datetime.datetime.now(datetime.UTC)
-        job = Job(os.getpid(), socket.gethostname(), f"{now:%Y-%m-%d %H:%M}")
+        job = LockOwner(os.getpid(), socket.gethostname(), f"{now:%Y-%m-%d %H:%M}")
         with writing(folder / _RECORD):
             write_whole(folder / _RECORD, json.dumps(asdict(job)), mode=PRIVATE)
         held.add(folder)
@@ -100,7 +100,7 @@ def only_job(private: Path, task: str, waits: Callable[[str], None] | None = Non
             held.remove(folder)
 
 
-def running_job(private: Path, task: str) -> Job | None:
+def running_job(private: Path, task: str) -> LockOwner | None:
     """Return who takes part in the task from this private folder; None where nobody does."""
     return _read(private / task) if runs(private, task) else None
 
@@ -144,7 +144,7 @@ def _take(file: IO[str], folder: Path, task: str, waits: Callable[[str], None] |
         return
 
 
-def _read(folder: Path) -> Job:
+def _read(folder: Path) -> LockOwner:
     with suppress(OSError, ValueError, TypeError):
-        return Job(**json.loads((folder / _RECORD).read_text(encoding="utf-8")))
-    return Job(0, "an unknown machine", "an unknown time")
+        return LockOwner(**json.loads((folder / _RECORD).read_text(encoding="utf-8")))
+    return LockOwner(0, "an unknown machine", "an unknown time")

@@ -12,7 +12,7 @@ from typing import Literal, cast
 
 from fabric_fl.aggregation import AggregationWorker
 from fabric_fl.blobs import BlobReader, BlobStore
-from fabric_fl.jobs.context import Observer, Participation
+from fabric_fl.jobs.context import JobContext, Observer
 from fabric_fl.jobs.dismissal import Dismissal
 from fabric_fl.jobs.journal import Journal
 from fabric_fl.jobs.privacy_budget import Spending
@@ -21,7 +21,7 @@ from fabric_fl.jobs.wait_notices import Listener
 from fabric_fl.learning import Trainer
 from fabric_fl.learning.personalisation import OwnLayers, with_own_layers
 from fabric_fl.learning.registry import require_kind, trainer_in
-from fabric_fl.learning.trainer import offered
+from fabric_fl.learning.trainer import optional_member
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.models import CommittedModel
 from fabric_fl.reporting.withdrawal_text import who_left
@@ -37,7 +37,7 @@ Follow = Callable[[], contextlib.AbstractContextManager[FLLedger]]
 
 
 @dataclass(frozen=True)
-class Choices:
+class RunOptions:
     """What the caller of `Participant.run` has chosen; the arguments are explained there."""
 
     stop: threading.Event | None = None
@@ -52,7 +52,7 @@ class Choices:
 
 
 @dataclass
-class Member:
+class OrganisationContext:
     """One organisation as its jobs use it. `Participant` explains the fields that it has as arguments.
 
     Attributes:
@@ -93,13 +93,13 @@ class Member:
     @property
     def table(self) -> OwnTable | None:
         """The organisation's own table; None if its trainer has none."""
-        table = offered(self.trainer, "table")
+        table = optional_member(self.trainer, "table")
         return table if isinstance(table, OwnTable) else None
 
     def use(self, trainer: Trainer) -> None:
         """Train with this trainer from now on, under the organisation's rules."""
         self.trainer = trainer
-        keep_in = offered(trainer, "keep_in")
+        keep_in = optional_member(trainer, "keep_in")
         if keep_in is not None:
             keep_in(self.private / ".training")  # no task has such an id
         if self.table is not None:
@@ -111,7 +111,7 @@ class Member:
         require_kind(task.model.kind, task.model.architecture)
         return trainer_in(task.model.kind, self.trainer, self.private)
 
-    def participation(self, task: str, accept: bool = False) -> Participation:
+    def participation(self, task: str, accept: bool = False) -> JobContext:
         """Return what the roles of a job need for one task."""
         record = self.ledger.task(task)
         trainer = self.trainer_in(record)
@@ -122,7 +122,7 @@ class Member:
             self.on_step(step, of, number)
             self.require_no_refusal(name_of(record))  # an update that was trained meanwhile is not sent
 
-        return Participation(
+        return JobContext(
             msp_id=self.msp_id,
             task=record,
             ledger=self.ledger,

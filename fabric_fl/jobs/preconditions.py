@@ -6,10 +6,10 @@ import logging
 
 from fabric_fl._command_text import command_line
 from fabric_fl.analyses.jobs.plan_check import require_plan
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.errors import FabricFLError
-from fabric_fl.jobs.context import Participation
-from fabric_fl.jobs.organisation import Member
+from fabric_fl.jobs.context import JobContext
+from fabric_fl.jobs.organisation import OrganisationContext
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import LedgerRefused
 from fabric_fl.tabular.counts_check import require_counted
@@ -26,7 +26,7 @@ class NotNamedError(FabricFLError):
     remedy = "Ask the task's creator, or only fetch its models: `fabric-fl models fetch TASK --out FILE`."
 
 
-def require_ready(member: Member, part: Participation, *, without_noise: bool) -> None:
+def require_ready(member: OrganisationContext, part: JobContext, *, without_noise: bool) -> None:
     """Raise an error that says why the organisation cannot, or must not, take part in a task."""
     _require_part(member, part.task)
     if not without_noise:
@@ -39,7 +39,7 @@ def require_ready(member: Member, part: Participation, *, without_noise: bool) -
         _require_fitting(member, part.task)
 
 
-def _require_part(member: Member, task: Task) -> None:
+def _require_part(member: OrganisationContext, task: Task) -> None:
     """Refuse an organisation that has no part in the task: it would wait in vain until the task has ended."""
     if member.ledger.participant(member.msp_id).status == WITHDRAWN:
         raise LedgerRefused("FL-PARTICIPANT-INACTIVE", f"{member.msp_id} has withdrawn")
@@ -61,7 +61,7 @@ def _require_part(member: Member, task: Task) -> None:
         raise NotNamedError(f"the task {task.id} names {member.msp_id} neither as trainer nor as validator")
 
 
-def _require_noise(member: Member, task: Task) -> None:
+def _require_noise(member: OrganisationContext, task: Task) -> None:
     """Refuse training that no budget bounds to an organisation that has privacy budgets."""
     if member.msp_id not in task.trainers or task.model.kind == COUNTS:
         return
@@ -75,7 +75,7 @@ def _require_noise(member: Member, task: Task) -> None:
         )
 
 
-def _require_fitting(member: Member, task: Task) -> None:
+def _require_fitting(member: OrganisationContext, task: Task) -> None:
     """Refuse a table that does not fit at once, and not when this organisation's turn comes."""
     table = member.table
     if table is None or task.data is None or task.crossing is not None or task.model.kind == BENEFIT:
@@ -86,12 +86,12 @@ def _require_fitting(member: Member, task: Task) -> None:
         else:
             table.require_fitting(task.data)
         if kind_of(task.model.kind).results or has_rounded_counts(task.id):  # a study, or the counts before one
-            told = table.rules.require_least(Terms.from_text(task.data).schema, name_of(task))
+            told = table.rules.require_least(DataSpec.from_text(task.data).schema, name_of(task))
             if told:
                 member.on_wait(told)
 
 
-def _warn_undeclared(member: Member, purpose: str) -> None:
+def _warn_undeclared(member: OrganisationContext, purpose: str) -> None:
     declared = [
         declaration for declaration in member.ledger.declarations(member.msp_id) if declaration.purpose == purpose
     ]

@@ -19,7 +19,7 @@ from dataclasses import asdict, dataclass, field
 from fabric_fl.aggregation import BlobError
 from fabric_fl.aggregation.header import decode_header, header_length
 from fabric_fl.blobs import BlobRefusedError, BlobUnreachableError
-from fabric_fl.jobs.context import Participation
+from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.roles.publisher import ModelPublisher
 from fabric_fl.ledger import LedgerRefused
 from fabric_fl.ledger.status import Revealed, TaskStatus
@@ -40,7 +40,7 @@ _DAY_S = 86_400.0
 
 
 @dataclass
-class Passed:
+class ExpiredRounds:
     """What has passed a task's horizon.
 
     Attributes:
@@ -66,10 +66,10 @@ class Horizon:
         publisher: Has what it published on the disk before anything is deleted.
     """
 
-    def __init__(self, participation: Participation, publisher: ModelPublisher) -> None:
+    def __init__(self, participation: JobContext, publisher: ModelPublisher) -> None:
         self._part = participation
         self._publisher = publisher
-        self._passed: Passed | None = None
+        self._passed: ExpiredRounds | None = None
         self._done: tuple[int, int] | None = None  # how many models and unsettled rounds there were then
         self._reveals: dict[int, Mapping[str, Revealed]] = {}  # of rounds in which everybody has opened its update
         self._others: dict[str, CommittedModels] = {}
@@ -129,14 +129,14 @@ class Horizon:
         files = len(status.round.selected) + 3  # the state is twice as large as the model
         return max(1, min(_TOGETHER, _ROOM // (files * self._part.task.model.size)))
 
-    def _load(self, status: TaskStatus) -> Passed:
+    def _load(self, status: TaskStatus) -> ExpiredRounds:
         if self._passed is None:
-            self._passed = Passed(**(self._part.journal.passed() or {}))
+            self._passed = ExpiredRounds(**(self._part.journal.passed() or {}))
         if self._passed.rounds >= status.round.number:  # the ledger was restored from a backup
-            self._passed = Passed()
+            self._passed = ExpiredRounds()
         return self._passed
 
-    def _advance(self, status: TaskStatus, passed: Passed) -> bool:
+    def _advance(self, status: TaskStatus, passed: ExpiredRounds) -> bool:
         """Go on with the rounds that have passed the horizon, some at a time; return whether there are more."""
         part, newest = self._part, status.head.j
         needed = self._needed(status)
@@ -191,7 +191,7 @@ class Horizon:
             return True  # no blob of any task
         return header.metadata.get("task") == self._part.task.id
 
-    def _judge(self, number: int, passed: Passed) -> None:
+    def _judge(self, number: int, passed: ExpiredRounds) -> None:
         """Remember the model of a settled round if it is the best so far."""
         digest = passed.unsettled.pop(str(number))
         try:
@@ -202,7 +202,7 @@ class Horizon:
         if loss is not None and (not passed.best or loss < passed.loss):
             passed.best, passed.loss = digest, loss
 
-    def _sweep(self, needed: frozenset[str], passed: Passed) -> None:
+    def _sweep(self, needed: frozenset[str], passed: ExpiredRounds) -> None:
         """Delete what nothing needs any more."""
         for digest in tuple(passed.left):
             if digest not in (passed.best, *passed.unsettled.values()) and digest not in needed:

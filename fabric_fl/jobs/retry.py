@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from fabric_fl.blobs import BlobStoreError, BlobUnavailableError, StoreWaitError
-from fabric_fl.jobs.context import Patience
+from fabric_fl.jobs.context import PhaseTimer
 from fabric_fl.ledger import FLLedger
 from hlf.gateway.errors import CommitError, GatewayError
 from hlf.gateway.retry import is_doubtful, is_outage
@@ -28,12 +28,12 @@ class Outage:
     """
 
     def __init__(self, patience_s: float, tell: Callable[[str], None]) -> None:
-        self._missing = Patience(patience_s)
-        self._away = Patience(max(patience_s, _LONGEST_S))
+        self._missing = PhaseTimer(patience_s)
+        self._away = PhaseTimer(max(patience_s, _LONGEST_S))
         self._tell = tell
         self._told = ""
 
-    def bear(self, error: BlobStoreError) -> None:
+    def raise_unless_transient(self, error: BlobStoreError) -> None:
         """Wait once more, or raise the error again when it has lasted too long."""
         answers = isinstance(error, BlobUnavailableError) and not error.away
         if (self._missing if answers else self._away).over():
@@ -42,7 +42,7 @@ class Outage:
             self._told = error.message
             self._tell(f"waits for a blob store: {error.message}. {error.remedy}")
 
-    def outlast(self, call: Callable[[], _Result], stop: threading.Event | None) -> _Result:
+    def call_with_retry(self, call: Callable[[], _Result], stop: threading.Event | None) -> _Result:
         """Return what a call returns once the stores are there; an error is raised when the job is to stop."""
         while True:
             try:
@@ -50,7 +50,7 @@ class Outage:
             except (BlobUnavailableError, StoreWaitError) as error:
                 if stop is not None and stop.is_set():
                     raise
-                self.bear(error)
+                self.raise_unless_transient(error)
             time.sleep(_LOOK_S)
 
     def end(self) -> None:
@@ -74,10 +74,10 @@ class LedgerOutage:
     def __init__(self, ledger: FLLedger, tell: Callable[[str], None]) -> None:
         self._ledger = ledger
         self._tell = tell
-        self._unexplained = Patience(_LONGEST_S)
+        self._unexplained = PhaseTimer(_LONGEST_S)
         self._is_waiting = False
 
-    def bear(self, error: GatewayError) -> None:
+    def raise_unless_transient(self, error: GatewayError) -> None:
         """Return if waiting can help; otherwise raise the error."""
         # Every repetition after a CommitError would add another invalid transaction to the ledger.
         is_unexplained = is_doubtful(error) and not isinstance(error, CommitError)
@@ -88,7 +88,7 @@ class LedgerOutage:
             self._is_waiting = True
             self._tell(f"waits for the ledger, and continues automatically: {error.message}")
 
-    def outlast(self, call: Callable[[], _Result], stop: threading.Event | None = None) -> _Result:
+    def call_with_retry(self, call: Callable[[], _Result], stop: threading.Event | None = None) -> _Result:
         """Return the result of a call, which is repeated until the ledger is back or `stop` is set."""
         while True:
             try:
@@ -96,7 +96,7 @@ class LedgerOutage:
             except GatewayError as error:
                 if stop is not None and stop.is_set():
                     raise
-                self.bear(error)
+                self.raise_unless_transient(error)
             else:
                 self.end()
                 return result

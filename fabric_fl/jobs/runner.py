@@ -12,7 +12,7 @@ from functools import partial
 from fabric_fl.blobs import BlobUnavailableError, StoreWaitError
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.events import POLL_S, Wakeups
-from fabric_fl.jobs.organisation import Choices, Member
+from fabric_fl.jobs.organisation import OrganisationContext, RunOptions
 from fabric_fl.jobs.preconditions import require_ready
 from fabric_fl.jobs.retention import Horizon
 from fabric_fl.jobs.retry import Outage
@@ -44,7 +44,7 @@ class Job:
         FabricFLError: The organisation cannot, or must not, take part.
     """
 
-    def __init__(self, member: Member, task: str, choices: Choices) -> None:
+    def __init__(self, member: OrganisationContext, task: str, choices: RunOptions) -> None:
         self._member, self._choices = member, choices
         part = member.participation(task, choices.accept)
         require_ready(member, part, without_noise=choices.without_noise)
@@ -96,9 +96,9 @@ class Job:
                 except GatewayError as error:
                     if error.refuses_organisation and status is not None and member.is_dismissed():
                         return self._leave(status)
-                    member.outage.bear(error)
+                    member.outage.raise_unless_transient(error)
                 except (BlobUnavailableError, StoreWaitError) as error:
-                    self._store_outage.bear(error)
+                    self._store_outage.raise_unless_transient(error)
                 else:
                     refusals.clear()
                     self._store_outage.end()
@@ -108,7 +108,7 @@ class Job:
                     return self._leave(status)
                 wakeups.wait(pause, awaited, self._validator.leaves_s)
         self._trainer.require_result()
-        return self._store_outage.outlast(
+        return self._store_outage.call_with_retry(
             partial(self._published, member.ledger.latest_model(task.id).j), self._choices.stop
         )
 

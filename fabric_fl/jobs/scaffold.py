@@ -23,7 +23,7 @@ import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.blobs import BlobUnavailableError
-from fabric_fl.jobs.context import Participation
+from fabric_fl.jobs.context import JobContext
 from fabric_fl.learning import TrainingTask, TrainResult
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.local_state import LocalState
@@ -34,7 +34,7 @@ logger = logging.getLogger(__name__)
 class Scaffold:
     """An organisation's correction in one task. Its state has a round's h, then its d_i, then K * r."""
 
-    def __init__(self, part: Participation) -> None:
+    def __init__(self, part: JobContext) -> None:
         assert part.private is not None
         self._part = part
         self._state = LocalState(part.private / part.task.id / "scaffold")

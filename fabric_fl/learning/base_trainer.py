@@ -20,7 +20,7 @@ from fabric_fl.tabular.local_table import OwnTable, is_table
 logger = logging.getLogger(__name__)
 
 
-class Holding(ABC):
+class BaseTrainer(ABC):
     """A trainer that holds its organisation's examples.
 
     Args:
@@ -88,3 +88,7 @@ class Holding(ABC):
         if self._holdout is None:
             raise DataError("this trainer was given no holdout", code="FL-DATA-HOLDOUT")
         return self._holdout
+
+
+Holding = BaseTrainer
+"""The earlier name, which released programs use."""

@@ -35,7 +35,7 @@ def tensors_of(delta: Mapping[str, ArrayLike] | Iterable[ArrayLike]) -> Tensors:
     return Tensors.in_order((name, array.astype(dtype)) for (name, _), array in zip(named, arrays, strict=True))
 
 
-def fitted(delta: Tensors, weights: Tensors, method: str) -> Tensors:
+def align_to_weights(delta: Tensors, weights: Tensors, method: str) -> Tensors:
     """Return an update with the names of the weights that it belongs to.
 
     Args:

@@ -11,7 +11,7 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.analyses.jobs.linked_trainer import NoData
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.formats.sniff import holds_arrays
 from fabric_fl.learning.errors import DataError, OptionError
 from fabric_fl.learning.registry import imported, make_trainer, require_trainer
@@ -34,7 +34,7 @@ def trainer_for_task(task: Task, data: Any, holdout: Any, options: Mapping[str, 
         if holdout is not None or options:
             raise DataError("a holdout or an option was given, but no data", code="FL-DATA-EMPTY", remedy="Add data.")
         return NoData()
-    if task.data is not None and Terms.from_text(task.data).policy is not None:
+    if task.data is not None and DataSpec.from_text(task.data).policy is not None:
         _require_options([LogTrainer], options)
         return LogTrainer(data, holdout)
     _require_options([imported(name) for name in require_trainer(task.model.kind).trainers], options)

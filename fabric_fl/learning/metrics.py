@@ -93,7 +93,7 @@ def measure(loss: str, predictions: Array, labels: Array, wanted: Iterable[str] 
     return {name: value for name, value in values.items() if value is not None}
 
 
-def chances(loss: str, predictions: Array) -> Array:
+def to_probabilities(loss: str, predictions: Array) -> Array:
     """Return a model's predictions as probabilities where there are classes; numbers as they are."""
     if not loss.endswith("_from_logits"):
         return predictions
@@ -112,7 +112,7 @@ def truth_of(loss: str, labels: Array, outputs: int) -> Array:
 
 def squared_errors(loss: str, predictions: Array, labels: Array) -> Array:
     """Return how far off a model is on each example, squared: of probabilities where there are classes (Brier)."""
-    said = chances(loss, predictions).reshape(len(labels), -1)
+    said = to_probabilities(loss, predictions).reshape(len(labels), -1)
     return np.asarray(((said - truth_of(loss, labels, said.shape[1])) ** 2).sum(axis=1))
 
 

@@ -15,12 +15,12 @@ import numpy.typing as npt
 
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.data import ReadingOptions
-from fabric_fl.learning.base_trainer import Holding
+from fabric_fl.learning.base_trainer import BaseTrainer
 from fabric_fl.learning.datasets.examples import Examples, require_number
 from fabric_fl.learning.errors import DataError, ModelError, TrainingError
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.models.description import ModelDescription
-from fabric_fl.learning.privacy.dp_sgd import Float64, Noise, Weights, trained_with_noise
+from fabric_fl.learning.privacy.dp_sgd import DPSGD, Float64, Weights, trained_with_noise
 from fabric_fl.learning.trainer import TrainingTask, TrainResult, require_kind
 from fl_device import network
 
@@ -47,7 +47,7 @@ def describe_mlp(layers: Sequence[int], loss: str = "binary_crossentropy", seed:
     return ModelDescription(KIND, architecture, loss, ModelBlob(Tensors.in_order(named)))
 
 
-class NumpyTrainer(Holding):
+class NumpyTrainer(BaseTrainer):
     """Train and evaluate such a network on one organisation's data.
 
     Args:
@@ -126,7 +126,7 @@ class NumpyTrainer(Holding):
     def _with_noise(self, weights: Weights, task: TrainingTask) -> Weights:
         """Return the weights after the task's epochs, from which nobody can tell whether a single example was there."""
         assert task.privacy is not None
-        noise = Noise.of(task.privacy)
+        noise = DPSGD.of(task.privacy)
 
         def clipped(current: Weights, parts: list[npt.NDArray[np.int64]]) -> Weights:
             total = [np.zeros_like(array) for array in current]
@@ -266,7 +266,7 @@ def clipped_gradients(
     x: Float64,
     y: npt.NDArray[Any],
     loss: str,
-    noise: Noise,
+    noise: DPSGD,
     counts: npt.NDArray[Any] | None = None,
 ) -> Weights:
     """Add up the gradients of single examples, each shortened to the noise's `clip` over all layers together.
@@ -281,7 +281,7 @@ def clipped_gradients(
     squares = np.zeros(len(x))
     for before, slopes in layers:
         squares += (slopes * slopes).sum(axis=1) * ((before * before).sum(axis=1) + 1)
-    shares = noise.shares(squares)[:, np.newaxis]
+    shares = noise.clip_factors(squares)[:, np.newaxis]
     gradients: Weights = []
     for before, slopes in layers:
         shortened = np.where(shares > 0, slopes * shares, 0.0)  # also where a gradient is not a number

@@ -23,7 +23,7 @@ from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.local_state import LocalState
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult
-from fabric_fl.learning.trainer_checks import slope, trained
+from fabric_fl.learning.trainer_checks import slope, train_and_validate
 from fl_chaincode.records import Task
 
 _MEASURING = ("evaluate", "holdout_answers")
@@ -66,7 +66,7 @@ class OwnLayers:
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
         """Train all layers, store the own ones, and return the update of the others."""
         start = _replaced(model, self._patterns, self._state.newest(before=task.round))
-        result = trained(self._trainer, task, start, seed)
+        result = train_and_validate(self._trainer, task, start, seed)
         own = own_names(model.tensors.names, self._patterns)
         last = ((name, np.subtract(start.tensors[name], result.delta[name])) for name in own)
         self._state.save(task.round, Tensors.in_order(last))

@@ -41,7 +41,7 @@ class TrainingTask:
         learning_rate: Decimal text, as on the ledger.
         max_examples: The most examples that an update may claim.
         metrics: What to measure besides loss and accuracy, by the names in `metrics.py`.
-        data: What the columns of a table mean, as `Terms` writes it.
+        data: What the columns of a table mean, as `DataSpec` writes it.
         privacy: Noise that hides single records; None for training without it.
         organisations: Number of trainers; None if it is not known.
         id: ID of the task; empty if the task is not on a ledger.
@@ -181,7 +181,7 @@ class Trainer(Protocol):
 
 
 class OptionalMethods(Protocol):
-    """Methods and attributes that a trainer may have. Each is optional; `offered` looks it up.
+    """Methods and attributes that a trainer may have. Each is optional; `optional_member` looks it up.
 
     Attributes:
         table: The organisation's own table, an `OwnTable`. Without it, there are no initial counts.
@@ -274,7 +274,7 @@ class CountingTrainer(Protocol):
         """See `OptionalMethods`."""
 
 
-def offered(trainer: Trainer, name: str) -> Any:
+def optional_member(trainer: Trainer, name: str) -> Any:
     """Return a trainer's attribute of this name in `OptionalMethods`; None if it does not have it."""
     return getattr(trainer, name, None)
 

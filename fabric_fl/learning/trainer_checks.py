@@ -14,7 +14,7 @@ import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.learning.datasets.convert import Array
-from fabric_fl.learning.delta import fitted
+from fabric_fl.learning.delta import align_to_weights
 from fabric_fl.learning.errors import DataError, LearningError, TrainerError
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult
 
@@ -26,7 +26,7 @@ _RESULT = "it must return TrainResult(initial minus final weights, number of exa
 _METRICS = "it must return numbers by name, such as {'loss': 0.31, 'accuracy': 0.9}"
 
 
-def trained(trainer: Trainer, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
+def train_and_validate(trainer: Trainer, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
     """Train, and return an update with the model's names and shapes.
 
     Raises:
@@ -40,13 +40,15 @@ def trained(trainer: Trainer, task: TrainingTask, model: ModelBlob, seed: int) -
         raise TrainerError(f"{method} returned {_shown(result)}; {_RESULT}")
     if not isinstance(result, TrainResult):
         result = TrainResult(result.delta, result.num_examples)
-    count = whole(result.num_examples, f"{method} returned a result with num_examples")
+    count = require_count(result.num_examples, f"{method} returned a result with num_examples")
     if count > task.max_examples:
         raise DataError(
             f"{method} has trained on {count} examples, and {task.id or 'the task'} allows {task.max_examples}",
             code="FL-DATA-TOO-MANY",
         )
-    answer: TrainResult = replace(result, delta=fitted(result.delta, model.tensors, method), num_examples=count)
+    answer: TrainResult = replace(
+        result, delta=align_to_weights(result.delta, model.tensors, method), num_examples=count
+    )
     return answer
 
 
@@ -69,7 +71,7 @@ def require_change(trainer: Trainer, task: TrainingTask, result: TrainResult) ->
     )
 
 
-def whole(count: Any, told: str) -> int:
+def require_count(count: Any, told: str) -> int:
     """Return a number of examples.
 
     Raises:
@@ -118,7 +120,7 @@ def measured(trainer: Trainer, task: TrainingTask, model: ModelBlob) -> Metrics:
     return Metrics(metrics, method)
 
 
-def rehearse(trainer: Trainer, task: TrainingTask, model: ModelBlob, *, compares: bool) -> None:
+def check_trainer_outputs(trainer: Trainer, task: TrainingTask, model: ModelBlob, *, compares: bool) -> None:
     """Look at what a trainer of somebody's own will say of models, before anybody waits for it.
 
     Args:
@@ -166,7 +168,7 @@ def slope(trainer: Trainer, gradient: Any, weights: Tensors) -> Tensors:
         return gradient
     if gradient is None:
         raise TrainerError(f"{method} returned None; it must return an array for each of the model's")
-    return fitted(TrainResult(gradient, 1).delta, weights, method)
+    return align_to_weights(TrainResult(gradient, 1).delta, weights, method)
 
 
 def held_out(trainer: Trainer, answers: Any) -> tuple[Array, Array]:

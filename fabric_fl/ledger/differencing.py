@@ -28,7 +28,7 @@ _MERSENNE = (521, 1279, 4423, 11213, 44497, 110503, 216091)  # 2^n - 1 is a prim
 
 
 @dataclass(frozen=True)
-class Shown:
+class ExposedUpdate:
     """A member whose update follows from the sums of several tasks.
 
     Attributes:
@@ -84,7 +84,7 @@ def same_data(ledger: FLLedger) -> Mapping[str, str]:
 
 def shown_beside(
     task: Task, others: Iterable[Task], same: Mapping[str, str] | None = None, weights: Weights | None = None
-) -> tuple[Shown, ...]:
+) -> tuple[ExposedUpdate, ...]:
     """Return whose updates a masked task shows together with others, by member; nobody's where its updates are plain.
 
     Tasks that name different purposes are not put together, unless somebody has declared the same data for both.
@@ -105,7 +105,7 @@ def shown_beside(
     purposes: set[str | None] = {other.purpose for other in beside} - {None}
     if task.purpose is not None or not purposes:
         purposes = {task.purpose}
-    cases: dict[str, Shown] = {}
+    cases: dict[str, ExposedUpdate] = {}
     for purpose in sorted(purposes, key=str):
         together = [other for other in beside if other.purpose in (None, purpose)]
         for case in _shown(task, together, weights or {}):
@@ -114,7 +114,7 @@ def shown_beside(
     return tuple(cases[member] for member in sorted(cases))
 
 
-def answers_for(task: Task, shown: Sequence[Shown], member: str) -> tuple[Shown, ...]:
+def answers_for(task: Task, shown: Sequence[ExposedUpdate], member: str) -> tuple[ExposedUpdate, ...]:
     """Return for whom a member of the task answers: itself, and those who are not asked because they take no part."""
     return tuple(case for case in shown if case.member == member or case.member not in task.trainers)
 
@@ -122,7 +122,7 @@ def answers_for(task: Task, shown: Sequence[Shown], member: str) -> tuple[Shown,
 def passing(
     task: Task,
     others: Sequence[Task],
-    shown: Sequence[Shown],
+    shown: Sequence[ExposedUpdate],
     same: Mapping[str, str] | None = None,
     weights: Weights | None = None,
 ) -> str:
@@ -141,7 +141,7 @@ def passing(
     return "Choose other trainers, or name a separate `purpose` if the data are different."
 
 
-def _shown(task: Task, others: Sequence[Task], weights: Weights) -> Iterator[Shown]:
+def _shown(task: Task, others: Sequence[Task], weights: Weights) -> Iterator[ExposedUpdate]:
     """Yield whom the sums of these tasks show, where those of `task` are needed for it or could stand in for others."""
     tasks = (task, *others)
     sums = dict(zip((task.id for task in tasks), _weighed(tasks, weights), strict=True))
@@ -153,7 +153,7 @@ def _shown(task: Task, others: Sequence[Task], weights: Weights) -> Iterator[Sho
     own = {known.joined(group) for group in sums[task.id]}
     for member, to, needed in known.single():
         if own & {known.joined(group) for group in needed}:
-            yield Shown(member, to, tuple(dict.fromkeys([task.id, *(named[group] for group in needed)])))
+            yield ExposedUpdate(member, to, tuple(dict.fromkeys([task.id, *(named[group] for group in needed)])))
 
 
 def readable_by_two(task: Task, others: Sequence[Task], weights: Weights) -> Iterator[tuple[str, ...]]:

@@ -22,7 +22,7 @@ from typing import Self
 
 from fabric_fl.ledger.client import FLLedger
 from fabric_fl.ledger.differencing import (
-    Shown,
+    ExposedUpdate,
     Weights,
     masked_tasks,
     passing,
@@ -61,7 +61,7 @@ class MaskedTasks:
         """Return the others: a task that ends before its first round shows nothing."""
         return type(self)(self._ledger, (task for task in self.tasks if task.id != ended))
 
-    def shown(self, task: Task, *, weighed: bool = True) -> tuple[Shown, ...]:
+    def shown(self, task: Task, *, weighed: bool = True) -> tuple[ExposedUpdate, ...]:
         """Return whose update a task would show together with those of its family.
 
         Args:
@@ -75,7 +75,7 @@ class MaskedTasks:
             return shown
         return (self.tables if weighed else self.tables.without(task.id)).still(shown, [task, *family])
 
-    def nearly(self, task: Task) -> tuple[Shown, ...]:
+    def nearly(self, task: Task) -> tuple[ExposedUpdate, ...]:
         """Return of whose update a task would show something similar, with others that train the same network."""
         family = self._family(task)
         alike = [
@@ -95,7 +95,7 @@ class MaskedTasks:
         readable = readable_by_two(task, family, self.weights) if family else ()
         return tuple(three for three in readable if not _adds_up(task) or self.tables.readable(three, [task, *family]))
 
-    def passing(self, task: Task, shown: tuple[Shown, ...]) -> str:
+    def passing(self, task: Task, shown: tuple[ExposedUpdate, ...]) -> str:
         """Return in a sentence which trainers would show nobody, where a task shows somebody."""
         return passing(task, self._family(task), shown, self.same, self.weights)
 

@@ -57,7 +57,7 @@ class _Subject:
 
 @lru_cache(maxsize=4096)
 def _subject(data: str | None) -> _Subject | None:
-    """Return what a task's `data` says; None if it has no columns, or cannot be read. `Terms` would be much slower."""
+    """Return what a task's `data` says; None if it has no columns, or cannot be read. `DataSpec` is much slower."""
     try:
         fields = json.loads(data or "")
         named = fields.get("plan", {}).get("population")

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from fabric_fl.ledger.differencing import Shown
+from fabric_fl.ledger.differencing import ExposedUpdate
 from fl_chaincode.records import Masking, Task
 
 _PRIME = 2**127 - 1
@@ -39,7 +39,7 @@ class Tables:
         """Return what was known before anybody joined a task."""
         return Tables({key: number for key, number in self.numbers.items() if key[0] != task})
 
-    def still(self, cases: Iterable[Shown], tasks: Sequence[Task]) -> tuple[Shown, ...]:
+    def still(self, cases: Iterable[ExposedUpdate], tasks: Sequence[Task]) -> tuple[ExposedUpdate, ...]:
         """Return those members whom the sums of these tasks still show if their tables are told apart."""
         sums = self._sums(tasks)
         several = sorted({member for sum_ in sums for member, table in sum_ if table != "1"})

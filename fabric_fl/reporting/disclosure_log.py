@@ -46,7 +46,7 @@ Times = Callable[[Sequence[Record]], Span | None]
 
 
 @dataclass(frozen=True)
-class Departed:
+class Disclosure:
     """What has left the house for one task, or for none.
 
     Attributes:
@@ -62,7 +62,7 @@ class Departed:
     when: tuple[Span | None, ...]
 
 
-def departed(ledger: FLLedger, msp_id: str, times: Times) -> tuple[Departed, ...]:
+def departed(ledger: FLLedger, msp_id: str, times: Times) -> tuple[Disclosure, ...]:
     """Return all that an organisation has sent to the group, by tasks; last what it has said of itself.
 
     Args:
@@ -136,9 +136,9 @@ def _told(ledger: FLLedger, record: Record) -> Iterator[int]:
 
 def _departed(
     task: str, sent: Iterable[tuple[str, Sequence[Record]]], readers: Sequence[str], times: Times
-) -> Departed:
+) -> Disclosure:
     gone = [(what, times(records)) for what, records in sent if records]
-    return Departed(task, tuple(what for what, _ in gone), tuple(readers), tuple(when for _, when in gone))
+    return Disclosure(task, tuple(what for what, _ in gone), tuple(readers), tuple(when for _, when in gone))
 
 
 def _by_task(records: Iterable[Reveal | Exchange | Opening | Validation]) -> dict[str, list[Record]]:

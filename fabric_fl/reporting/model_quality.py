@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 
 from fabric_fl.aggregation.millionths import CAP, NUM_EXAMPLES
-from fabric_fl.data import SchemaError, Terms
+from fabric_fl.data import DataSpec, SchemaError
 from fabric_fl.data.schema import CELLS, Number
 
 _RISING = ("accuracy", "auc", "f1", "precision", "recall")
@@ -87,7 +87,7 @@ def decimals(examples: int | None) -> int:
     return 3 if examples is None else max(2, int(math.log10(max(1, examples)) / 2) + 1)
 
 
-def guesses(loss: str, terms: Terms | None) -> dict[str, float]:
+def guesses(loss: str, terms: DataSpec | None) -> dict[str, float]:
     """Return by metric how good it would be always to give the same answer, by everybody's counts."""
     metrics = {"auc": 0.5} if "crossentropy" in loss else {}
     if terms is None or terms.counts is None or terms.policy is not None:
@@ -103,7 +103,7 @@ def guesses(loss: str, terms: Terms | None) -> dict[str, float]:
     return metrics | {"accuracy": max(shares), "loss": -sum(share * math.log(share) for share in shares)}
 
 
-def usual_answer(terms: Terms) -> str | None:
+def usual_answer(terms: DataSpec) -> str | None:
     """Return the target's most frequent answer; None of a number, or where nobody has counted."""
     target = terms.schema.column(terms.schema.target)
     if terms.counts is None or not target.answers:
@@ -114,15 +114,15 @@ def usual_answer(terms: Terms) -> str | None:
 
 
 @lru_cache(maxsize=256)
-def terms_of(data: str | None) -> Terms | None:
+def terms_of(data: str | None) -> DataSpec | None:
     """Return what a task says of everybody's tables; None where it says nothing that can be read."""
     try:
-        return None if data is None else Terms.from_text(data)
+        return None if data is None else DataSpec.from_text(data)
     except SchemaError:
         return None
 
 
-def _apart(counts: tuple[int, ...], terms: Terms) -> float:
+def _apart(counts: tuple[int, ...], terms: DataSpec) -> float:
     """Return how far the counted numbers are from their median on average, in deviations."""
     target = terms.schema.column(terms.schema.target)
     assert isinstance(target, Number)
@@ -136,7 +136,7 @@ def _apart(counts: tuple[int, ...], terms: Terms) -> float:
     return cells * (float(target.high) - float(target.low)) / CELLS / float(terms.scaling[target.name][1])
 
 
-def _sentence(metric: str, value: float, guess: float | None, terms: Terms | None, examples: int | None) -> str:
+def _sentence(metric: str, value: float, guess: float | None, terms: DataSpec | None, examples: int | None) -> str:
     if metric == "accuracy":
         return _of_hundred(value, guess, terms, examples)
     target = terms.schema.column(terms.schema.target) if terms else None
@@ -158,7 +158,7 @@ def _short(value: float) -> str:
     return f"{round(value, places):,.{max(0, places)}f}"
 
 
-def _of_hundred(value: float, guess: float | None, terms: Terms | None, examples: int | None) -> str:
+def _of_hundred(value: float, guess: float | None, terms: DataSpec | None, examples: int | None) -> str:
     digits = 0 if examples is None else decimals(examples) - 2
     about = "about " if examples is None else ""  # a masked task opens rounded shares
     own = f"The common model is right for {about}{100 * value:.{digits}f} of 100 {'records' if terms else 'examples'}"

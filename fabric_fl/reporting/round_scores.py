@@ -10,22 +10,26 @@ from fl_chaincode.records import Settlement, Task
 
 
 @dataclass(frozen=True)
-class Worth:
+class RoundScore:
     """Mark and grade in millionths; None where there is none. Members of a masked group have those of the group."""
 
     mark: int | None = None
     grade: int | None = None
 
 
-def worth(task: Task, settlement: Settlement) -> dict[str, Worth]:
+def worth(task: Task, settlement: Settlement) -> dict[str, RoundScore]:
     """Return mark and grade of everybody whose work a round settled."""
     if settlement.grades is None:  # only rules whose scores add up have grades
-        return {msp_id: Worth(score) for msp_id, score in settlement.scores.items()}
-    worths: dict[str, Worth] = {}
+        return {msp_id: RoundScore(score) for msp_id, score in settlement.scores.items()}
+    worths: dict[str, RoundScore] = {}
     for group in graded_together(task):
         first = group[0]  # the ledger names a group's mark and grade after it
         if first in settlement.scores:
             heard = len(set(settlement.scorers) - set(group)) >= SCORERS
-            earned = Worth(settlement.scores[first] if heard else None, settlement.grades.get(first))
+            earned = RoundScore(settlement.scores[first] if heard else None, settlement.grades.get(first))
             worths |= dict.fromkeys(group, earned)
     return worths
+
+
+Worth = RoundScore
+"""The earlier name, which released programs use."""

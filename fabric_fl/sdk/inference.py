@@ -9,14 +9,14 @@ from fabric_fl.learning import Trainer, TrainingTask
 from fabric_fl.learning.models.prediction import like_input, predict, predict_arrays, predict_table, takes_arrays
 from fabric_fl.learning.registry import part_of
 from fabric_fl.learning.torch.module_spec import KIND as TORCH
-from fabric_fl.learning.trainer import offered
+from fabric_fl.learning.trainer import optional_member
 from fabric_fl.models import CommittedModel
 from fabric_fl.tabular.offline_rl.policy import decide
 
 
 def predictions(model: CommittedModel, record: Any, trainer: Trainer, module: Callable[[], Any]) -> Any:
     """Return what `Participant.predict` returns. `module` builds the model in its own library."""
-    task, table = TrainingTask.from_spec(model.task), offered(trainer, "table")
+    task, table = TrainingTask.from_spec(model.task), optional_member(trainer, "table")
     if takes_arrays(task, record):
         own = {"net": module()} if task.kind == TORCH else {}  # which may have no factory
         return predict_arrays(task, model.weights, record, **own)

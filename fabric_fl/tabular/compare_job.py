@@ -6,17 +6,17 @@ import logging
 from dataclasses import replace
 
 from fabric_fl.jobs.journal import JournalError, make_folder
-from fabric_fl.jobs.organisation import Member
+from fabric_fl.jobs.organisation import OrganisationContext
 from fabric_fl.learning import DataError, TrainingTask
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.tabular.benefit.comparison import Comparison, compared
-from fabric_fl.tabular.benefit.holdout_predictions import Judged
+from fabric_fl.tabular.benefit.holdout_predictions import HoldoutPredictions
 from fabric_fl.tabular.benefit.local_baseline import best_alone
 
 logger = logging.getLogger(__name__)
 
 
-def compare(member: Member, task: str, chosen: int) -> tuple[Comparison, Judged]:
+def compare(member: OrganisationContext, task: str, chosen: int) -> tuple[Comparison, HoldoutPredictions]:
     """Return the comparison for a task's model of this number, and keep it in the private folder."""
     model = member.with_own_layers(member.model(task, chosen))
     if not kind_of(model.task.model.kind).holds_out:
@@ -25,7 +25,7 @@ def compare(member: Member, task: str, chosen: int) -> tuple[Comparison, Judged]
     alone = replace(training, privacy=None)  # no noise: nobody else reads this model
     start = member.model(task, 0).weights
     own = best_alone(trainer, alone, task, member.msp_id, start, chosen)
-    judged = Judged.of(trainer, training, model.weights, own)
+    judged = HoldoutPredictions.of(trainer, training, model.weights, own)
     comparison = compared(judged, training, task, chosen, member.private)
     try:
         make_folder(member.private / task)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from fabric_fl.aggregation import digest, encode
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.counts import join
 from fabric_fl.learning import DataError
 from fabric_fl.ledger import FLLedger
@@ -18,7 +18,7 @@ def require_counted(ledger: FLLedger, task: Task) -> None:
         DataError: They do not follow from the counts, or these were never committed (FL-DATA-CONSTANTS).
         SchemaError: The task's data is of another form.
     """
-    terms = Terms.from_text(task.data) if task.data is not None else None
+    terms = DataSpec.from_text(task.data) if task.data is not None else None
     if terms is None or terms.counts is None:
         return
     counting = ledger.find_task(terms.counted or "")

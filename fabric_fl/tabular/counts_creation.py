@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from fabric_fl.aggregation import encode
 from fabric_fl.blobs import BlobReader, BlobStore
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.schema import Number, Schema
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.registry import kind_of
@@ -30,7 +30,7 @@ def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: Ta
     """
     if "data" not in draft.spec:
         return draft
-    terms = Terms.from_text(draft.spec["data"])
+    terms = DataSpec.from_text(draft.spec["data"])
     if terms.crossing is not None or terms.counts is not None or _scaled_by_schema(draft, terms.schema):
         return draft
     schema = terms.schema

@@ -15,7 +15,7 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, Tensors
-from fabric_fl.data import Schema, TableError, Terms
+from fabric_fl.data import DataSpec, Schema, TableError
 from fabric_fl.data.counts import Counts, count, count_in_threes, join, split, width
 from fabric_fl.data.random_rounding import chance_of
 from fabric_fl.learning.disclosure.history_store import Notes
@@ -24,7 +24,7 @@ from fabric_fl.learning.errors import DataError, ModelError
 from fabric_fl.learning.models.description import ModelDescription
 from fabric_fl.learning.privacy.keys import own_key
 from fabric_fl.learning.registry import KINDS
-from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, offered
+from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, optional_member
 from fabric_fl.tabular.local_table import OwnTable, learns_from_logs
 from fabric_fl.tasks.taskgroup import COUNTS, counted_task, counts_id
 from hlf.osutil.atomic_write import write_whole
@@ -68,7 +68,7 @@ def counting_spec(
         **KINDS[COUNTS].fixed(len(spec["trainers"])),
         "id": counts_id(spec["id"], version),
         "model": dict(model),
-        "data": Terms(schema).to_text(),
+        "data": DataSpec(schema).to_text(),
         **({"masking": {"groups": 1}} if spec.get("masking") else {}),
     }
 
@@ -114,7 +114,7 @@ class CountsTrainer:
     """
 
     def __init__(self, trainer: Trainer, private: Path) -> None:
-        self._table: OwnTable | None = offered(trainer, "table")
+        self._table: OwnTable | None = optional_member(trainer, "table")
         self._private = private
         self._folder = counts_folder(private)
 
@@ -123,7 +123,7 @@ class CountsTrainer:
 
         Also where its counts are kept from before: the task itself will need the table.
         """
-        table, terms = self._own_table(task), Terms.from_text(task.data or "")
+        table, terms = self._own_table(task), DataSpec.from_text(task.data or "")
         if terms.population is not None:
             patients = patients_of(terms, table, Notes(self._private))
             patients.require_answers()
@@ -146,7 +146,7 @@ class CountsTrainer:
 
     def _own_table(self, task: TrainingTask) -> OwnTable:
         if self._table is None:
-            if Terms.from_text(task.data or "").policy is not None:
+            if DataSpec.from_text(task.data or "").policy is not None:
                 raise learns_from_logs()
             raise DataError(
                 "this task counts the columns of a table, and the trainer was given arrays",
@@ -156,7 +156,7 @@ class CountsTrainer:
         return self._table
 
     def _counts(self, task: TrainingTask) -> list[int]:
-        schema, version = Terms.from_text(task.data or "").schema, version_of(task.architecture)
+        schema, version = DataSpec.from_text(task.data or "").schema, version_of(task.architecture)
         try:
             counts, sent_before = counts_to_send(self._own_table(task), schema, self._folder, self._private, version)
         except TableError as error:
@@ -199,7 +199,7 @@ def counts_to_send(
 
 
 def _kept(folder: Path, schema: Schema, version: int) -> Path:
-    name = hashlib.sha256(Terms(schema).to_text().encode()).hexdigest()
+    name = hashlib.sha256(DataSpec(schema).to_text().encode()).hexdigest()
     return folder / (f"{name}.json" if version == 1 else f"{name}-{version}.json")
 
 

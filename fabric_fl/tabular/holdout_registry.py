@@ -13,7 +13,7 @@ from pathlib import Path
 
 from fabric_fl.data import SchemaError
 from fabric_fl.data.schema import Schema
-from fabric_fl.data.spec import Terms
+from fabric_fl.data.spec import DataSpec
 from hlf.osutil.atomic_write import PRIVATE, write_whole
 
 logger = logging.getLogger(__name__)
@@ -33,13 +33,13 @@ class FirstSchemas:
         """Yield them, the oldest first."""
         for text in self._texts():
             try:
-                yield Terms.from_text(text).schema
+                yield DataSpec.from_text(text).schema
             except SchemaError as error:  # of a later version
                 logger.warning("%s: %s", self._file, error.message)
 
     def add(self, schema: Schema) -> None:
         """Remember the schema of a table that none of the others can read."""
-        texts = [*self._texts(), Terms(schema).to_text()]
+        texts = [*self._texts(), DataSpec(schema).to_text()]
         try:
             self._file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
             write_whole(self._file, json.dumps(texts, ensure_ascii=False), mode=PRIVATE, durable=True)

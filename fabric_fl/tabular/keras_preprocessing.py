@@ -7,7 +7,7 @@ from typing import Any
 
 import numpy as np
 
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.parsing.categories import words_of
 from fabric_fl.data.parsing.chunk import missing_in
 from fabric_fl.data.schema import Category, Column, Number, YesNo
@@ -16,7 +16,7 @@ from fabric_fl.learning.tff.runtime import tensorflow
 _NAN = float("nan")
 
 
-def with_named_inputs(model: Any, terms: Terms, loss: str) -> Any:
+def with_named_inputs(model: Any, terms: DataSpec, loss: str) -> Any:
     """Put layers before and behind a model, so that it takes a table's columns and answers in the schema's unit.
 
     Numbers are float32 in the schema's unit, NaN where missing; words are strings. A word that the schema does not know
@@ -55,7 +55,7 @@ def _answers(model: Any, inputs: Any) -> Any:
     return inputs
 
 
-def _number(values: Any, column: Number, terms: Terms) -> list[Any]:
+def _number(values: Any, column: Number, terms: DataSpec) -> list[Any]:
     tf = tensorflow()
     center, scale = map(float, terms.scaling[column.name])
     scaled = tf.keras.layers.Normalization(axis=None, mean=center, variance=scale**2)(values)
@@ -65,7 +65,7 @@ def _number(values: Any, column: Number, terms: Terms) -> list[Any]:
     return [tf.where(missing, tf.zeros_like(scaled), scaled), tf.cast(missing, tf.float32)]
 
 
-def _words(values: Any, column: Column, terms: Terms) -> Any:
+def _words(values: Any, column: Column, terms: DataSpec) -> Any:
     """Look words up in a table of the inputs that each stands for."""
     keras = tensorflow().keras
     assert isinstance(column, YesNo | Category)

@@ -19,7 +19,7 @@ from fabric_fl.data.link_keys import patient_numbers, people_of
 from fabric_fl.data.parsing.chunk import Integers, Mask, missing_in
 from fabric_fl.data.quality.constant_outcome import one_answer
 from fabric_fl.data.schema import LEAST, Schema
-from fabric_fl.data.spec import Terms
+from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.subject_ids import HIGHEST
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import Examples
@@ -135,7 +135,7 @@ class OwnTable:
                 code="FL-DATA-TYPE",
                 remedy="Give the trainer a pair (features, labels) of arrays, as the task's model takes them.",
             )
-        terms = Terms.from_text(data)
+        terms = DataSpec.from_text(data)
         try:
             trained, kept = self.parts(terms.schema)
             require_enough(trained, terms.schema.least)
@@ -149,7 +149,7 @@ class OwnTable:
         Raises:
             DataError: It says what does not fit.
         """
-        terms = Terms.from_text(data)
+        terms = DataSpec.from_text(data)
         if terms.policy is not None:
             raise learns_from_logs()
         schema = terms.schema
@@ -166,7 +166,7 @@ class OwnTable:
         Raises:
             DataError: The table does not fit.
         """
-        terms = Terms.from_text(data)
+        terms = DataSpec.from_text(data)
         if terms.policy is not None or terms.crossing is not None:  # there others have the rest
             return None
         try:
@@ -182,7 +182,7 @@ class OwnTable:
             DataError: It says what does not fit.
         """
         try:
-            self.records(Terms.from_text(data).schema, held_out=False)
+            self.records(DataSpec.from_text(data).schema, held_out=False)
         except TableError as error:
             raise DataError(error.message, code=error.code, remedy=error.remedy) from error
 
@@ -209,7 +209,7 @@ class OwnTable:
         Raises:
             TableError: The table does not fit.
         """
-        key = Terms(schema).to_text()
+        key = DataSpec(schema).to_text()
         if key not in self._numbers:
             self._numbers[key] = patient_numbers(self._data, self.records(schema, held_out=False)[0], self.reading)
         return self._numbers[key]
@@ -290,7 +290,7 @@ class OwnTable:
         return whole.take(~both)
 
 
-def _examples(terms: Terms, table: Table) -> Examples:
+def _examples(terms: DataSpec, table: Table) -> Examples:
     if not table.is_packed:
         return Examples(terms.inputs(table), terms.labels(table))
     labels = np.concatenate([terms.labels(stretch) for stretch in table.stretches()])
@@ -300,7 +300,7 @@ def _examples(terms: Terms, table: Table) -> Examples:
 class _Inputs:
     """The model's input for a packed table, made of those records that are asked for."""
 
-    def __init__(self, terms: Terms, table: Table) -> None:
+    def __init__(self, terms: DataSpec, table: Table) -> None:
         self._terms, self._table = terms, table
         self.shape = (len(table), terms.schema.width)
         self.dtype = np.dtype(np.float32)

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from fabric_fl.analyses.questions.site_column_check import require_unnamed
 from fabric_fl.blobs import BlobReader, BlobStore
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.client import with_newest_masks
 from fabric_fl.reporting.series_names import following_name, newest_of
@@ -103,7 +103,7 @@ def counted_again(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft:
     old = newest_of(ledger, draft.spec["id"])
     if old is None or old.data is None or "data" not in draft.spec:
         return count_data(ledger, store, reader, draft)
-    before, now = Terms.from_text(old.data), Terms.from_text(draft.spec["data"])
+    before, now = DataSpec.from_text(old.data), DataSpec.from_text(draft.spec["data"])
     known = counted_task(before.counted) if before.counted is not None else old.id
     name = known if before.schema == now.schema else following_name(old.id, draft.spec["id"])
     ready = count_data(ledger, store, reader, replace(draft, spec=draft.spec | {"id": name}))

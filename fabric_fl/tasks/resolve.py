@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.words import folded
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.client import with_newest_masks
@@ -84,7 +84,7 @@ def _as_created(spec: dict[str, Any], existing: Task, defaults: frozenset[str]) 
 
 def _with_ids(spec: Mapping[str, Any], participants: Sequence[Participant]) -> str:
     """Return a cross-industry task's `data` with the MSP ids of those who bring columns."""
-    terms = Terms.from_text(spec["data"])
+    terms = DataSpec.from_text(spec["data"])
     assert terms.crossing is not None  # what the kind of model fixes follows from it
     ids = {part.owner: msp_id_of(part.owner, participants) for part in terms.crossing.parts}
     for owner, msp_id in ids.items():

@@ -14,7 +14,7 @@ from fabric_fl.aggregation import BlobError, decode_model, digest
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.presentation import Analysis
 from fabric_fl.analyses.registry import STUDIES, analysis_of, new_study
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.analysis_plan import plan_of
 from fabric_fl.data.linked_schema import TRUSTED, read_parts
 from fabric_fl.data.policy import Policy, policy_of
@@ -83,7 +83,7 @@ class TaskDraft:
     request: ModelRequest | None = field(default=None, repr=False, compare=False)
     defaults: frozenset[str] = field(default=frozenset(), repr=False, compare=False)
 
-    def with_terms(self, terms: Terms) -> TaskDraft:
+    def with_terms(self, terms: DataSpec) -> TaskDraft:
         """Return the draft after its data were counted. Its model is made again, because it may follow from the totals.
 
         Raises:
@@ -183,7 +183,7 @@ def read_task(
     terms = _terms(fields, path)
     if "policy" in fields:
         policy = policy_of(fields["policy"])
-        terms = Terms(policy.schema, policy=policy)
+        terms = DataSpec(policy.schema, policy=policy)
         if not {"stop", "budget"} & set(fields):
             given.setdefault("scoring", {"rule": "none"})  # a loss does not say how good a rule is
     if names_earlier_model(fields.get("model")):
@@ -299,7 +299,7 @@ def _write_millionths(part: Any, given: Field) -> Iterator[str]:
 
 
 def _model(
-    given: Field, path: Path, terms: Terms | None, trainers: int, *, private: bool
+    given: Field, path: Path, terms: DataSpec | None, trainers: int, *, private: bool
 ) -> tuple[dict[str, Any], bytes, ModelRequest | None, Mapping[str, Any]]:
     """Return a task's `model`, its initial weights, how it was asked for, and what else of the task follows from it.
 
@@ -347,7 +347,7 @@ def _model(
     return given.plain() | files, initial, None, {}
 
 
-def _terms(fields: Mapping[str, Field], path: Path) -> Terms | None:
+def _terms(fields: Mapping[str, Field], path: Path) -> DataSpec | None:
     """Return what the columns mean: of everybody's tables, or with `link` of different organisations'."""
     data = fields.get("data")
     if data is None or not data.is_list:
@@ -361,7 +361,7 @@ def _terms(fields: Mapping[str, Field], path: Path) -> Terms | None:
         fields["numbers"].string(TRUSTED, TRUSTED)
     parts = [_beside(file, path) for file in data.sequence()]
     schema, crossing = read_parts(parts, fields["link"], trusted="numbers" in fields)
-    return Terms(schema, crossing=crossing)
+    return DataSpec(schema, crossing=crossing)
 
 
 def _open_questions(analysis: Analysis, place: Field) -> Iterator[str]:
@@ -379,7 +379,7 @@ def _open_questions(analysis: Analysis, place: Field) -> Iterator[str]:
             yield place.remark(f"{question.text} Answer in `plan`: `design: {{{question.key}: true}}` or `false`")
 
 
-def _planned(place: Field, terms: Terms | None, model: Field) -> Terms:
+def _planned(place: Field, terms: DataSpec | None, model: Field) -> DataSpec:
     """Return the terms with the plan that the file says; its model is that of the task."""
     if terms is None:
         raise place.error("a plan needs `data`, the schema of the columns that it asks about")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.models.description import ModelDescription
 from fabric_fl.learning.registry import kind_of
@@ -37,7 +37,7 @@ def names_earlier_model(model: Field | None) -> bool:
     return model is not None and model.is_mapping and "from" in dict(model.named(r".+", "the name of a field"))
 
 
-def earlier_model(model: Field, fetch: Fetch | None) -> tuple[ModelDescription, Terms | None]:
+def earlier_model(model: Field, fetch: Fetch | None) -> tuple[ModelDescription, DataSpec | None]:
     """Return the model that the field names, and its task's terms: the model reads columns as they were scaled there.
 
     Raises:
@@ -60,4 +60,4 @@ def earlier_model(model: Field, fetch: Fetch | None) -> tuple[ModelDescription, 
     has_statistics = any(name.endswith("running_var") for name in committed.tensors.names)
     fixed = {"server": task.server.to_json()} if has_statistics else {}
     described = ModelDescription(spec.kind, spec.architecture, spec.loss, committed.weights, fixed)
-    return described, None if task.data is None else Terms.from_text(task.data)
+    return described, None if task.data is None else DataSpec.from_text(task.data)

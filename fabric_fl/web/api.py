@@ -13,7 +13,7 @@ from starlette.exceptions import HTTPException
 
 from fabric_fl import __version__
 from fabric_fl.errors import FabricFLError
-from fabric_fl.ledger.mirror import Reading
+from fabric_fl.ledger.mirror import Snapshot
 from fabric_fl.web import queries
 from fabric_fl.web.results import Results
 from fabric_fl.web.sse import EVENT_STREAM, Calls, Reader, event_stream, position
@@ -33,12 +33,12 @@ Before = Annotated[
 ]
 
 
-def _reading(request: Request) -> Iterator[Reading]:
+def _reading(request: Request) -> Iterator[Snapshot]:
     with request.app.state.service.reading() as lent:
         yield lent
 
 
-Copy = Annotated[Reading, Depends(_reading)]
+Copy = Annotated[Snapshot, Depends(_reading)]
 
 
 @dataclass(frozen=True)

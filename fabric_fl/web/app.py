@@ -13,7 +13,7 @@ from starlette.types import ASGIApp
 from fabric_fl.errors import FabricFLError
 from fabric_fl.web.api import create_api
 from fabric_fl.web.auth.login import login_routes
-from fabric_fl.web.auth.middleware import Door, Rules
+from fabric_fl.web.auth.middleware import Rules, SecurityMiddleware
 from fabric_fl.web.auth.sessions import People
 from fabric_fl.web.backend import Organisation
 from fabric_fl.web.frame import Pages
@@ -115,4 +115,4 @@ def create_app(
         routes=routes,
         exception_handlers={FabricFLError: failed, HTTPException: unknown},
     )
-    return Door(app, people, rules)
+    return SecurityMiddleware(app, people, rules)

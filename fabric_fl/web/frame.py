@@ -15,12 +15,12 @@ from starlette.routing import Route
 
 from fabric_fl.analyses.text.headline import Headline
 from fabric_fl.errors import FabricFLError
-from fabric_fl.ledger.mirror import Following, Reading, mirrored_ledger
+from fabric_fl.ledger.mirror import Following, Snapshot, mirrored_ledger
 from fabric_fl.tasks.taskgroup import Question
 from fabric_fl.web import queries
 from fabric_fl.web.auth.sessions import Person
 from fabric_fl.web.backend import Organisation
-from fabric_fl.web.rendering import Page, Remembered, StillPage, environment
+from fabric_fl.web.rendering import AsyncLRUCache, Page, StillPage, environment
 from fabric_fl.web.results import Results
 from fabric_fl.web.state import CopyMissing, Service
 from fabric_fl.web.views.actions import Outcomes, may_decide
@@ -90,7 +90,7 @@ class Pages:
         self._organisation = organisation
         self.results = Results(organisation)
         self._templates = environment()
-        self._remembered = Remembered()
+        self._remembered = AsyncLRUCache()
         self.outcomes = Outcomes()
 
     def show(self, request: Request, page: Page, status: int = 200) -> Response:
@@ -140,7 +140,7 @@ class Pages:
     def route(
         self,
         path: str,
-        make: Callable[[Reading, Request], Page],
+        make: Callable[[Snapshot, Request], Page],
         beside: Callable[[Request], Hashable] = lambda _: None,
     ) -> Route:
         """Return the address of a page that is made again only when something has changed.
@@ -163,7 +163,7 @@ class Pages:
 
         return Route(path, endpoint)
 
-    def answer(self, reading: Reading, name: str) -> Headline | None:
+    def answer(self, reading: Snapshot, name: str) -> Headline | None:
         """Return a question's result in words; None while it has none."""
         return self.results.of(reading, Question(mirrored_ledger(reading), name), is_brief=True).headline
 

@@ -12,8 +12,8 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from fabric_fl.ledger.mirror import Reading
-from fabric_fl.web.rendering import Remembered
+from fabric_fl.ledger.mirror import Snapshot
+from fabric_fl.web.rendering import AsyncLRUCache
 from fabric_fl.web.state import Service
 from fl_chaincode.records import Head, Round
 from fl_chaincode.state import span
@@ -42,7 +42,7 @@ def metrics(service: Service) -> Route:
     """Return the address that Prometheus reads."""
     registry = CollectorRegistry(auto_describe=False)
     registry.register(LedgerCollector(service))
-    remembered = Remembered(1)
+    remembered = AsyncLRUCache(1)
 
     async def endpoint(_: Request) -> Response:
         text = await remembered.get(service.news.number, lambda: generate_latest(registry))
@@ -55,7 +55,7 @@ def _gauge(name: str, about: str, value: float) -> Metric:
     return GaugeMetricFamily(name, about, value=value)
 
 
-def _rounds(reading: Reading) -> Iterator[Metric]:
+def _rounds(reading: Snapshot) -> Iterator[Metric]:
     models = GaugeMetricFamily("fabric_fl_models", "Models that a task has committed.", labels=["task"])
     query = "SELECT json_extract(value, '$.task'), json_extract(value, '$.j') FROM record WHERE key >= ? AND key < ?"
     for task, count in reading.rows(query, *span(Head)):

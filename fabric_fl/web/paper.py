@@ -13,7 +13,7 @@ from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.text.headline import Headline, analysis_in
 from fabric_fl.analyses.text.paper_text import Described, variables
 from fabric_fl.analyses.text.related_tasks import context_of
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.formats.export import csv_line
 from fabric_fl.errors import FabricFLError
@@ -169,7 +169,7 @@ class _Studies:
 
     def described(self, task: Task, report: Report) -> Described:
         head = self.head(task)
-        analysis = analysis_in(task) or Undescribed(task.model.kind, {}, Terms.from_text(task.data or ""))
+        analysis = analysis_in(task) or Undescribed(task.model.kind, {}, DataSpec.from_text(task.data or ""))
         return Described(
             task=task,
             head=head,
@@ -220,7 +220,7 @@ class _Studies:
 
 
 def _columns(task: Task) -> list[Any]:
-    schema = Terms.from_text(task.data or "").schema
+    schema = DataSpec.from_text(task.data or "").schema
     return [column.to_json() for column in schema.columns]
 
 
@@ -235,8 +235,8 @@ def _others(studies: _Studies, task: Task, beside: Sequence[Task], tables: Seque
     if not earlier:
         yield "No earlier analysis has used these organisations' tables."
         return
-    target = Terms.from_text(task.data or "").schema.target
-    same = [other.id for other in earlier if Terms.from_text(other.data or "").schema.target == target]
+    target = DataSpec.from_text(task.data or "").schema.target
+    same = [other.id for other in earlier if DataSpec.from_text(other.data or "").schema.target == target]
     have = "study has" if len(earlier) == 1 else "studies have"
     told = f"{capitalised(in_words(len(earlier)))} earlier {have} read these organisations' tables"
     if len(same) == len(earlier):

@@ -93,7 +93,7 @@ def styles(*sheets: str) -> Markup:
     return Markup("\n".join(texts))  # noqa: S704 -- our own files
 
 
-class Remembered:
+class AsyncLRUCache:
     """Answers by what they depend on. Of many who ask for the same at once, one has it made.
 
     Args:

@@ -20,7 +20,7 @@ from fabric_fl.learning.models.model_file import example_record, predicts
 from fabric_fl.learning.plugins import AddedKindError
 from fabric_fl.learning.registry import kind_of, part_of
 from fabric_fl.ledger import FLLedger
-from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.reporting.best_model import number_to_use
 from fabric_fl.reporting.model_quality import terms_of
 from fabric_fl.tasks.taskgroup import Question
@@ -65,7 +65,7 @@ class Results:
         self.organisation = organisation
         self._remembered = lru_cache(_KEPT)(self._read)
 
-    def of(self, reading: Reading, question: Question, *, is_brief: bool = False) -> Result:
+    def of(self, reading: Snapshot, question: Question, *, is_brief: bool = False) -> Result:
         """Return what a question has found so far.
 
         Args:

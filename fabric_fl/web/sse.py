@@ -12,7 +12,7 @@ from starlette.requests import Request
 from starlette.responses import StreamingResponse
 from starlette.routing import Route
 
-from fabric_fl.web.rendering import Remembered
+from fabric_fl.web.rendering import AsyncLRUCache
 from fabric_fl.web.state import CopyMissing, Service
 
 _QUIET_SECONDS = 15.0
@@ -127,7 +127,7 @@ class Calls:
 
     def __init__(self, service: Service) -> None:
         self._service = service
-        self._read = Remembered(_KEPT)
+        self._read = AsyncLRUCache(_KEPT)
         self._crowd = Crowd(_GATHER_SECONDS, _TELLINGS)
 
     async def stream(self, reader: Reader, task: str | None, after: Position | None) -> AsyncIterator[str]:

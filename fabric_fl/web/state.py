@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator, Sequence
 from fabric_protos.common import common_pb2
 
 from fabric_fl.errors import FabricFLError
-from fabric_fl.ledger.mirror import Follower, Following, Mirror, Reading
+from fabric_fl.ledger.mirror import Follower, Following, Mirror, Snapshot
 from fabric_fl.ledger.mirror.follower import Blocks
 from fabric_fl.web.queries import Finding, has_ended
 from fl_chaincode.caller import Caller
@@ -84,7 +84,7 @@ class Service:
         self._follower.close()
 
     @contextlib.contextmanager
-    def reading(self) -> Iterator[Reading]:
+    def reading(self) -> Iterator[Snapshot]:
         """Lend one moment of the copy.
 
         Raises:

@@ -13,7 +13,7 @@ from typing import Any
 import yaml
 
 from fabric_fl.analyses.questions.site_column_check import NamedError, require_unnamed
-from fabric_fl.data import SchemaError, Terms
+from fabric_fl.data import DataSpec, SchemaError
 from fabric_fl.data.schemafile import schema_of
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.errors import ModelError
@@ -25,7 +25,7 @@ from fabric_fl.ledger import LedgerRefused
 from fabric_fl.ledger.client import with_newest_masks
 from fabric_fl.ledger.coin_selection import entries_covering
 from fabric_fl.ledger.differencing import ShownError
-from fabric_fl.ledger.mirror import MirrorContract, Reading, mirrored_ledger
+from fabric_fl.ledger.mirror import MirrorContract, Snapshot, mirrored_ledger
 from fabric_fl.tasks.masking_check import require_hidden
 from fabric_fl.tasks.taskfields import FIELDS, HEAVIEST, RECOMMENDED_SCORING
 from fabric_fl.tasks.taskfile import TaskDraft
@@ -121,7 +121,7 @@ def proposal(
     columns = values.get("columns", "").strip()
     if columns and values.get("template", TABLE) == TABLE:
         schema = schema_of(loads(columns, "the columns", SchemaError))
-        spec["data"] = Terms(schema).to_text()
+        spec["data"] = DataSpec(schema).to_text()
         described = describe_model_of(schema, NUMPY, _size(values, "hidden"))
     else:
         described = _model(values)
@@ -159,7 +159,7 @@ def _heaviest(rule: str, like: Mapping[str, Any]) -> dict[str, int]:
     return {} if heaviest is None or rule not in ROBUST or not ROBUST[rule].weighted else {"heaviest": heaviest}
 
 
-def judge(reading: Reading, caller: Caller, spec: Mapping[str, Any]) -> Verdict:
+def judge(reading: Snapshot, caller: Caller, spec: Mapping[str, Any]) -> Verdict:
     """Return what the contract would say if the caller created this task now."""
     existing = reading.get(Task.key_of(str(spec.get("id", ""))))
     budget = spec.get("budget")

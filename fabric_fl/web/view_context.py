@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from fabric_fl.ledger import FLLedger
-from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.reporting.retraction import Validities
 from fabric_fl.tasks.taskgroup import Question
 from fabric_fl.web.queries.questions import QuestionLine, question_line
@@ -60,7 +60,7 @@ class View:
         own: What is going on inside the organisation.
     """
 
-    reading: Reading
+    reading: Snapshot
     caller: Caller
     results: Results
     roles: frozenset[str] = frozenset()

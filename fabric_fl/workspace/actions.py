@@ -347,9 +347,11 @@ def declare(
         on_page: Whether a web server calls this, which reads tables only in a separate process.
     """
     from fabric_fl.tasks.declarations import count_examples, declare_data, is_plain
-    from fabric_fl.workspace.isolated import apart, seconds_for
+    from fabric_fl.workspace.isolated import run_in_subprocess, seconds_for
 
-    count = apart(count_examples, data, reading, seconds=seconds_for(data.stat().st_size)) if on_page else None
+    count = (
+        run_in_subprocess(count_examples, data, reading, seconds=seconds_for(data.stat().st_size)) if on_page else None
+    )
     record = declare_data(own.ledger, own.msp_id, purpose, data, last_round, reading, private, num_examples=count)
     end = f"up to round {record.last_round}" if record.last_round else "without an end"
     said = f"Declaration {record.number} for {purpose}: {record.num_examples} examples, {end}, {record.digest}."

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from fabric_fl._command_text import command_line
 from fabric_fl.analyses.jobs.plan_check import require_plan
-from fabric_fl.data import ReadingOptions, Terms
+from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.data.formats.sniff import holds_arrays
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.display_names import distinct, listed
@@ -99,7 +99,7 @@ def examine(task: Task, part: Part) -> Examined:
     stamps, leaves = part.stamps(), None
     if part.data is not None and task.data is not None and not part.is_log and _is_table(part.data):
         share = part.holdout if isinstance(part.holdout, float) else None
-        leaves = leaving(task, Terms.from_text(task.data), part.data, share, part.reading, part.settings)
+        leaves = leaving(task, DataSpec.from_text(task.data), part.data, share, part.reading, part.settings)
     examined = Examined(part.basis(task), leaves, part.export())
     part.require_unchanged(stamps)
     return examined

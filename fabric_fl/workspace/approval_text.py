@@ -15,7 +15,7 @@ from typing import Any, Self
 
 from fabric_fl.analyses.text.linked_notice import ANY_TWO
 from fabric_fl.analyses.text.plan_text import curves_told
-from fabric_fl.data import ReadingOptions, Terms
+from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.data.labels import spoken
 from fabric_fl.data.options import meanings
 from fabric_fl.data.schema import Number
@@ -188,7 +188,7 @@ def _of_us(task: Task, member: str) -> str:
 
 def _title(task: Task) -> str:
     """Return what a task is to find out, or its name where nobody wrote it down, at the end of a question."""
-    plan = Terms.from_text(task.data).plan if task.data else None
+    plan = DataSpec.from_text(task.data).plan if task.data else None
     title = name_of(task) if plan is None else plan.question
     return f"“{title}”" if title.endswith("?") else f"“{title}”?"
 
@@ -200,7 +200,7 @@ def _is_study(task: Task) -> bool:
 
 def _plan(task: Task, sponsor: str) -> Iterator[str]:
     """Yield what the organisation is asked, and how it is to be computed."""
-    terms = Terms.from_text(task.data) if task.data else None
+    terms = DataSpec.from_text(task.data) if task.data else None
     if terms is not None and terms.plan is not None:
         yield f"The question is: {terms.plan.question}"
         if terms.plan.population is not None:
@@ -243,14 +243,14 @@ def _leaves(task: Task, member: str, leaving: Leaving | None) -> Iterator[str]:
     if leaving is not None and leaving.counts:
         told = (
             "Each count is rounded to a multiple of three"
-            if has_rounded_counts(task.id if task.model.kind == COUNTS else Terms.from_text(task.data or "").counted)
+            if has_rounded_counts(task.id if task.model.kind == COUNTS else DataSpec.from_text(task.data or "").counted)
             else f"Each count is 0, or at least {leaving.schema.least}"
         )
         when = "Already sent" if leaving.sent_before else "Once"
         first = leaving.schema.columns[0].name
         yield f"{when}: counts, such as how many of your records have a value in {first}. {told}."
     elif task.model.kind == COUNTS:  # of a log, or of the organisation's machines
-        first = Terms.from_text(task.data or "").schema.columns[0].name
+        first = DataSpec.from_text(task.data or "").schema.columns[0].name
         yield f"Once: counts, such as how many of your records have a value in {first}."
     if task.model.kind == COUNTS and _is_study(task):
         yield f"After that, in each round until the result is available: {_totals(task)}."
@@ -292,7 +292,7 @@ def _linked(leaving: Leaving | None) -> Iterator[str]:
 
 def _totals(task: Task) -> str:
     """Return what an analysis adds up, with an example in terms of its own outcome."""
-    schema = Terms.from_text(task.data or "").schema
+    schema = DataSpec.from_text(task.data or "").schema
     is_number = isinstance(schema.column(schema.target), Number)
     example = f"the sum of {schema.target}" if is_number else f"how many have each value of {schema.target}"
     return f"totals over your records, such as {example}"

@@ -27,7 +27,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.workspace.approval_text import Basis, Statement
 from fabric_fl.workspace.export_match import Export
 from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.users import CERTIFICATE, Actor, House, open_private
+from fabric_fl.workspace.users import CERTIFICATE, Actor, UserStore, open_private
 from hlf.osutil import portability
 from hlf.osutil.atomic_write import PRIVATE, write_whole
 
@@ -173,7 +173,7 @@ class Approvals:
     def __init__(self, desk: Desk) -> None:
         """Name the desk whose decisions these are."""
         self._desk = desk
-        self._house = House(desk)
+        self._house = UserStore(desk)
 
     def ask(
         self,

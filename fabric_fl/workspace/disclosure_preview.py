@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from fabric_fl.analyses.text.headline import analysis_in
-from fabric_fl.data import ReadingOptions, Schema, Terms
+from fabric_fl.data import DataSpec, ReadingOptions, Schema
 from fabric_fl.data.counts import Counts
 from fabric_fl.data.linked_schema import Crossing
 from fabric_fl.data.quality.smallgroups import SmallGroup, small_groups
@@ -57,7 +57,7 @@ class Leaving:
 
 
 def leaving(
-    task: Task, terms: Terms, file: Path, holdout: float | None, reading: ReadingOptions, settings: ParticipantFile
+    task: Task, terms: DataSpec, file: Path, holdout: float | None, reading: ReadingOptions, settings: ParticipantFile
 ) -> Leaving:
     """Read a table as `participant run` would, and return what it would send.
 
@@ -127,7 +127,7 @@ def _rare(groups: Sequence[SmallGroup], schema: Schema) -> Iterator[str]:
     )
 
 
-def _linked(terms: Terms, crossing: Crossing, table: OwnTable, file: Path, owner: str) -> Leaving:
+def _linked(terms: DataSpec, crossing: Crossing, table: OwnTable, file: Path, owner: str) -> Leaving:
     """Return what one party of a linked analysis would send: its own columns, and keys that identify people."""
     part = crossing.part(owner)
     if part is None:

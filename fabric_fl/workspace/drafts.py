@@ -14,7 +14,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
-from fabric_fl.analyses.questions.form import Said
+from fabric_fl.analyses.questions.form import QuestionForm
 from fabric_fl.errors import FabricFLError
 from fabric_fl.workspace.folder import Desk
 from fabric_fl.workspace.users import Actor
@@ -51,7 +51,7 @@ class Draft:
     name: str
     person: str
     since: str
-    said: Said = field(default_factory=Said)
+    said: QuestionForm = field(default_factory=QuestionForm)
     asked: tuple[str, ...] = ()
     until: str = ""
     message: str = ""
@@ -71,11 +71,11 @@ class Drafts:
         """Name the desk."""
         self._desk = desk
 
-    def begin(self, file: str, name: str, person: Actor | str, said: Said | None = None) -> Draft:
+    def begin(self, file: str, name: str, person: Actor | str, said: QuestionForm | None = None) -> Draft:
         """Begin a question about a table, of which something may be known already."""
         now = datetime.datetime.now(datetime.UTC)
         owner, since = Actor.of(person), f"{now:%Y-%m-%d %H:%M}"
-        draft = Draft(secrets.token_hex(8), file, name, owner.name, since, said or Said(), person_id=owner.id)
+        draft = Draft(secrets.token_hex(8), file, name, owner.name, since, said or QuestionForm(), person_id=owner.id)
         self.folder(draft.id).mkdir(mode=0o700)
         self.keep(draft)
         return draft
@@ -133,4 +133,4 @@ class Drafts:
 
 
 def _read(fields: dict[str, Any]) -> Draft:
-    return Draft(**fields | {"said": Said.from_json(fields["said"]), "asked": tuple(fields["asked"])})
+    return Draft(**fields | {"said": QuestionForm.from_json(fields["said"]), "asked": tuple(fields["asked"])})

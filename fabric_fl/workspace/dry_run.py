@@ -10,7 +10,7 @@ from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.jobs.disclosure_preview import OwnPart, own_part
 from fabric_fl.analyses.jobs.model_kind import describe_study
 from fabric_fl.analyses.jobs.plan_check import require_planned_model
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.counts import Counts
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.models.description import ModelRequest
@@ -26,11 +26,11 @@ if TYPE_CHECKING:
 
 def planned_kind(task: Task) -> str:
     """Return the kind of model that a question leads to; that of initial counts if no plan names one."""
-    plan = Terms.from_text(task.data).plan if task.data and task.model.kind == COUNTS else None
+    plan = DataSpec.from_text(task.data).plan if task.data and task.model.kind == COUNTS else None
     return task.model.kind if plan is None else str(plan.model.get("kind", COUNTS))
 
 
-def rehearse(task: Task, terms: Terms, counts: Counts, table: OwnTable, private: Path) -> list[OwnPart]:
+def rehearse(task: Task, terms: DataSpec, counts: Counts, table: OwnTable, private: Path) -> list[OwnPart]:
     """Return the organisation's part in each analysis of a question, after computing its first totals.
 
     Args:
@@ -52,7 +52,7 @@ def rehearse(task: Task, terms: Terms, counts: Counts, table: OwnTable, private:
     return parts
 
 
-def _analyses(task: Task, terms: Terms, counts: Counts) -> Iterator[Task]:
+def _analyses(task: Task, terms: DataSpec, counts: Counts) -> Iterator[Task]:
     """Yield the tasks that will read the table: the analysis, and then its survival curves."""
     name, kind, plan = name_of(task), planned_kind(task), terms.plan
     if not kind_of(kind).results:

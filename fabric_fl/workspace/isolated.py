@@ -32,7 +32,7 @@ _TURNS = threading.BoundedSemaphore(2)
 """Tables that are read at once. Others wait, because each may take `BYTES`."""
 
 
-def apart(function: Callable[..., T], *arguments: Any, seconds: float = SECONDS, most: int = BYTES) -> T:
+def run_in_subprocess(function: Callable[..., T], *arguments: Any, seconds: float = SECONDS, most: int = BYTES) -> T:
     """Return what a function of a module gives, computed in another process.
 
     Args:

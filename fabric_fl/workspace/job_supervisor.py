@@ -25,8 +25,8 @@ from pathlib import Path
 
 from fabric_fl.data import ReadingOptions
 from fabric_fl.errors import FabricFLError
-from fabric_fl.jobs.exit_status import LastWord, forget, said
-from fabric_fl.jobs.lock import Job, running_job, runs
+from fabric_fl.jobs.exit_status import ExitStatus, forget, read_exit_status
+from fabric_fl.jobs.lock import LockOwner, running_job, runs
 from fabric_fl.workspace.approvals import Approvals
 from fabric_fl.workspace.folder import Desk
 from fabric_fl.workspace.table_store import Files
@@ -57,7 +57,7 @@ class PartError(FabricFLError):
 
 
 @dataclass(frozen=True)
-class Wish:
+class DesiredJob:
     """What shall run.
 
     Attributes:
@@ -89,9 +89,9 @@ class State:
     """
 
     name: str
-    wish: Wish | None
-    job: Job | None = None
-    last: LastWord | None = None
+    wish: DesiredJob | None
+    job: LockOwner | None = None
+    last: ExitStatus | None = None
 
 
 class Parts:
@@ -114,7 +114,7 @@ class Parts:
         person: str = "",
         file: str = "",
         reading: ReadingOptions | None = None,
-    ) -> Wish:
+    ) -> DesiredJob:
         """Wish that a participation runs until its task has ended; a keeper starts it.
 
         Args:
@@ -135,7 +135,7 @@ class Parts:
             write_whole(options, json.dumps(asdict(reading), ensure_ascii=False), mode=PRIVATE, durable=True)
             words = [*words, "--reading", str(options)]
         now = datetime.datetime.now(datetime.UTC)
-        wish = Wish(task, tuple(words), person, f"{now:%Y-%m-%d %H:%M}", file)
+        wish = DesiredJob(task, tuple(words), person, f"{now:%Y-%m-%d %H:%M}", file)
         self._write(wish)
         return wish
 
@@ -158,13 +158,13 @@ class Parts:
         with suppress(ProcessLookupError):
             os.kill(job.process, signal.SIGTERM)
 
-    def wish(self, task: str) -> Wish | None:
+    def wish(self, task: str) -> DesiredJob | None:
         """Return what shall run for a task; None where nothing shall."""
         with suppress(OSError, ValueError, TypeError):
-            return Wish(**json.loads(self._file(task).read_text(encoding="utf-8")))
+            return DesiredJob(**json.loads(self._file(task).read_text(encoding="utf-8")))
         return None
 
-    def wishes(self) -> list[Wish]:
+    def wishes(self) -> list[DesiredJob]:
         """Return what shall run."""
         names = sorted(file.stem for file in self._desk.parts.glob("*.json") if _TASK.fullmatch(file.stem))
         return [wish for name in names if (wish := self.wish(name)) is not None]
@@ -181,7 +181,7 @@ class Parts:
             return State(RUNS, wish, job)
         if wish is None:
             return None
-        last = said(self._private, task)
+        last = read_exit_status(self._private, task)
         if last is None:
             return State(WAITS, wish)
         if not last.code:
@@ -189,7 +189,7 @@ class Parts:
         is_open = last.is_for_people and not self._was_approved(task, last)
         return State(NEEDS if is_open else WAITS, wish, last=last)
 
-    def _was_approved(self, task: str, last: LastWord) -> bool:
+    def _was_approved(self, task: str, last: ExitStatus) -> bool:
         """Return whether somebody has approved since what a participation lacked an approval for."""
         if not last.code.startswith("FL-APPROVAL-"):
             return False
@@ -200,12 +200,12 @@ class Parts:
         """Return the file with what a participation has said."""
         return self._file(task).with_suffix(".log")
 
-    def started(self, wish: Wish, process: int) -> None:
+    def started(self, wish: DesiredJob, process: int) -> None:
         """Write down which process was started for a wish that still stands."""
         if (now := self.wish(wish.task)) is not None:
             self._write(replace(now, processes=(*now.processes[-_REMEMBERED:], process)))
 
-    def _write(self, wish: Wish) -> None:
+    def _write(self, wish: DesiredJob) -> None:
         text = json.dumps(asdict(wish), ensure_ascii=False)
         write_whole(self._file(wish.task), text, mode=PRIVATE, durable=True)
 
@@ -225,7 +225,7 @@ class _Tries:
     process: subprocess.Popen[bytes] | None = field(default=None, repr=False)
 
 
-class Keeper:
+class JobSupervisor:
     """Start what shall run and does not, at once and whenever it has ended, later and later.
 
     Args:
@@ -277,7 +277,7 @@ class Keeper:
                 del self._tries[gone]
             return min([_LOOK_S, *map(self._look_at, wishes.values())])
 
-    def _look_at(self, wish: Wish) -> float:
+    def _look_at(self, wish: DesiredJob) -> float:
         tries = self._tries.setdefault(wish.task, _Tries())
         if tries.process is not None and tries.process.poll() is not None:  # or it would stay as a zombie
             tries.process = None
@@ -296,7 +296,7 @@ class Keeper:
         self._parts.started(wish, tries.process.pid)
         return _LOOK_S
 
-    def _run(self, wish: Wish) -> subprocess.Popen[bytes]:
+    def _run(self, wish: DesiredJob) -> subprocess.Popen[bytes]:
         """Start a process that goes on when this one has ended."""
         log = self._parts.log(wish.task)
         if log.exists() and log.stat().st_size > _LOG_BYTES:

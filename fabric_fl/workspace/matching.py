@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from fabric_fl.analyses.text.headline import analysis_in
-from fabric_fl.data import ReadingOptions, Schema, Terms
+from fabric_fl.data import DataSpec, ReadingOptions, Schema
 from fabric_fl.data.mapping.build_preview import Known, look
-from fabric_fl.data.mapping.preview import Look, Need
+from fabric_fl.data.mapping.preview import Need, TablePreview
 from fabric_fl.learning.disclosure.history_store import Notes
 from fabric_fl.learning.disclosure.populations import patients_of
 from fabric_fl.tabular.local_table import OwnTable
@@ -20,19 +20,19 @@ if TYPE_CHECKING:
     from hlf.profile import ParticipantFile
 
 
-def own_schema(terms: Terms, msp_id: str) -> Schema:
+def own_schema(terms: DataSpec, msp_id: str) -> Schema:
     """Return the columns that a question needs from one organisation."""
     return terms.schema if terms.crossing is None else terms.crossing.schema_of(terms.schema, msp_id)
 
 
 def look_for(
-    terms: Terms,
+    terms: DataSpec,
     file: Path,
     said: ReadingOptions,
     known: Mapping[str, Known],
     own: ParticipantFile,
     task: Task | None = None,
-) -> Look:
+) -> TablePreview:
     """Return how a table is understood for a question. Once it fits, add the questions about its patients.
 
     Args:

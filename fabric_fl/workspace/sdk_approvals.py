@@ -17,7 +17,7 @@ from fabric_fl.tasks.taskgroup import BENEFIT, name_of
 from fabric_fl.workspace.approval_requests import Part, Permission
 from fabric_fl.workspace.approvals import ApprovalMissing, Approvals
 from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.users import House
+from fabric_fl.workspace.users import UserStore
 from fl_chaincode.records import Task
 from hlf.profile import ParticipantFile
 
@@ -51,7 +51,7 @@ def approval_of(
         if settings.approval_for_programs:
             raise
         warn(f'{name} has no approval for these data. Programs need one only with `"approval": "always"`.')
-        house, did = House(desk), f"took part in {name} without an approval"
+        house, did = UserStore(desk), f"took part in {name} without an approval"
         if not any(notice["did"] == did for notice in house.notices()):
             house.notify(_WHO, did)
         return given

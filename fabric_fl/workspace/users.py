@@ -148,7 +148,7 @@ def roles_of(ledgers: Iterable[str]) -> frozenset[str]:
     return frozenset({READER}.union(*(_LEDGERS.get(role, set()) for role in ledgers)))
 
 
-class House:
+class UserStore:
     """Keep who is let in. Several processes may do so at once."""
 
     def __init__(self, desk: Desk) -> None:

@@ -78,7 +78,7 @@ def grpc_options(address: str, environ: Mapping[str, str]) -> tuple[tuple[str, i
     return (("grpc.enable_http_proxy", int(through)),)
 
 
-def within(seconds: float, call: Callable[[], _Result]) -> _Result:
+def call_with_timeout(seconds: float, call: Callable[[], _Result]) -> _Result:
     """Return what a call returns, and wait for it no longer than some seconds.
 
     A call that does not end is left behind in a thread of its own, which keeps nobody from exiting.

@@ -19,7 +19,7 @@ from fabric_fl.cli import main
 from fabric_fl.cli.support.session import open_session
 from fabric_fl.coordinator import counted, create_task, read_task_file
 from fabric_fl.learning import NumpyTrainer
-from fabric_fl.learning.disclosure.differencing_guard import Studies
+from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 from fabric_fl.network import lifecycle
 from fabric_fl.network.consortium import Consortium
 from hlf.profile import ConnectionProfile
@@ -105,7 +105,7 @@ class Hospitals:
         """Write down who took part in the newest study with which values, as each hospital's own notes have it."""
         by_column: dict[str, dict[tuple[str, int], int]] = {}
         for msp_id in who:
-            newest = Studies(ConnectionProfile.load(self.profiles[msp_id]).participant.private).newest("")
+            newest = DifferencingGuard(ConnectionProfile.load(self.profiles[msp_id]).participant.private).newest("")
             assert newest is not None
             for name, values in newest.read.columns.items():
                 part = by_column.setdefault(name, {})

@@ -18,7 +18,7 @@ import python_calamine
 from fabric_fl import Participant, aggregation, network
 from fabric_fl.cli.support.session import open_session
 from fabric_fl.coordinator import create_task, read_task_file
-from fabric_fl.data import Terms, read_schema
+from fabric_fl.data import DataSpec, read_schema
 from fabric_fl.learning import DataError, NumpyTrainer, describe_mlp
 from fabric_fl.network import Consortium
 from fabric_fl.tabular.benefit.comparison import Comparison
@@ -214,7 +214,7 @@ def test_constants_that_the_sponsor_made_up_are_refused_by_everybody(folder, end
     name = f"made-up-{where}"
     (folder / "made-up.yaml").write_text(TASK.replace("id: sugar", f"id: {name}"))
     draft = read_task_file(folder / "made-up.yaml")
-    data = Terms(schema, {name: tuple(numbers) for name, numbers in counts.items()}, where).to_text()
+    data = DataSpec(schema, {name: tuple(numbers) for name, numbers in counts.items()}, where).to_text()
     with open_session(folder / ".network" / "org1") as session:
         create_task(session.ledger, session.store, session.msp_id, replace(draft, spec=draft.spec | {"data": data}))
     trainer = NumpyTrainer(folder / "patients-2.csv", 0.2)

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 from columnkinds import EXAMPLES, OF_MODELS
 
-from fabric_fl.data import Terms, read_schema
+from fabric_fl.data import DataSpec, read_schema
 from fabric_fl.learning import TrainingTask, describe_keras_model
 from fabric_fl.learning.models.defaults import describe_model_of
 from fabric_fl.learning.models.prediction import predict
@@ -57,7 +57,7 @@ def test_a_file_is_trained_on_and_the_exported_model_needs_tensorflow_alone(tmp_
     described = describe_keras_model(
         tf.keras.Sequential([tf.keras.Input((schema.width,)), *layers]), "binary_crossentropy_from_logits"
     )
-    text = Terms(schema).to_text()
+    text = DataSpec(schema).to_text()
     task = TrainingTask(described.kind, described.architecture, described.loss, "sgd", "0.1", 1, 16, 1000, data=text)
     trainer = TFFTrainer(tmp_path / "patients.csv", holdout=0.2, path="in-process")
     trainer.check(task, described.initial)
@@ -98,7 +98,7 @@ def test_a_network_of_numpy_is_exported_as_keras_layers_that_say_the_same(tmp_pa
     (tmp_path / "schema.yaml").write_text(SCHEMA.replace("target: sick", f"target: {target}"))
     schema = read_schema(tmp_path / "schema.yaml")
     described = describe_model_of(schema, "numpy-mlp", 5, seed=3)
-    text = Terms(schema).to_text()
+    text = DataSpec(schema).to_text()
     task = TrainingTask(described.kind, described.architecture, described.loss, "sgd", "0.1", 1, 16, 1000, data=text)
     record = {"age": 64, "glucose level": 180, "sex": "f", "smoker": "yes", "sick": "no"}
     del record[target]
@@ -124,7 +124,7 @@ def test_an_exported_model_reads_each_kind_of_column_as_the_task_does(tmp_path, 
     schema = read_schema(tmp_path / "schema.yaml")
     same = tf.keras.layers.Dense(schema.width, use_bias=False, kernel_initializer="identity")
     model = with_named_inputs(
-        tf.keras.Sequential([tf.keras.Input((schema.width,)), same]), Terms(schema), "binary_crossentropy"
+        tf.keras.Sequential([tf.keras.Input((schema.width,)), same]), DataSpec(schema), "binary_crossentropy"
     )
     numbers = not schema.column("x").answers
     cells = [[float(cell or "nan")] if numbers else [cell] for cell in example.cells]

@@ -27,7 +27,7 @@ from fabric_fl.aggregation import ModelBlob, Tensors, decode_model, write
 from fabric_fl.blobs import BlobStore
 from fabric_fl.cli import main
 from fabric_fl.coordinator import read_task_file
-from fabric_fl.data import Terms, read_schema
+from fabric_fl.data import DataSpec, read_schema
 from fabric_fl.learning import (
     DataError,
     ModelError,
@@ -210,7 +210,7 @@ def test_no_command_imports_what_somebody_elses_task_names(tmp_path, monkeypatch
     file = write(description.initial, tmp_path / "initial.safetensors")
     with three_organisations() as tasks:
         BlobStore(ConnectionProfile.load(tasks.folder("Org1MSP")).participant.store).put(file.path, file.digest)
-        terms = Terms(read_schema(tmp_path / "schema.yaml")).to_text()
+        terms = DataSpec(read_schema(tmp_path / "schema.yaml")).to_text()
         tasks.create("scans", description.to_spec(file), data=terms)
         for command in COMMANDS:
             for allow in ((), ("--allow", "trap"), ("--allow", "subprocess"), ("--allow", "trap:*")):

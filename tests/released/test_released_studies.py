@@ -10,7 +10,7 @@ from studies import lifelines, run, settled, tables_of
 
 from fabric_fl.analyses.registry import read_study
 from fabric_fl.cli.results import printed
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 
 STUDIES = json.loads((Path(__file__).parent / "d8f2175" / "studies.json").read_text())
 
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.filterwarnings("ignore")  # of the program that brings 
 def released(request):
     """A study as a task's record describes it, and what that version left of it."""
     left = STUDIES[request.param]
-    return read_study(request.param, left["architecture"], Terms.from_text(left["data"])), left
+    return read_study(request.param, left["architecture"], DataSpec.from_text(left["data"])), left
 
 
 def test_a_committed_model_prints_the_same_table(released):

@@ -13,7 +13,7 @@ from specifications import specification
 from studies import counted, run, schema, tables_of, told_in_threes
 
 from fabric_fl.analyses.registry import new_study
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.analysis_plan import BEFORE_RANDOMISATION, COMPETING_EVENTS, FIRST_DAY, Plan
 from fabric_fl.data.population import Population
 from fabric_fl.tabular.counts_task import counting_spec, describe_counts
@@ -109,7 +109,7 @@ class Questions(Consortium):
         described = describe_counts(SCHEMA, 2)
         model = {"kind": described.kind, "architecture": described.architecture, "loss": "none", "initial": H(name)}
         spec = counting_spec(specification(id=name, start="joined"), {**model, "size": 9}, SCHEMA, 2)
-        self.call(by, "tasks:Create", spec | {"data": Terms(SCHEMA, plan=planned).to_text()})
+        self.call(by, "tasks:Create", spec | {"data": DataSpec(SCHEMA, plan=planned).to_text()})
         for who in joined:
             self.call(who, "tasks:Join", spec["id"])
         return spec["id"]

@@ -24,7 +24,7 @@ from fabric_fl.aggregation import (
     read_model,
     write,
 )
-from fabric_fl.jobs.context import Participation
+from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.journal import Journal, UpdateEntry
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fl_chaincode import hashes
@@ -209,7 +209,7 @@ class Forger(Participant):
         super().__init__(*arguments, **options)
         honest = self._member.participation
 
-        def forging(task: str, accept: bool = False) -> Participation:
+        def forging(task: str, accept: bool = False) -> JobContext:
             part = honest(task, accept)
             part.journal = ForgingJournal(self._member.private, task)
             part.journal.forge = self.forge

@@ -11,7 +11,7 @@ from studies import schema
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.analyses.jobs.trainer import SumsTrainer
 from fabric_fl.analyses.registry import new_study
-from fabric_fl.data import ReadingOptions, Terms
+from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.learning import NumpyTrainer, TrainingTask
 from fabric_fl.tabular.local_table import OwnRules
 
@@ -27,7 +27,7 @@ class Organisation:
 
     def __init__(self, private: Path, text: str, rules: OwnRules | None = None) -> None:
         self.private, self.rules = private, rules or OwnRules()
-        self.terms = Terms(schema(text))
+        self.terms = DataSpec(schema(text))
 
     def task(self, name: str, kind: str = "summary", **fields: Any) -> TrainingTask:
         """Return a study's task."""

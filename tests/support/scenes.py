@@ -8,7 +8,7 @@ import math
 from contract.contract_scenario import ORG1, ORG2, ORG3, Scenario
 from mirrored import RecordedLedger
 
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.schema import CELLS, Category, Level, Number, Schema, YesNo
 from fabric_fl.tabular.counts_task import counting_spec, describe_counts
 from fl_chaincode.canonical import H
@@ -117,7 +117,7 @@ class Consortium(RecordedScenario):
 def consortium(names: dict[str, str] = NAMES, worse: str = "") -> Consortium:
     """Return a ledger with a finished task of 40 rounds, one that runs, and one that is being counted."""
     scenario = Consortium(names, worse)
-    scenario.play_task("heart", 40, 40, data=Terms(SCHEMA, COUNTS, "heart-data").to_text(), budget=4000)
+    scenario.play_task("heart", 40, 40, data=DataSpec(SCHEMA, COUNTS, "heart-data").to_text(), budget=4000)
     scenario.play_task(RUNNING, 12, 4)
     scenario.count("stroke")
     scenario.submit(ORG2, 5, RUNNING)

@@ -23,7 +23,7 @@ from fabric_fl.web.server import server, settle
 from fabric_fl.web.state import Service
 from fabric_fl.web.views.participate import Participating
 from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.users import House
+from fabric_fl.workspace.users import UserStore
 from fl_chaincode.caller import ROLES, ROLES_ATTRIBUTE, Caller
 from fl_chaincode.errors import FLError
 from fl_chaincode.memory import MemoryContract
@@ -134,7 +134,7 @@ class ServedPages:
         session = Session(organisation.msp_id, None, client, self.store, BlobReader(self.store, {}))
         changes = None if members is None else members(client)
         self.acting = ConnectedOrganisation(session, "fl", signs=signs, register=register, members=changes)
-        self.people = People(organisation.msp_id, folder / "session.key", lambda: self.msps, House(Desk(folder)))
+        self.people = People(organisation.msp_id, folder / "session.key", lambda: self.msps, UserStore(Desk(folder)))
         files = (None, None)
         if tls:
             files = folder / "tls.crt", folder / "tls.key"

@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from fabric_fl.data import ReadingOptions, SchemaError, Table, Terms, read_table
+from fabric_fl.data import DataSpec, ReadingOptions, SchemaError, Table, read_table
 from fabric_fl.data.counts import Counts, count, count_in_threes
 from fabric_fl.data.random_rounding import chance_of
 from fabric_fl.data.schema import Schema
@@ -43,23 +43,23 @@ def tables_of(frames: Sequence[pd.DataFrame], terms: Schema) -> list[Table]:
     return [read_table(frame, terms, ReadingOptions(decimal=".")) for frame in frames]
 
 
-def counted(tables: Sequence[Table]) -> Terms:
+def counted(tables: Sequence[Table]) -> DataSpec:
     """Return the terms after everybody has counted for a study of an earlier version, or for trees."""
     return _totals(tables, [count(table.take(table.complete())) for table in tables], "data")
 
 
-def told_in_threes(tables: Sequence[Table]) -> Terms:
+def told_in_threes(tables: Sequence[Table]) -> DataSpec:
     """Return the terms after everybody has counted for a new study."""
     counts = [count_in_threes(table, chance_of(bytes([site]))) for site, table in enumerate(tables)]
     return _totals(tables, counts, "study-data-2")
 
 
-def _totals(tables: Sequence[Table], counts: Sequence[Counts], task: str) -> Terms:
+def _totals(tables: Sequence[Table], counts: Sequence[Counts], task: str) -> DataSpec:
     totals = {name: tuple(map(sum, zip(*(numbers[name] for numbers in counts), strict=True))) for name in counts[0]}
-    return Terms(tables[0].schema, totals, task)
+    return DataSpec(tables[0].schema, totals, task)
 
 
-def example(trade: str) -> tuple[Terms, list[Table]]:
+def example(trade: str) -> tuple[DataSpec, list[Table]]:
     """Return an example's organisations and their terms."""
     tables = tables_of([pd.DataFrame(site.records) for site in TRADES[trade].load()], schema(TRADES[trade].schema))
     return counted(tables), tables

@@ -17,7 +17,7 @@ from fl_chaincode.economy import tokens
 from fl_chaincode.errors import FLError
 from fl_chaincode.records import Allowance, Approval, Spending
 from fl_chaincode.responses import Allowed
-from fl_chaincode.state import Points, Reader, Writer
+from fl_chaincode.state import KeyReader, Reader, Writer
 
 
 @dataclass(frozen=True)
@@ -102,5 +102,5 @@ def allowance(state: Reader, owner: str, spender: str) -> Allowed:
     return {"owner": owner, "spender": spender, "amount": _allowance(state, owner, spender).amount}
 
 
-def _allowance(state: Points, owner: str, spender: str) -> Allowance:
+def _allowance(state: KeyReader, owner: str, spender: str) -> Allowance:
     return state.get(Allowance, owner, spender) or Allowance(owner, spender, 0)

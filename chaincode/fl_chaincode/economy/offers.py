@@ -13,7 +13,7 @@ from fl_chaincode.economy import disputes, locks
 from fl_chaincode.errors import FLError
 from fl_chaincode.market_records import CANCELLED, OFFER, OPEN, SETTLED, TAKEN, WITHDRAWN
 from fl_chaincode.records import Ballot, Offer
-from fl_chaincode.state import Points, Reader, Writer
+from fl_chaincode.state import KeyReader, Reader, Writer
 
 SETTLE, CANCEL = "settle", "cancel"
 OUTCOMES = (SETTLE, CANCEL)
@@ -140,7 +140,7 @@ def read(state: Reader, seller: str, request_id: str) -> Offer:
     return _offer(state, seller, request_id)
 
 
-def _offer(state: Points, seller: str, request_id: str) -> Offer:
+def _offer(state: KeyReader, seller: str, request_id: str) -> Offer:
     stored = state.get(Offer, seller, request_id)
     if stored is None:
         raise FLError("FL-OFFER-UNKNOWN", f"{seller} has made no offer {request_id}")

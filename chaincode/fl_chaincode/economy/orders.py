@@ -13,7 +13,7 @@ from fl_chaincode.economy import disputes, locks, prices
 from fl_chaincode.errors import FLError
 from fl_chaincode.market_records import ORDER, PLACED, REFUNDED, SETTLED
 from fl_chaincode.records import Ballot, Order
-from fl_chaincode.state import Points, Reader, Writer
+from fl_chaincode.state import KeyReader, Reader, Writer
 
 SETTLE, REFUND = "settle", "refund"
 OUTCOMES = (SETTLE, REFUND)
@@ -106,14 +106,14 @@ def read(state: Reader, buyer: str, request_id: str) -> Order:
     return _order(state, buyer, request_id)
 
 
-def _order(state: Points, buyer: str, request_id: str) -> Order:
+def _order(state: KeyReader, buyer: str, request_id: str) -> Order:
     stored = state.get(Order, buyer, request_id)
     if stored is None:
         raise FLError("FL-ORDER-UNKNOWN", f"{buyer} has placed no order {request_id}")
     return stored
 
 
-def _cost(state: Points, request: OrderRequest) -> int:
+def _cost(state: KeyReader, request: OrderRequest) -> int:
     listed = prices.current(state, request.provider)
     if request.version != listed.version:
         raise FLError("FL-PRICE-CHANGED", f"the price list of {request.provider} has version {listed.version}")

@@ -9,7 +9,7 @@ from fl_chaincode.caller import Caller
 from fl_chaincode.canonical import MAX_INTEGER
 from fl_chaincode.errors import FLError
 from fl_chaincode.records import PriceList, Publication
-from fl_chaincode.state import Points, Reader, Writer
+from fl_chaincode.state import KeyReader, Reader, Writer
 
 
 @dataclass(frozen=True)
@@ -49,7 +49,7 @@ def read(state: Reader, provider: str) -> PriceList:
     return current(state, provider)
 
 
-def current(state: Points, provider: str) -> PriceList:
+def current(state: KeyReader, provider: str) -> PriceList:
     stored = state.get(PriceList, provider)
     if stored is None:
         raise FLError("FL-PRICE-UNKNOWN", f"{provider} has published no prices")

@@ -15,7 +15,7 @@ from fl_chaincode.canonical import MAX_INTEGER, H
 from fl_chaincode.errors import FLError
 from fl_chaincode.records import Entry, Issue, Participant, Supply, Transfer
 from fl_chaincode.responses import Balance, TotalSupply
-from fl_chaincode.state import Points, Reader, Writer
+from fl_chaincode.state import KeyReader, Reader, Writer
 
 
 @dataclass(frozen=True)
@@ -101,7 +101,7 @@ def transfer(state: Writer, caller: Caller, order: TransferOrder) -> Transfer:
     return record
 
 
-def check_payee(state: Points, organisation: str) -> None:
+def check_payee(state: KeyReader, organisation: str) -> None:
     if state.get(Participant, organisation) is None:  # a misspelt payee would lose the tokens for ever
         raise FLError("FL-PARTICIPANT-UNKNOWN", f"{organisation} is not registered")
 
@@ -155,6 +155,6 @@ def total_supply(state: Reader) -> TotalSupply:
     return {"supply": _supply(state)}
 
 
-def _supply(state: Points) -> int:
+def _supply(state: KeyReader) -> int:
     stored = state.get(Supply)
     return stored.supply if stored else 0

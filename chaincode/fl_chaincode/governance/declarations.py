@@ -13,7 +13,7 @@ from fl_chaincode.args import Fields, between, nullable
 from fl_chaincode.caller import Caller
 from fl_chaincode.errors import FLError
 from fl_chaincode.records import Declaration, Declared, Model, RevokedDeclaration, Task
-from fl_chaincode.state import Points, Reader, Writer
+from fl_chaincode.state import KeyReader, Reader, Writer
 
 
 @dataclass(frozen=True)
@@ -67,7 +67,7 @@ def revoke(state: Writer, caller: Caller, purpose: str, number: int) -> Declarat
     return revoked
 
 
-def covering(state: Points, purpose: str, round_number: int, participants: Sequence[str]) -> dict[str, int]:
+def covering(state: KeyReader, purpose: str, round_number: int, participants: Sequence[str]) -> dict[str, int]:
     """Return whose newest declaration for a purpose covers a round, and its number."""
     newest = _newest(state, purpose, participants)
     return {
@@ -77,7 +77,7 @@ def covering(state: Points, purpose: str, round_number: int, participants: Seque
     }
 
 
-def check_assignment(state: Points, task: Task) -> None:
+def check_assignment(state: KeyReader, task: Task) -> None:
     """Refuse a task of which a trainer has no valid declaration for its purpose."""
     if task.purpose is None:
         return
@@ -88,7 +88,9 @@ def check_assignment(state: Points, task: Task) -> None:
         _refuse_uncovered(newest[trainer], 1)
 
 
-def check_round(state: Points, declared: Mapping[str, int], task: Task, participant: str, number: int) -> Declaration:
+def check_round(
+    state: KeyReader, declared: Mapping[str, int], task: Task, participant: str, number: int
+) -> Declaration:
     """Return the declaration under which a participant trains in a round; refuse one that was revoked since."""
     stored = read(state, participant, task.purpose or "", declared[participant])
     _refuse_uncovered(stored, number)
@@ -103,7 +105,7 @@ def _refuse_uncovered(declaration: Declaration, round_number: int) -> None:
         raise FLError("FL-DECLARATION-ENDED", f"{of} has ended with round {declaration.last_round}")
 
 
-def _newest(state: Points, purpose: str, participants: Sequence[str]) -> dict[str, Declaration]:
+def _newest(state: KeyReader, purpose: str, participants: Sequence[str]) -> dict[str, Declaration]:
     pointers = state.get_many(Declared, [(participant, purpose) for participant in participants])
     keys = [(pointer.participant, purpose, pointer.number) for pointer in pointers if pointer is not None]
     return {
@@ -113,7 +115,7 @@ def _newest(state: Points, purpose: str, participants: Sequence[str]) -> dict[st
     }
 
 
-def read(state: Points, participant: str, purpose: str, number: int) -> Declaration:
+def read(state: KeyReader, participant: str, purpose: str, number: int) -> Declaration:
     """Return one declaration of a participant."""
     stored = state.get(Declaration, participant, purpose, number)
     if stored is None:

@@ -7,7 +7,7 @@ from fl_chaincode.args import Fields, identifier, line
 from fl_chaincode.caller import Caller
 from fl_chaincode.errors import FLError
 from fl_chaincode.records import ACTIVE, ADMIT, SUSPENDED, WITHDRAWN, Motion, Participant
-from fl_chaincode.state import Points, Reader, Writer
+from fl_chaincode.state import KeyReader, Reader, Writer
 
 ORGANISATION, CONSORTIUM = "organisation", "consortium"  # who has suspended a participant
 
@@ -147,7 +147,7 @@ def reinstate_by_majority(state: Writer, organisation: str) -> None:
     state.put(replace(stored, status=ACTIVE, suspended_by=None))
 
 
-def _living(state: Points, organisation: str) -> Participant:
+def _living(state: KeyReader, organisation: str) -> Participant:
     stored = read(state, organisation)
     if stored.status == WITHDRAWN:
         raise FLError("FL-PARTICIPANT-STATUS", f"{organisation} has withdrawn, which is final")
@@ -160,7 +160,7 @@ def _put(state: Writer, stored: Participant | None, participant: Participant) ->
     return participant
 
 
-def read(state: Points, organisation: str) -> Participant:
+def read(state: KeyReader, organisation: str) -> Participant:
     """Return an organisation's record."""
     stored = state.get(Participant, organisation)
     if stored is None:

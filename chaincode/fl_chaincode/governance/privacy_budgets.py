@@ -21,7 +21,7 @@ from fl_chaincode.governance import privacy_accountant
 from fl_chaincode.records import Budget, Charge, Task
 from fl_chaincode.responses import SpentBudget
 from fl_chaincode.schema_probe import Probe
-from fl_chaincode.state import Points, Reader, Writer
+from fl_chaincode.state import KeyReader, Reader, Writer
 
 SPENT = "privacy"  # why a task ends for which too little is left: `head.stopped`
 
@@ -128,11 +128,11 @@ def list_participant(state: Reader, participant: str) -> list[SpentBudget]:
     return [{"budget": budget, "used": budget.used} for budget in state.scan(Budget, participant)]
 
 
-def check_task(state: Points, task: Task) -> None:
+def check_task(state: KeyReader, task: Task) -> None:
     """Refuse a task of which a trainer cannot pay for all rounds."""
     if task.privacy is None:
         return
-    state.ahead(Budget.key_of(trainer, task.purpose or "") for trainer in task.trainers)
+    state.prefetch(Budget.key_of(trainer, task.purpose or "") for trainer in task.trainers)
     for trainer in task.trainers:
         budget = _budget(state, task, trainer)
         after = budget.after(task.cost, task.rounds)
@@ -141,7 +141,7 @@ def check_task(state: Points, task: Task) -> None:
             raise FLError("FL-PRIVACY-BUDGET", f"after {task.rounds} rounds {spent}")
 
 
-def payers(state: Points, task: Task, trainers: Sequence[str], j: int) -> tuple[str, ...]:
+def payers(state: KeyReader, task: Task, trainers: Sequence[str], j: int) -> tuple[str, ...]:
     """Return who has paid for an update for the j-th model, or still can."""
     if task.privacy is None:
         return tuple(trainers)
@@ -173,7 +173,7 @@ def _paid(task: Task, budget: Budget) -> Budget:
     return after
 
 
-def _budget(state: Points, task: Task, participant: str) -> Budget:
+def _budget(state: KeyReader, task: Task, participant: str) -> Budget:
     stored = state.get(Budget, participant, task.purpose or "")
     if stored is None:
         raise _unknown(participant, task.purpose or "")

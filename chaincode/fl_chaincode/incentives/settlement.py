@@ -28,7 +28,7 @@ from fl_chaincode.records import (
     Standing,
     Task,
 )
-from fl_chaincode.state import Points, Writer
+from fl_chaincode.state import KeyReader, Writer
 from fl_chaincode.training import early_stopping
 from fl_chaincode.training.mask_groups import Groups
 from fl_chaincode.training.quorum import current_attestations, proven
@@ -68,13 +68,13 @@ def settle(state: Writer, _caller: Caller, task_id: str, number: int) -> Settlem
     return settlement
 
 
-def ready(state: Points, task: Task, round_: Round, standings: Standings) -> Settlement | None:
+def ready(state: KeyReader, task: Task, round_: Round, standings: Standings) -> Settlement | None:
     """Return the settlement of a committed round if nothing more can come in for it; the caller writes it."""
     evidence = gather(state, round_)
     return conclude(task, round_, evidence, standings) if evidence.everybody and not evidence.unopened else None
 
 
-def gather(state: Points, round_: Round) -> Evidence:
+def gather(state: KeyReader, round_: Round) -> Evidence:
     model = lookup.model(state, round_.task, round_.j)
     attestations = current_attestations(round_, lookup.attestations(state, round_))
     agreeing = [attestation for attestation in attestations if agrees(attestation, model)]

@@ -15,7 +15,7 @@ from typing import TypeVar, cast
 from fl_chaincode.canonical import MAX_INTEGER
 from fl_chaincode.incentives.rewards import lower_median
 from fl_chaincode.records import Merit, Standing
-from fl_chaincode.state import Points
+from fl_chaincode.state import KeyReader
 
 AVERAGE = 10**6
 MAX_SCORE = 10**12  # a larger one counts as this; else one liar could make a settlement that no record can hold
@@ -53,7 +53,7 @@ class Standings:
         state: where they are read; without it all begin at 0.
     """
 
-    def __init__(self, task: str, state: Points | None = None) -> None:
+    def __init__(self, task: str, state: KeyReader | None = None) -> None:
         self._task = task
         self._state = state
         self._held: dict[str, Standing | Merit] = {}

@@ -9,7 +9,7 @@ from fl_chaincode.caller import Caller
 from fl_chaincode.errors import FLError
 from fl_chaincode.incentives import settlement
 from fl_chaincode.records import ABORT, ABORTED, COMMITTED, OPEN, RUNNING, WAITING, Reveal, Round, Vote
-from fl_chaincode.state import Points, Reader, Writer
+from fl_chaincode.state import KeyReader, Reader, Writer
 from fl_chaincode.training import cancellation, next_round, selection
 from fl_chaincode.training.quorum import current_attestations, fetched_by_quorum
 
@@ -89,13 +89,13 @@ def blamed(round_: Round, votes: Sequence[Vote]) -> dict[str, str]:
     }
 
 
-def _to_end(state: Points, round_: Round) -> bool:
+def _to_end(state: KeyReader, round_: Round) -> bool:
     if lookup.head(state, round_.task).stopped is not None:
         return True
     return cancellation.in_force(state, lookup.task(state, round_.task), round_)
 
 
-def missed(state: Points, round_: Round) -> tuple[str, ...]:
+def missed(state: KeyReader, round_: Round) -> tuple[str, ...]:
     """Return who failed to submit, to reveal or to be fetched, in order of selection.
 
     What can be fetched is judged as Commit judges it, by q of the attestations of this attempt; where fewer than q
@@ -113,7 +113,7 @@ def missed(state: Points, round_: Round) -> tuple[str, ...]:
     return tuple(participant for participant in round_.selected if participant not in arrived)
 
 
-def revealed(state: Points, round_: Round) -> dict[str, str]:
+def revealed(state: KeyReader, round_: Round) -> dict[str, str]:
     """Return the digests that the round's participants have revealed."""
     reveals = state.get_many(Reveal, [(round_.task, round_.number, participant) for participant in round_.set or ()])
     return {reveal.participant: reveal.digest for reveal in reveals if reveal is not None}

@@ -13,7 +13,7 @@ from fl_chaincode.errors import FLError
 from fl_chaincode.incentives import settlement
 from fl_chaincode.incentives.standing_rule import Standings
 from fl_chaincode.records import ABORTED, CANCELLED, RUNNING, Cancellation, Round, Task
-from fl_chaincode.state import Points, Writer
+from fl_chaincode.state import KeyReader, Writer
 from fl_chaincode.training import early_stopping
 
 
@@ -63,7 +63,7 @@ def _asked(task: Task, round_: Round) -> tuple[str, ...]:
     return (task.sponsor, *(validator for validator in round_.validators if validator != task.sponsor))
 
 
-def wanted_by(state: Points, task: Task, round_: Round) -> tuple[str, ...]:
+def wanted_by(state: KeyReader, task: Task, round_: Round) -> tuple[str, ...]:
     """Return which of the sponsor and the round's validators want the task to end."""
     cancellations = state.get_many(Cancellation, [(task.id, organisation) for organisation in _asked(task, round_)])
     return tuple(cancellation.organisation for cancellation in cancellations if cancellation is not None)
@@ -74,7 +74,7 @@ def decided(task: Task, round_: Round, wanted: tuple[str, ...]) -> bool:
     return task.sponsor in wanted or len(wanted) >= round_.q
 
 
-def in_force(state: Points, task: Task, round_: Round) -> bool:
+def in_force(state: KeyReader, task: Task, round_: Round) -> bool:
     """Whether the task is to end with this round, as the ledger has it."""
     return decided(task, round_, wanted_by(state, task, round_))
 

@@ -21,7 +21,7 @@ from fl_chaincode.records import (
     Settlement,
     Task,
 )
-from fl_chaincode.state import Points, Writer
+from fl_chaincode.state import KeyReader, Writer
 from fl_chaincode.training import abort, early_stopping, next_round, selection
 from fl_chaincode.training.quorum import Decision, current_attestations, decide, fetched_by_quorum
 
@@ -43,7 +43,7 @@ def commit(state: Writer, _caller: Caller, task_id: str, number: int, aggregate:
         raise FLError("FL-ROUND-FINAL", f"round {number} is aborted")
     updates = lookup.update_keys(stored) if stored.status == OPEN else []
     votes = lookup.voting_keys(stored, CLOSE, max(1, stored.attempt))
-    state.ahead((*updates, *votes, *lookup.attestation_keys(stored)))
+    state.prefetch((*updates, *votes, *lookup.attestation_keys(stored)))
     round_ = lookup.effective(state, stored)
     if round_.status == OPEN:
         raise FLError("FL-ROUND-OPEN", f"round {number} still takes updates")
@@ -73,7 +73,7 @@ def _fix(state: Writer, round_: Round, attestations: list[Attestation]) -> Round
 
 
 def _commit(state: Writer, round_: Round, decision: Decision, aggregate: str | None) -> Round:
-    state.ahead((Task.key_of(round_.task), Head.key_of(round_.task)))
+    state.prefetch((Task.key_of(round_.task), Head.key_of(round_.task)))
     task = lookup.task(state, round_.task)
     model = _model(round_, decision, aggregate)
     arrived = (*model.included, *model.refused)
@@ -120,7 +120,7 @@ def _model(round_: Round, decision: Decision, aggregate: str | None) -> Model:
     )
 
 
-def _advance(state: Points, committed: Round, model: Model) -> Head:
+def _advance(state: KeyReader, committed: Round, model: Model) -> Head:
     head = lookup.head(state, committed.task)
     return replace(
         head,
@@ -131,7 +131,7 @@ def _advance(state: Points, committed: Round, model: Model) -> Head:
     )
 
 
-def _settle_earlier(state: Points, task: Task, head: Head, standings: Standings) -> tuple[Head, list[Settlement]]:
+def _settle_earlier(state: KeyReader, task: Task, head: Head, standings: Standings) -> tuple[Head, list[Settlement]]:
     """Settle earlier rounds in the same transaction if everything that they wait for is there.
 
     With q below the number of validators, the last opening of a round often arrives only after the next commit, so
@@ -139,10 +139,10 @@ def _settle_earlier(state: Points, task: Task, head: Head, standings: Standings)
     """
     settlements = []
     earlier = head.unsettled[:-1]
-    state.ahead(Round.key_of(task.id, number) for number in earlier)
+    state.prefetch(Round.key_of(task.id, number) for number in earlier)
     rounds = [lookup.round_record(state, task.id, number) for number in earlier]
     keys = [key for round_ in rounds for key in lookup.settlement_keys(round_)]
-    state.ahead((*keys, *(key for round_ in rounds for key in settlement.standing_keys(task, round_))))
+    state.prefetch((*keys, *(key for round_ in rounds for key in settlement.standing_keys(task, round_))))
     for round_ in rounds:
         settled = settlement.ready(state, task, round_, standings)
         if settled is None and task.scoring.is_cumulative:

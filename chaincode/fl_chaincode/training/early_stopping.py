@@ -18,12 +18,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from fl_chaincode.records import RUNNING, Head, Model, Settlement, StopSpec, Task
-from fl_chaincode.state import Points
+from fl_chaincode.state import KeyReader
 
 TARGET, PATIENCE = "target", "patience"
 
 
-def advance(state: Points, task: Task, head: Head, settlements: Sequence[Settlement]) -> Head:
+def advance(state: KeyReader, task: Task, head: Head, settlements: Sequence[Settlement]) -> Head:
     """Return the head with every model judged that can be.
 
     Args:
@@ -43,7 +43,7 @@ def advance(state: Points, task: Task, head: Head, settlements: Sequence[Settlem
     return head
 
 
-def _settled(state: Points, head: Head, j: int) -> Settlement | None:
+def _settled(state: KeyReader, head: Head, j: int) -> Settlement | None:
     model = state.get(Model, head.task, j)  # None for the one that this transaction commits
     return state.get(Settlement, head.task, model.round) if model else None
 

@@ -11,7 +11,7 @@ from fl_chaincode.args import Fields
 from fl_chaincode.caller import Caller
 from fl_chaincode.errors import FLError
 from fl_chaincode.records import ACTIVE, RUNNING, Consortium, Election, Participant, Round
-from fl_chaincode.state import Points, Reader, Writer
+from fl_chaincode.state import KeyReader, Reader, Writer
 
 
 @dataclass(frozen=True)
@@ -65,7 +65,7 @@ def check_quorum(validators: tuple[str, ...], q: int) -> None:
         raise FLError("FL-TASK-QUORUM", f"q = {q} is not a majority of {len(validators)} validators")
 
 
-def following(state: Points, ended: Round) -> Electorate:
+def following(state: KeyReader, ended: Round) -> Electorate:
     """Return who validates the next round.
 
     New validators have to wait while one of them is suspended or no longer in the consortium: a vote must not stop the
@@ -80,13 +80,13 @@ def following(state: Points, ended: Round) -> Electorate:
     return present
 
 
-def proposed(state: Points, round_: Round) -> list[Election]:
+def proposed(state: KeyReader, round_: Round) -> list[Election]:
     """Return the votes for others than the round's validators."""
     present = (round_.validators, round_.q)
     return [vote for vote in _votes(state, round_) if (vote.validators, vote.q) != present]
 
 
-def _fit(state: Points, election: Election) -> bool:
+def _fit(state: KeyReader, election: Election) -> bool:
     members = state.get(Consortium)
     participants = state.get_many(Participant, [(validator,) for validator in election.validators])
     return members is not None and all(
@@ -95,12 +95,12 @@ def _fit(state: Points, election: Election) -> bool:
     )
 
 
-def _votes(state: Points, round_: Round) -> list[Election]:
+def _votes(state: KeyReader, round_: Round) -> list[Election]:
     keys = [(round_.task, round_.term, validator) for validator in round_.validators]
     return [election for election in state.get_many(Election, keys) if election is not None]
 
 
-def _newest(state: Points, task_id: str) -> Round:
+def _newest(state: KeyReader, task_id: str) -> Round:
     head = lookup.head(state, task_id)
     if head.status != RUNNING:
         raise FLError("FL-TASK-ENDED", f"task {task_id} is {head.status}")

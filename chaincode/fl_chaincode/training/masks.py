@@ -11,7 +11,7 @@ from fl_chaincode.caller import Caller
 from fl_chaincode.errors import FLError
 from fl_chaincode.governance import declarations
 from fl_chaincode.records import WAITING, Masking, Task
-from fl_chaincode.state import Points, Writer
+from fl_chaincode.state import KeyReader, Writer
 from fl_chaincode.training import joining, updates
 
 _FIELD = 2**255 - 19
@@ -62,7 +62,7 @@ def join(state: Writer, caller: Caller, task_id: str, claim: MaskingClaim, table
     return joined
 
 
-def masked_task(state: Points, task_id: str) -> Task:
+def masked_task(state: KeyReader, task_id: str) -> Task:
     """Return a task; refuse one whose updates are plain."""
     task = lookup.task(state, task_id)
     if task.masking is None:

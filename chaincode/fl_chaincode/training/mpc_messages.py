@@ -16,7 +16,7 @@ from fl_chaincode.errors import FLError
 from fl_chaincode.hashes import seat_rank
 from fl_chaincode.records import OPEN, Exchange, Round, Task, Update
 from fl_chaincode.responses import Exchanged, Exchanging
-from fl_chaincode.state import Points, Reader, Writer
+from fl_chaincode.state import KeyReader, Reader, Writer
 
 MOST = 999
 MOST_MESSAGES = 512
@@ -83,7 +83,7 @@ def _check_messages(round_: Round, organisation: str, exchange: int, claim: Mess
             raise invalid(f"the name {name}", f"one that ends with its authors, ascending, among them party {seat}")
 
 
-def _check_before(state: Points, round_: Round, exchange: int) -> None:
+def _check_before(state: KeyReader, round_: Round, exchange: int) -> None:
     records = _records(state, round_, exchange)
     missing = _missing(round_, records)
     if missing:
@@ -118,7 +118,7 @@ def differing(round_: Round, records: Sequence[Exchange]) -> dict[str, tuple[str
     return wrong
 
 
-def newest(state: Points, task: Task, round_: Round) -> Exchanging | None:
+def newest(state: KeyReader, task: Task, round_: Round) -> Exchanging | None:
     """Return how far the exchanges of an open round are; None where it has none."""
     if task.crossing is None or round_.status != OPEN:
         return None
@@ -129,7 +129,7 @@ def newest(state: Points, task: Task, round_: Round) -> Exchanging | None:
     return Exchanging(last, _missing(round_, _records(state, round_, last)))
 
 
-def _last_of(state: Points, round_: Round, organisation: str) -> int:
+def _last_of(state: KeyReader, round_: Round, organisation: str) -> int:
     """Return the number of an organisation's last exchange; 0 for none. They follow each other without a gap."""
     last = 0
     for step in (_STRETCH, 1):
@@ -147,7 +147,7 @@ def read(state: Reader, task_id: str, number: int, exchange: int) -> Exchanged:
     return Exchanged(tuple(records), _missing(round_, records), differing(round_, records))
 
 
-def _records(state: Points, round_: Round, exchange: int) -> list[Exchange]:
+def _records(state: KeyReader, round_: Round, exchange: int) -> list[Exchange]:
     keys = [(round_.task, round_.number, exchange, organisation) for organisation in sorted(round_.selected)]
     return [record for record in state.get_many(Exchange, keys) if record is not None]
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from fl_chaincode.governance import privacy_budgets
 from fl_chaincode.records import CANCELLED, FINISHED, Head, Round, Task
-from fl_chaincode.state import Points, Writer
+from fl_chaincode.state import KeyReader, Writer
 from fl_chaincode.training import cancellation, elections, selection
 from fl_chaincode.training.mask_groups import whole
 
@@ -27,7 +27,7 @@ def proceed(state: Writer, task: Task, head: Head, ended: Round, moved: Sequence
     return replace(head, round=following.number)
 
 
-def upcoming(state: Points, task: Task, head: Head, ended: Round, moved: Sequence[str]) -> Round | Head:
+def upcoming(state: KeyReader, task: Task, head: Head, ended: Round, moved: Sequence[str]) -> Round | Head:
     """Return what `proceed` is to write: the next round, or the head of a task that ends."""
     if head.j == task.rounds or head.stopped is not None:
         return replace(head, status=FINISHED)
@@ -39,7 +39,7 @@ def upcoming(state: Points, task: Task, head: Head, ended: Round, moved: Sequenc
     return selection.open_round(state, task, ended.number + 1, head.j + 1, head.model, electorate, moved, before=ended)
 
 
-def _payable(state: Points, task: Task, j: int) -> bool:
+def _payable(state: KeyReader, task: Task, j: int) -> bool:
     """Whether the privacy budgets of enough trainers pay for the j-th model; masked, those of whole groups."""
     payers = privacy_budgets.payers(state, task, task.trainers, j)
     return len(whole(task.groups, payers) if task.groups else payers) >= task.min_updates

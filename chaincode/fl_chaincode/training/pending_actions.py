@@ -29,7 +29,7 @@ NOW, PATIENCE = "now", "patience"
 
 
 @dataclass(frozen=True)
-class Moment:
+class TaskSnapshot:
     """A task at one moment.
 
     Attributes:
@@ -59,7 +59,7 @@ class Moment:
         return self.votes.get(kind, {}).get(self.round.attempt, ())
 
 
-def actions(moment: Moment, organisation: str) -> list[Action]:
+def actions(moment: TaskSnapshot, organisation: str) -> list[Action]:
     """Return what an organisation is to do in a task, the most urgent first; [] for one that has no part in it."""
     due = [*_settling(moment, organisation)]
     if moment.head.status == RUNNING:
@@ -69,7 +69,7 @@ def actions(moment: Moment, organisation: str) -> list[Action]:
     return due
 
 
-def _training(moment: Moment, me: str) -> Iterator[Action]:
+def _training(moment: TaskSnapshot, me: str) -> Iterator[Action]:
     round_ = moment.round
     if me not in round_.selected or round_.final or me in moment.barred:
         return
@@ -84,7 +84,7 @@ def _training(moment: Moment, me: str) -> Iterator[Action]:
         yield _action(round_, "updates:Reveal")
 
 
-def _validating(moment: Moment, me: str) -> Iterator[Action]:
+def _validating(moment: TaskSnapshot, me: str) -> Iterator[Action]:
     round_ = moment.round
     if me not in round_.validators or round_.final:
         return
@@ -97,7 +97,7 @@ def _validating(moment: Moment, me: str) -> Iterator[Action]:
     yield from (_while_open if round_.status == OPEN else _while_sealed)(moment, me)
 
 
-def _while_open(moment: Moment, me: str) -> Iterator[Action]:
+def _while_open(moment: TaskSnapshot, me: str) -> Iterator[Action]:
     round_ = moment.round
     if len(moment.voted(CLOSE)) < round_.q:
         yield from _vote(moment, me, CLOSE)
@@ -107,7 +107,7 @@ def _while_open(moment: Moment, me: str) -> Iterator[Action]:
         yield from _vote(moment, me, ABORT)
 
 
-def _while_sealed(moment: Moment, me: str) -> Iterator[Action]:
+def _while_sealed(moment: TaskSnapshot, me: str) -> Iterator[Action]:
     round_ = moment.round
     current = {
         attestation.organisation: attestation for attestation in current_attestations(round_, moment.attestations)
@@ -129,7 +129,7 @@ def _while_sealed(moment: Moment, me: str) -> Iterator[Action]:
         yield from _vote(moment, me, ABORT)
 
 
-def _settling(moment: Moment, me: str) -> Iterator[Action]:
+def _settling(moment: TaskSnapshot, me: str) -> Iterator[Action]:
     idle = NOW if moment.head.status != RUNNING else PATIENCE  # while a task runs, this rides along with other calls
     for unsettled in moment.unsettled:
         round_, mine = unsettled.round, unsettled.attestations.get(me)
@@ -152,7 +152,7 @@ def _settling(moment: Moment, me: str) -> Iterator[Action]:
             yield _action(round_, "rounds:Vote", PATIENCE, kind=SETTLE, attempt=round_.attempt)
 
 
-def _vote(moment: Moment, me: str, kind: str) -> Iterator[Action]:
+def _vote(moment: TaskSnapshot, me: str, kind: str) -> Iterator[Action]:
     if me not in moment.voted(kind):
         yield _action(moment.round, "rounds:Vote", PATIENCE, kind=kind, attempt=moment.round.attempt)
 

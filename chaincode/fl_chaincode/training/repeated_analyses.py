@@ -15,14 +15,14 @@ from fl_chaincode import lookup
 from fl_chaincode.errors import FLError
 from fl_chaincode.records import Masking, Series, Task
 from fl_chaincode.responses import Renewal
-from fl_chaincode.state import Points, Writer
+from fl_chaincode.state import KeyReader, Writer
 
 RENEWED = 3
 """So many organisations need new patients: of a sum over two, each would know the other's part."""
 _ORGANISATIONS = re.compile(r'"organisations":[0-9]+')
 
 
-def check(state: Points, task: Task) -> None:
+def check(state: KeyReader, task: Task) -> None:
     """Refuse a task that is not the study again which it names as the first of its series."""
     if task.series is None:
         return
@@ -47,7 +47,7 @@ def _plan(task: Task) -> tuple[object, ...]:
     return task.data, task.purpose, model, task.crossing
 
 
-def standing(state: Points, task: Task, joined: Sequence[Masking]) -> Renewal:
+def standing(state: KeyReader, task: Task, joined: Sequence[Masking]) -> Renewal:
     """Return which study of the series is the newest, and who of those that took part before has new patients since."""
     before = _before(state, task)
     known = [record for record in joined if record.participant in before.tables]
@@ -67,7 +67,7 @@ def renew(state: Writer, task: Task, joined: Sequence[Masking]) -> bool:
     return True
 
 
-def _before(state: Points, task: Task) -> Series:
+def _before(state: KeyReader, task: Task) -> Series:
     """Return everybody's highest number so far: after the first study those with which its trainers joined it."""
     first = task.series or task.id
     stored = state.get(Series, first)

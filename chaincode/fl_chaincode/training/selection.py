@@ -18,13 +18,13 @@ from fl_chaincode.governance import declarations, privacy_budgets
 from fl_chaincode.hashes import selection_rank
 from fl_chaincode.records import ACTIVE, COMMITTED, OPEN, WAITING, Participant, Round, Task
 from fl_chaincode.specification import BLAMELESS
-from fl_chaincode.state import Points
+from fl_chaincode.state import KeyReader
 from fl_chaincode.training.elections import Electorate
 from fl_chaincode.training.mask_groups import Groups
 
 
 def open_round(
-    state: Points,
+    state: KeyReader,
     task: Task,
     number: int,
     j: int,

@@ -23,20 +23,20 @@ from fl_chaincode.records import (
 from fl_chaincode.responses import Action, Exchanging, Revealed, TaskStatus, Unsettled
 from fl_chaincode.state import Reader
 from fl_chaincode.training import cancellation, mpc_messages, open_votes, pending_actions, repeated_analyses
-from fl_chaincode.training.pending_actions import Moment
+from fl_chaincode.training.pending_actions import TaskSnapshot
 
 CREATED = "created"
 
 
 def status(state: Reader, caller: Caller, task_id: str) -> TaskStatus:
     """Return where a task stands, and what the caller's organisation is to do in it now."""
-    state.ahead([Task.key_of(task_id), Head.key_of(task_id), Participant.key_of(caller.msp_id)])
+    state.prefetch([Task.key_of(task_id), Head.key_of(task_id), Participant.key_of(caller.msp_id)])
     task = lookup.task(state, task_id)
     head = lookup.head(state, task_id)
     rounds = (Round.key_of(task_id, number) for number in (head.round, *head.unsettled))
-    state.ahead([Model.key_of(task_id, head.j), *rounds])
+    state.prefetch([Model.key_of(task_id, head.j), *rounds])
     stored = lookup.round_record(state, task_id, head.round)
-    state.ahead(_keys(state, task, head, stored))
+    state.prefetch(_keys(state, task, head, stored))
     reveals = _reveals(state, stored)
     wanted = cancellation.wanted_by(state, task, stored)
     cancelled = cancellation.decided(task, stored, wanted)
@@ -99,7 +99,7 @@ def _active(state: Reader, caller: Caller) -> bool:
     return participant is not None and participant.status == ACTIVE
 
 
-def _state(moment: Moment) -> str:
+def _state(moment: TaskSnapshot) -> str:
     """Return created, running, finished or cancelled; a task runs as soon as somebody has submitted to it."""
     head = moment.head
     fresh = head.status == RUNNING and head.round == 1 and not moment.submitted
@@ -114,13 +114,13 @@ def _moment(
     revealed: tuple[str, ...],
     cancelled: bool,
     exchange: Exchanging | None,
-) -> Moment:
+) -> TaskSnapshot:
     submitted = lookup.submitted(state, stored)
     round_ = stored.effective(submitted)
     present = task.trainers if not task.joined or head.status != RUNNING else lookup.joined(state, task)
     absent = tuple(trainer for trainer in task.trainers if trainer not in present)
     unpaid = [lookup.round_record(state, task.id, number) for number in head.unsettled]
-    return Moment(
+    return TaskSnapshot(
         task=task,
         head=head,
         round=round_,

@@ -15,7 +15,7 @@ from fl_chaincode.records import (
     Participant,
     Task,
 )
-from fl_chaincode.state import Points, Reader, Writer
+from fl_chaincode.state import KeyReader, Reader, Writer
 from fl_chaincode.training import repeated_analyses, selection
 from fl_chaincode.training.elections import Electorate
 
@@ -53,7 +53,7 @@ def create(state: Writer, caller: Caller, specification: Task, inputs: tuple[str
     return task
 
 
-def _check_organisations(state: Points, task: Task) -> None:
+def _check_organisations(state: KeyReader, task: Task) -> None:
     members = access.consortium(state)
     for validator in task.validators:
         access.check_member(members, validator)

@@ -28,7 +28,7 @@ from fabric_fl.analyses.options import COLUMNS, Options
 from fabric_fl.analyses.regression.design_matrix import Float64, in_units, levels
 from fabric_fl.analyses.report import Report, counted
 from fabric_fl.data.schema import CELLS, Category, Column, Number
-from fabric_fl.data.spec import Terms
+from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.table import Table
 
 KIND = "trees"
@@ -449,6 +449,6 @@ def not_alike() -> StudyError:
     )
 
 
-def without_privacy(terms: Terms) -> Terms:
+def without_privacy(terms: DataSpec) -> DataSpec:
     """Return terms whose histograms tell of single records, to compare with other programs."""
     return replace(terms, schema=replace(terms.schema, least=1))

@@ -16,14 +16,14 @@ from fabric_fl.analyses import encoding
 from fabric_fl.analyses.computation import Model, too_few
 from fabric_fl.analyses.descriptive.per_patient import one_per_patient
 from fabric_fl.analyses.descriptive.quantile_bins import first_ends, next_ends
-from fabric_fl.analyses.descriptive.table1 import Found, table1
+from fabric_fl.analyses.descriptive.table1 import Table1Totals, table1
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.multiround import BITS, Reader, Repeating
+from fabric_fl.analyses.multiround import BITS, MultiRoundStudy, Reader
 from fabric_fl.analyses.options import COLUMNS, Options
 from fabric_fl.analyses.regression.design_matrix import Float64, in_units, levels
 from fabric_fl.analyses.regression.shared import VERSION
 from fabric_fl.analyses.report import Report
-from fabric_fl.analyses.stats.min_cell_size import People, Told, of_enough_people
+from fabric_fl.analyses.stats.min_cell_size import GroupCounts, People, of_enough_people
 from fabric_fl.data.parsing.chunk import Mask
 from fabric_fl.data.random_rounding import running
 from fabric_fl.data.schema import CELLS, Column, Number
@@ -36,7 +36,7 @@ COUNTING, ADDING, RANKING = range(3)
 """What a round opens."""
 
 
-class Groups(Repeating):
+class Groups(MultiRoundStudy):
     """A description of the groups of a column; `columns` says of which others, all of the schema's otherwise."""
 
     options = COLUMNS | {"by": "the column whose groups are described"}
@@ -190,7 +190,7 @@ class Groups(Repeating):
     def _there(self, alike: Float64) -> Mask:
         """Return of which groups and values is told: whatever follows from it is of enough people, too."""
         counted = alike[1 : 1 + self._told].astype(np.int64)
-        told = Told.of(counted.astype(object))
+        told = GroupCounts.of(counted.astype(object))
         enough, sizes = (part.reshape(levels(self.by), -1) for part in (told.enough(self._least), told.sizes))
         there = enough[:, 1:] & enough[:, :1]
         for column in self.columns:
@@ -276,12 +276,12 @@ class Groups(Repeating):
             raise too_few("no records are left")
         return table1(described, self.flow(model, sum(described.sizes)))
 
-    def _found(self, alike: Float64, opened: encoding.Integers) -> Found:
+    def _found(self, alike: Float64, opened: encoding.Integers) -> Table1Totals:
         """Return what the rounds have opened, after the last one."""
         groups, numbers = levels(self.by), len(self.numbers)
-        counted = Told.of(alike[1 : 1 + self._told].astype(np.int64).astype(object))
+        counted = GroupCounts.of(alike[1 : 1 + self._told].astype(np.int64).astype(object))
         reader = Reader(alike[1 + self._sizes[0] :])
-        return Found(
+        return Table1Totals(
             terms=self.terms,
             by=self.by,
             columns=self.columns,

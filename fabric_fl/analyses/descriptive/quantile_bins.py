@@ -11,13 +11,13 @@ from collections.abc import Sequence
 from itertools import accumulate, pairwise
 
 from fabric_fl.data.schema import CELLS, Number
-from fabric_fl.data.spec import Terms
+from fabric_fl.data.spec import DataSpec
 
 _FEWEST = 16
 _PEOPLE = 20  # in each cell, if there are enough for the fewest cells
 
 
-def first_ends(terms: Terms, column: Number) -> list[int]:
+def first_ends(terms: DataSpec, column: Number) -> list[int]:
     """Return the ends of the cells that follow from the initial counts, whose cells are equally wide."""
     low, high = column.bounds
     ends = [low - 1, *(low - 1 - (low - high) * cell // CELLS for cell in range(1, CELLS)), high]

@@ -15,19 +15,19 @@ import numpy as np
 from fabric_fl.analyses import encoding
 from fabric_fl.analyses.computation import Model, too_few
 from fabric_fl.analyses.descriptive.summary_table import Counted, described
-from fabric_fl.analyses.multiround import BITS, Reader, Repeating
+from fabric_fl.analyses.multiround import BITS, MultiRoundStudy, Reader
 from fabric_fl.analyses.options import COLUMNS, Options
 from fabric_fl.analyses.regression.column_selection import Design
 from fabric_fl.analyses.regression.design_matrix import Float64, chosen_columns
 from fabric_fl.analyses.regression.likelihood import parts
 from fabric_fl.analyses.regression.shared import VERSION
 from fabric_fl.analyses.report import Report
-from fabric_fl.analyses.stats.min_cell_size import People, Told
+from fabric_fl.analyses.stats.min_cell_size import GroupCounts, People
 from fabric_fl.data.parsing.chunk import Mask
 from fabric_fl.data.table import Table
 
 
-class Description(Repeating):
+class Description(MultiRoundStudy):
     """A description of the data; `columns` says of which, all of the schema's otherwise."""
 
     options = COLUMNS | {"by": "a column whose groups are described side by side, as in a journal's Table 1"}
@@ -104,10 +104,10 @@ class Description(Repeating):
         reader, least = Reader(alike.astype(np.int64)), self.terms.schema.least
         records = int(reader.take(1)[0])
         verdicts = self.design.judge(reader.take(self.design.groups), least)
-        gaps = Told.of(reader.take(len(self.columns)))
+        gaps = GroupCounts.of(reader.take(len(self.columns)))
         filled = (gaps.sizes > 0) & (gaps.sizes < 2 * least)
         fine = gaps.enough(least) | (gaps.sizes == 0)
-        cells = Told.of(reader.take(2 * len(self._pairs)))
+        cells = GroupCounts.of(reader.take(2 * len(self._pairs)))
         cells_fine = iter((cells.enough(least) | (cells.sizes == 0)).tolist())
         together = np.ones((len(self.columns), len(self.columns)), np.bool_)
         for first, second in self._pairs:

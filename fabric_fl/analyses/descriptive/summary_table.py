@@ -16,7 +16,7 @@ from fabric_fl.analyses.regression.design_matrix import Float64, level_name, lev
 from fabric_fl.analyses.report import Report, measured
 from fabric_fl.data.parsing.chunk import Mask
 from fabric_fl.data.schema import Column, Number, YesNo
-from fabric_fl.data.spec import Terms
+from fabric_fl.data.spec import DataSpec
 
 
 @dataclass(frozen=True)
@@ -34,7 +34,7 @@ class Counted:
         together: For each pair of columns, whether their joint sums may be published, `[columns, columns]`.
     """
 
-    terms: Terms
+    terms: DataSpec
     columns: tuple[Column, ...]
     design: Design
     records: int

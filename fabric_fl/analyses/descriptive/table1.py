@@ -23,13 +23,13 @@ from fabric_fl.analyses.report import Report, measured, p_value
 from fabric_fl.analyses.stats.distributions import chi_squared_p, f_p
 from fabric_fl.data.parsing.chunk import Mask
 from fabric_fl.data.schema import Column, Number, YesNo
-from fabric_fl.data.spec import Terms
+from fabric_fl.data.spec import DataSpec
 
 _QUARTERS = (0.25, 0.5, 0.75)
 
 
 @dataclass(frozen=True)
-class Found:
+class Table1Totals:
     """The combined totals from which the table of groups is made.
 
     Attributes:
@@ -48,7 +48,7 @@ class Found:
         are_independent: False if it is known that some patients are in more than one group.
     """
 
-    terms: Terms
+    terms: DataSpec
     by: Column
     columns: tuple[Column, ...]
     values: tuple[tuple[Column, int | None], ...]
@@ -63,7 +63,7 @@ class Found:
     are_independent: bool
 
 
-def table1(found: Found, flow: Flow) -> Report:
+def table1(found: Table1Totals, flow: Flow) -> Report:
     """Return the table of groups."""
     names = [level_name(found.by, level) for level in range(levels(found.by))]
     plan = found.terms.plan
@@ -85,7 +85,7 @@ def table1(found: Found, flow: Flow) -> Report:
     )
 
 
-def _notes(found: Found, *, trial: bool) -> Iterator[str]:
+def _notes(found: Table1Totals, *, trial: bool) -> Iterator[str]:
     cells = "rounded counts" if found.is_of_patients else "64 cells"
     yield f"Numbers: mean (standard deviation), and median (quartiles), which are read from {cells}. Others: how many."
     if found.is_of_patients and found.terms.schema.group is not None:
@@ -99,7 +99,7 @@ def _notes(found: Found, *, trial: bool) -> Iterator[str]:
         yield "Tests: Welch's, of ranks (Kruskal and Wallis), and of shares Pearson's or, for two by two, Fisher's."
 
 
-def _missing(found: Found, flow: Flow) -> Iterator[str]:
+def _missing(found: Table1Totals, flow: Flow) -> Iterator[str]:
     """Yield how many people lack each value. That follows from the cells and the flow, so it reveals nothing more."""
     if not flow.is_recorded or not found.is_of_patients or not found.are_independent:
         return
@@ -120,7 +120,7 @@ def _missing(found: Found, flow: Flow) -> Iterator[str]:
 
 
 def _rows(
-    found: Found, column: Column, names: list[str], *, tested: bool
+    found: Table1Totals, column: Column, names: list[str], *, tested: bool
 ) -> Iterator[tuple[tuple[str, ...], list[dict[str, Any]]]]:
     """Yield the lines of a column, each with its records for programs."""
     if isinstance(column, Number):
@@ -151,7 +151,7 @@ def _whole(known: np.ndarray[tuple[int], np.dtype[np.bool_]]) -> bool:
     return bool(known.all())
 
 
-def _few(found: Found) -> str:
+def _few(found: Table1Totals) -> str:
     return f"fewer than {2 * found.terms.schema.least} in a group"
 
 
@@ -161,7 +161,7 @@ def _record(term: str, group: str, **values: float | None) -> dict[str, Any]:
 
 
 def _of_number(
-    found: Found, column: Number, names: list[str], *, tested: bool
+    found: Table1Totals, column: Number, names: list[str], *, tested: bool
 ) -> Iterator[tuple[tuple[str, ...], list[dict[str, Any]]]]:
     index = [each for each in found.columns if isinstance(each, Number)].index(column)
     people, total, squares = found.moments[index].T

@@ -25,9 +25,9 @@ from fabric_fl.data.random_rounding import chance_of
 from fabric_fl.data.schema import Category, Number, YesNo
 from fabric_fl.data.words import heading
 from fabric_fl.learning.disclosure.cohort_difference import Choice, Difference
-from fabric_fl.learning.disclosure.differencing_guard import Studies
+from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 from fabric_fl.learning.disclosure.populations import Patients, patients_of
-from fabric_fl.learning.disclosure.record_hashes import Read
+from fabric_fl.learning.disclosure.record_hashes import RecordHashes
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.privacy.keys import own_key
 from fabric_fl.learning.trainer import TrainingTask
@@ -60,7 +60,7 @@ class OwnPart:
     whole: Table = field(repr=False)
     records: Table = field(repr=False)
     kept: Table | None = field(repr=False)
-    read: Read = field(repr=False)
+    read: RecordHashes = field(repr=False)
     alone: int = 0
     corrected: int = 0
     told: tuple[str, ...] = ()
@@ -74,7 +74,7 @@ def name_of(task: TrainingTask) -> str:
     return "\n".join((task.id, task.architecture, task.data or ""))
 
 
-def own_part(task: TrainingTask, table: OwnTable, private: Path, studies: Studies | None = None) -> OwnPart:
+def own_part(task: TrainingTask, table: OwnTable, private: Path, studies: DifferencingGuard | None = None) -> OwnPart:
     """Return what an organisation would bring to a study, or what it has begun the study with.
 
     Raises:
@@ -83,7 +83,7 @@ def own_part(task: TrainingTask, table: OwnTable, private: Path, studies: Studie
         TableError: A question about the table has no answer, or one that rules the table out.
         SamePatientsError: The data manager has to say whether the table holds patients of another population.
     """
-    study, studies = study_of(task), studies or Studies(private)
+    study, studies = study_of(task), studies or DifferencingGuard(private)
     schema, columns = study.terms.schema, _columns(study)
     try:
         whole, kept = table.records(schema, held_out=isinstance(study, Trees))
@@ -112,7 +112,7 @@ def own_part(task: TrainingTask, table: OwnTable, private: Path, studies: Studie
         whole, choice = _chosen(task, whole, study, columns, studies)
     study = study.at_home(whole, chance_of(own_key(private)))
     records = study.usable(whole)
-    read = Read.of_table(studies.keyed, records, columns)
+    read = RecordHashes.of_table(studies.keyed, records, columns)
     flow = None
     if study.has_flow:
         flow = (begun and begun.flow) or study.own_flow(available, records, kept)
@@ -158,13 +158,13 @@ def _columns(study: Study) -> tuple[str, ...]:
 
 
 def _chosen(
-    task: TrainingTask, whole: Table, study: Study, columns: Sequence[str], studies: Studies
+    task: TrainingTask, whole: Table, study: Study, columns: Sequence[str], studies: DifferencingGuard
 ) -> tuple[Table, Choice]:
     """Return the records without those that earlier studies keep from taking part."""
     first: Choice | None = None
     while True:  # again, because a study may leave out more where somebody is missing
         records = study.usable(whole)
-        read = Read.of_table(studies.keyed, records, columns)
+        read = RecordHashes.of_table(studies.keyed, records, columns)
         choice = studies.choose(name_of(task), read, study.terms.schema.least)
         first = first or choice
         if choice.taken.all():
@@ -173,7 +173,7 @@ def _chosen(
 
 
 def _begun_with(
-    begun: Read, whole: Table, study: Study, columns: Sequence[str], studies: Studies, name: str
+    begun: RecordHashes, whole: Table, study: Study, columns: Sequence[str], studies: DifferencingGuard, name: str
 ) -> tuple[Table, str]:
     """Return the records with which a study began, and what to know if the table has changed since.
 
@@ -181,7 +181,7 @@ def _begun_with(
         DataError: It has, and no copy is kept (FL-DATA-CHANGED).
     """
     records = study.usable(whole)
-    same = Read.of_table(studies.keyed, records, columns).again(begun)
+    same = RecordHashes.of_table(studies.keyed, records, columns).again(begun)
     if same is not None:
         return whole.take(~np.isin(whole.rows, records.rows[~same])), ""
     copy = studies.copy(name)
@@ -194,14 +194,14 @@ def _begun_with(
     )
 
 
-def _as_before(whole: Table, studies: Studies) -> tuple[Table, str]:
+def _as_before(whole: Table, studies: DifferencingGuard) -> tuple[Table, str]:
     """Return the records with the values of the last study where only a few were corrected since."""
     before = studies.copy()
     if before is None:
         return whole, ""
     known = {column.name: column for column in before.schema.columns}
     common = [column.name for column in whole.schema.columns if known.get(column.name) == column]
-    now, then = (Read.of_table(studies.keyed, table, common) for table in (whole, before))
+    now, then = (RecordHashes.of_table(studies.keyed, table, common) for table in (whole, before))
     apart = Difference.of(now, then)
     whole, corrected = whole.in_memory(), 0
     values = dict(whole.values)
@@ -241,7 +241,7 @@ def _protection(choice: Choice | None) -> str:
     return choice.why + " `--corrections wait` uses the earlier values instead." * bool(choice.corrected)
 
 
-def _alone(read: Read, marks: Sequence[str]) -> int:
+def _alone(read: RecordHashes, marks: Sequence[str]) -> int:
     """Return how many patients have a combination of properties that nobody else here has."""
     if not marks or not len(read):
         return 0
@@ -264,7 +264,9 @@ def _told_alone(alone: int, marks: Sequence[str], study: Study) -> str:
     return f"{are} {which}. A reader of the ledger can find that out, and perhaps their {more}."
 
 
-def _newcomers(task: TrainingTask, records: Table, read: Read, marks: Sequence[str], studies: Studies) -> Iterator[str]:
+def _newcomers(
+    task: TrainingTask, records: Table, read: RecordHashes, marks: Sequence[str], studies: DifferencingGuard
+) -> Iterator[str]:
     """Yield which properties only one or two of the new patients have: the difference of two studies tells of them."""
     earlier = studies.newest(name_of(task))
     if earlier is None or not len(read):

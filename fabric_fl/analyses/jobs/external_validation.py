@@ -13,7 +13,7 @@ import numpy as np
 from fabric_fl.aggregation import ModelBlob, decode
 from fabric_fl.analyses.regression.design_matrix import in_units
 from fabric_fl.analyses.stats.discrimination import Checked, checked
-from fabric_fl.data import ReadingOptions, TableError, Terms
+from fabric_fl.data import DataSpec, ReadingOptions, TableError
 from fabric_fl.data.reader import read_new_records, reading_as_usual
 from fabric_fl.data.schema import Schema, YesNo
 from fabric_fl.data.table import Table
@@ -28,13 +28,13 @@ def can_be_checked(task: Mapping[str, Any]) -> bool:
     """Return whether a task's models can be checked on records: they answer yes or no."""
     if not predicts(task):
         return False
-    schema = Terms.from_text(task["data"]).schema
+    schema = DataSpec.from_text(task["data"]).schema
     return isinstance(schema.column(schema.target), YesNo)
 
 
 def schema_to_check(task: TrainingTask) -> Schema:
     """Return the columns that a table needs by which a task's model is checked: what it reads, and the answer."""
-    schema = Terms.from_text(task.data or "").schema
+    schema = DataSpec.from_text(task.data or "").schema
     reads = kind_of(task.kind).reads
     read = imported(reads)(task) if reads else [column.name for column in schema.features]
     wanted = {*read, schema.target, _time_of(task)}

@@ -19,12 +19,12 @@ from fabric_fl.analyses.linked.party import SUMS, Brought, Outcome, Seat, Seatin
 from fabric_fl.analyses.linked.tasks import joint_of
 from fabric_fl.blobs import BlobUnavailableError
 from fabric_fl.errors import FabricFLError
-from fabric_fl.jobs.context import Participation
+from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.roles.masked_trainer import MaskedRole
 from fabric_fl.jobs.roles.update_file import hand_over
 from fabric_fl.jobs.wait_notices import with_names
 from fabric_fl.learning import DataError
-from fabric_fl.learning.trainer import offered
+from fabric_fl.learning.trainer import optional_member
 from fabric_fl.ledger import LedgerRefused
 from fabric_fl.ledger.display_names import all_of, called, joined
 from fabric_fl.ledger.status import Exchanged, TaskStatus
@@ -53,7 +53,7 @@ class CrossingRole:
         masked: Joins with a key, and hands the final update over.
     """
 
-    def __init__(self, participation: Participation, masked: MaskedRole) -> None:
+    def __init__(self, participation: JobContext, masked: MaskedRole) -> None:
         self._part = participation
         self._masked = masked
         self._read: tuple[Brought | None] | None = None
@@ -141,7 +141,7 @@ class CrossingRole:
     def _brought(self) -> Brought | None:
         """Return what this organisation brings; its table is read once."""
         if self._read is None:
-            brought = offered(self._part.trainer, "brought")
+            brought = optional_member(self._part.trainer, "brought")
             self._read = (brought(self._part.training, self._part.msp_id),)
         return self._read[0]
 
@@ -298,7 +298,7 @@ class CrossingRole:
         self._part.tell(with_names(text, self._part.ledger))
 
 
-def forget_messages(part: Participation, rounds: int) -> None:
+def forget_messages(part: JobContext, rounds: int) -> None:
     """Remove the messages of a task's rounds from the own store."""
     for number in range(1, rounds + 1):
         following = 1

@@ -18,14 +18,14 @@ from fabric_fl.analyses.linked.party import Brought
 from fabric_fl.analyses.linked.report import BYTES, Layout, report_of
 from fabric_fl.analyses.linked.tasks import KIND, joint_of
 from fabric_fl.analyses.report import Report
-from fabric_fl.data import Table, TableError, Terms
+from fabric_fl.data import DataSpec, Table, TableError
 from fabric_fl.data.schema import canonical
-from fabric_fl.learning.disclosure.differencing_guard import Studies
+from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 from fabric_fl.learning.disclosure.populations import patients_of
-from fabric_fl.learning.disclosure.record_hashes import Read
+from fabric_fl.learning.disclosure.record_hashes import RecordHashes
 from fabric_fl.learning.errors import DataError, ModelError
 from fabric_fl.learning.models.description import ModelDescription, ModelRequest
-from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, offered
+from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, optional_member
 from fabric_fl.tabular.local_table import OwnTable
 from hlf.osutil.atomic_write import write_whole
 
@@ -74,9 +74,9 @@ class CrossingTrainer:
     """
 
     def __init__(self, trainer: Trainer, private: Path) -> None:
-        self.table: OwnTable | None = offered(trainer, "table")
+        self.table: OwnTable | None = optional_member(trainer, "table")
         self._folder = private / "studies"
-        self._studies = Studies(private)
+        self._studies = DifferencingGuard(private)
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
         """Refuse a model that is not of this regression."""
@@ -150,9 +150,9 @@ class CrossingTrainer:
                 an earlier study (FL-DATA-EARLIER).
         """
         study, least = name_of(task), records.schema.least
-        read = Read.of_table(self._studies.keyed, records, [column.name for column in records.schema.columns])
+        read = RecordHashes.of_table(self._studies.keyed, records, [column.name for column in records.schema.columns])
         assert self.table is not None
-        terms = Terms(records.schema, plan=Terms.from_text(task.data or "").plan)
+        terms = DataSpec(records.schema, plan=DataSpec.from_text(task.data or "").plan)
         with self._studies.locked():
             if (begun := self._studies.begun(study)) is not None:
                 same = read.again(begun.read)

@@ -15,7 +15,7 @@ from fabric_fl.analyses.computation import Model, Study
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.registry import STUDIES, analysis_class, new_study, read_study
 from fabric_fl.analyses.report import Report
-from fabric_fl.data import Table, Terms
+from fabric_fl.data import DataSpec, Table
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.models.description import ModelDescription, ModelRequest
@@ -44,7 +44,7 @@ def describe_study(request: ModelRequest) -> ModelDescription:
     return ModelDescription(request.kind, study.architecture, loss, _nothing_yet(study), task)
 
 
-def requested_study(kind: str, options: Mapping[str, Any], terms: Terms, organisations: int) -> Study:
+def requested_study(kind: str, options: Mapping[str, Any], terms: DataSpec, organisations: int) -> Study:
     """Return the analysis that a task file or a plan asks for, with the defaults of new tasks.
 
     Raises:
@@ -61,7 +61,7 @@ def describe_again(task: Task, organisations: int) -> ModelDescription:
         StudyError: An earlier version has made it, whose programs kept no notes of whom it has read; or it may have.
     """
     options = {**json.loads(task.model.architecture), "organisations": organisations}
-    terms = Terms.from_text(task.data or "")
+    terms = DataSpec.from_text(task.data or "")
     study = read_study(task.model.kind, json.dumps(options), terms)
     if isinstance(study, Trees):  # those of earlier versions look like new ones with `strict: false`
         noted, made = study.strict, f"the trees of {task.id} are not strict, as in earlier versions"
@@ -90,7 +90,7 @@ def study_of(task: TrainingTask) -> Study:
     """
     if task.data is None:
         raise ModelError("this task has no schema, so it cannot read a table", code="FL-MODEL-SHAPE")
-    study = read_study(task.kind, task.architecture, Terms.from_text(task.data))
+    study = read_study(task.kind, task.architecture, DataSpec.from_text(task.data))
     if task.organisations not in (None, study.organisations):
         raise ModelError(
             f"the analysis is for {study.organisations} organisations, but {task.organisations} take part",
@@ -122,7 +122,7 @@ def committed_numbers(model: ModelBlob) -> Model:
     return numbers
 
 
-def study_outputs(task: TrainingTask, model: ModelBlob, terms: Terms, table: Table) -> dict[str, Array]:
+def study_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: Table) -> dict[str, Array]:
     """Return what a study says of a table's records, by name."""
     return dict(study_of(task).outputs(committed_numbers(model), table))
 

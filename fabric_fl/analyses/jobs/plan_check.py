@@ -8,7 +8,7 @@ from typing import Any
 from fabric_fl.analyses.computation import FLOW
 from fabric_fl.analyses.jobs.model_kind import requested_study
 from fabric_fl.analyses.registry import STUDIES, read_study
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger import FLLedger
@@ -32,11 +32,11 @@ def require_plan(ledger: FLLedger, task: Task) -> None:
     Raises:
         PlanError: FL-PLAN-CHANGED names what differs; FL-PLAN-LAPSED.
     """
-    terms = None if task.data is None else Terms.from_text(task.data)
+    terms = None if task.data is None else DataSpec.from_text(task.data)
     if terms is None:
         return
     agreed = _counted_for(ledger, terms, task)
-    before = None if agreed is None or agreed.data is None else Terms.from_text(agreed.data).plan
+    before = None if agreed is None or agreed.data is None else DataSpec.from_text(agreed.data).plan
     if terms.plan is None and before is None:
         return
     _require_unchanged(task, _changes(terms, before, task, agreed))
@@ -56,7 +56,7 @@ def require_planned_model(task: Task) -> None:
         PlanError: FL-PLAN-CHANGED.
     """
     if task.data is not None:
-        _require_unchanged(task, _changes(Terms.from_text(task.data), None, task, None))
+        _require_unchanged(task, _changes(DataSpec.from_text(task.data), None, task, None))
 
 
 def _require_unchanged(task: Task, changes: Iterator[str]) -> None:
@@ -64,13 +64,13 @@ def _require_unchanged(task: Task, changes: Iterator[str]) -> None:
         raise PlanError(f"{name_of(task)} is not what was planned: {changed}")
 
 
-def _counted_for(ledger: FLLedger, terms: Terms, task: Task) -> Task | None:
+def _counted_for(ledger: FLLedger, terms: DataSpec, task: Task) -> Task | None:
     """Return the task in which data was counted for this one: everybody agreed to the plan there."""
     counted = terms.counted or ""
     return ledger.find_task(counted) if counted and counted_task(counted) == name_of(task) else None
 
 
-def _changes(terms: Terms, before: Plan | None, task: Task, agreed: Task | None) -> Iterator[str]:
+def _changes(terms: DataSpec, before: Plan | None, task: Task, agreed: Task | None) -> Iterator[str]:
     """Yield what differs from the plan, in words."""
     plan = terms.plan
     if agreed is not None and plan != before:
@@ -85,7 +85,7 @@ def _changes(terms: Terms, before: Plan | None, task: Task, agreed: Task | None)
         yield f"it computes a model of the kind {task.model.kind} with other options"
 
 
-def _is_planned(model: Mapping[str, Any], task: Task, terms: Terms) -> bool:
+def _is_planned(model: Mapping[str, Any], task: Task, terms: DataSpec) -> bool:
     """Return whether a task has the model of its plan."""
     kind = str(model.get("kind"))
     if kind != task.model.kind.removeprefix("crossed-"):

@@ -6,14 +6,14 @@ from functools import partial
 from pathlib import Path
 
 from fabric_fl.data.subject_ids import fingerprint
-from fabric_fl.learning.disclosure.differencing_guard import Studies
+from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fl_chaincode.records import RUNNING, Head
 
 
 def forget_ended_copies(ledger: FLLedger, private: Path) -> None:
     """Delete the tables of studies that the ledger does not call running, but for the newest one."""
-    Studies(private).forget_copies(partial(_is_running, ledger))
+    DifferencingGuard(private).forget_copies(partial(_is_running, ledger))
 
 
 def forget_patient(ledger: FLLedger, private: Path, name: str) -> tuple[str, ...]:
@@ -27,7 +27,7 @@ def forget_patient(ledger: FLLedger, private: Path, name: str) -> tuple[str, ...
     Raises:
         DataError: A running analysis includes the patient.
     """
-    return Studies(private).forget_patient(fingerprint(name), partial(_is_running, ledger))
+    return DifferencingGuard(private).forget_patient(fingerprint(name), partial(_is_running, ledger))
 
 
 def _is_running(ledger: FLLedger, task: str) -> bool:

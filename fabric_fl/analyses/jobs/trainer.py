@@ -17,11 +17,11 @@ from fabric_fl.analyses.jobs.model_kind import numbers_of, study_of
 from fabric_fl.analyses.regression.design_matrix import Float64
 from fabric_fl.data import Table
 from fabric_fl.learning.datasets.convert import Array
-from fabric_fl.learning.disclosure.differencing_guard import Studies
+from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 from fabric_fl.learning.errors import DataError, ModelError
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.privacy.keys import secret_bytes
-from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, offered
+from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, optional_member
 from fabric_fl.tabular.local_table import OwnTable
 
 logger = logging.getLogger(__name__)
@@ -40,10 +40,10 @@ class SumsTrainer:
     """
 
     def __init__(self, trainer: Trainer, private: Path) -> None:
-        self.table: OwnTable | None = offered(trainer, "table")
+        self.table: OwnTable | None = optional_member(trainer, "table")
         self._private = private
         self._read: tuple[TrainingTask, OwnPart] | None = None
-        self._studies = Studies(private)
+        self._studies = DifferencingGuard(private)
         self._told: set[str] = set()
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
@@ -57,7 +57,7 @@ class SumsTrainer:
         return 1
 
     def table_number(self, task: TrainingTask, tables: Mapping[str, int]) -> int:
-        """Return the number of the organisation's table; see `Studies.number`."""
+        """Return the number of the organisation's table; see `DifferencingGuard.number`."""
         part = self._own_part(task)
         studies = self._studies.about(part.patients)
         return studies.number(name_of(task), part.read, part.study.terms.schema.least, tables)

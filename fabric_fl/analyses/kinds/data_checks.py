@@ -13,7 +13,7 @@ from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.clarifications import POSSIBLE, RECORDED, SEVERAL_ROWS, Question
 from fabric_fl.data.errors import TableError
 from fabric_fl.data.labels import spoken
-from fabric_fl.data.spec import Terms
+from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.table import Table
 
 _UNLIKELY = 0.001
@@ -28,7 +28,7 @@ def several_rows(table: Table) -> Iterator[Question]:
         yield Question.of(SEVERAL_ROWS, text, assumed="parallel")
 
 
-def no_outcome(table: Table, terms: Terms, columns: Sequence[str]) -> Iterator[Question]:
+def no_outcome(table: Table, terms: DataSpec, columns: Sequence[str]) -> Iterator[Question]:
     """Yield questions about a yes-or-no outcome that never occurs: in the whole table, or in one category.
 
     Until the others' counts are known, every table without the outcome is asked about, so that none is asked later.

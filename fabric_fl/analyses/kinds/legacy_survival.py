@@ -13,7 +13,7 @@ from fabric_fl.analyses.findings import Time
 from fabric_fl.analyses.kinds.sentences import duration, with_level
 from fabric_fl.analyses.report import Report
 from fabric_fl.data.labels import had_none
-from fabric_fl.data.spec import Terms
+from fabric_fl.data.spec import DataSpec
 
 Steps = Sequence[Mapping[str, Any]]
 
@@ -27,7 +27,7 @@ def is_pooled(report: Report) -> bool:
     return findings is None or (findings.curves is not None and findings.curves.is_pooled)
 
 
-def pooled_risks(terms: Terms, report: Report) -> str:
+def pooled_risks(terms: DataSpec, report: Report) -> str:
     """Return how many had no event at the latest round time at which enough were observed; "" if there is none."""
     groups = _groups(report)
     time = latest_time(list(groups.values()), report.header[-1].partition(", ")[2])
@@ -70,7 +70,7 @@ def _groups(report: Report) -> dict[str, list[Mapping[str, Any]]]:
     return groups
 
 
-def _whose(terms: Terms, group: str) -> str:
+def _whose(terms: DataSpec, group: str) -> str:
     """Return who is in a group, which the table calls "therapy: yes" or "all"."""
     column = next((column for column in terms.schema.features if group.startswith(f"{column.name}: ")), None)
     return "" if column is None else f" {with_level(column, group.removeprefix(f'{column.name}: '))}"

@@ -24,7 +24,7 @@ from fabric_fl.data.analysis_plan import SAME_LENGTH
 from fabric_fl.data.clarifications import Question
 from fabric_fl.data.labels import spoken
 from fabric_fl.data.schema import Number
-from fabric_fl.data.spec import Terms
+from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.words import heading
 
 SAME_LENGTH_QUESTION = design_question(
@@ -213,7 +213,7 @@ class Logistic(Regression):
     is_risk = True
 
     @classmethod
-    def new_study(cls, kind: str, fields: Mapping[str, Any], terms: Terms) -> Study:
+    def new_study(cls, kind: str, fields: Mapping[str, Any], terms: DataSpec) -> Study:
         times = _times_observed(terms)
         is_earlier_plan = terms.plan is not None and not terms.plan.design  # Its task on the ledger must still match.
         if times and "columns" not in fields and "v" not in fields and not is_earlier_plan:
@@ -301,7 +301,7 @@ class Cox(Regression):
         return replace(headline, people=people, cautions=(*headline.cautions, *pooled_warning(curves)))
 
 
-def _times_observed(terms: Terms) -> list[str]:
+def _times_observed(terms: DataSpec) -> list[str]:
     """Return the columns whose names say only that they are a time, such as "days" or "time to death"."""
     words = {*_TIME_WORDS, *_OTHER_WORDS, *heading(f"{terms.schema.target} {spoken(terms.schema.target)}").split()}
     numbers = (column.name for column in terms.schema.features if isinstance(column, Number))

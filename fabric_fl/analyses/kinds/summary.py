@@ -15,7 +15,7 @@ from fabric_fl.analyses.presentation import Analysis, Context, Headline, Picture
 from fabric_fl.analyses.report import Report, measured
 from fabric_fl.data.labels import spoken
 from fabric_fl.data.schema import Category, Column, Number
-from fabric_fl.data.spec import Terms
+from fabric_fl.data.spec import DataSpec
 
 
 class Summary(Analysis):
@@ -33,7 +33,7 @@ class Summary(Analysis):
         return first.Summary if fields.get("v") is None else Description
 
     @classmethod
-    def new_study(cls, kind: str, fields: Mapping[str, Any], terms: Terms) -> Study:
+    def new_study(cls, kind: str, fields: Mapping[str, Any], terms: DataSpec) -> Study:
         return (Description if fields.get("by") is None else Groups)(kind, fields, terms)
 
     @property

@@ -18,7 +18,7 @@ from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.survival import lifetable, weighted_km
 from fabric_fl.analyses.survival.pooled_km import Curves
 from fabric_fl.data.labels import spoken
-from fabric_fl.data.spec import Terms
+from fabric_fl.data.spec import DataSpec
 
 
 class Survival(Comparing):
@@ -35,7 +35,7 @@ class Survival(Comparing):
         return versions.get(fields["v"], Curves) if fields else Curves
 
     @classmethod
-    def new_study(cls, kind: str, fields: Mapping[str, Any], terms: Terms) -> Study:
+    def new_study(cls, kind: str, fields: Mapping[str, Any], terms: DataSpec) -> Study:
         if fields.get("v") is None and fields.get("step") is None:
             return weighted_km.WeightedCurves(kind, {**fields, "v": weighted_km.VERSION}, terms)
         if fields.get("v") in (lifetable.VERSION, weighted_km.VERSION):

@@ -19,7 +19,7 @@ from fabric_fl.analyses.options import Options
 from fabric_fl.analyses.regression.design_matrix import Float64, Predictors, complete, in_units, predictors
 from fabric_fl.data.parsing.chunk import Integers, missing_in
 from fabric_fl.data.schema import Number, YesNo
-from fabric_fl.data.spec import Terms
+from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.table import Table
 
 LINEAR, LOGISTIC = "linear", "logistic"
@@ -44,7 +44,7 @@ class Joint:
         StudyError: The options do not fit the schema.
     """
 
-    def __init__(self, kind: str, fields: Mapping[str, Any], terms: Terms) -> None:
+    def __init__(self, kind: str, fields: Mapping[str, Any], terms: DataSpec) -> None:
         if terms.crossing is None:
             raise StudyError("the task does not say which organisation holds each column", code="FL-TASK-CROSSING")
         options = Options(kind, fields)
@@ -52,7 +52,7 @@ class Joint:
         options.end()
         self.kind, self.crossing = kind, terms.crossing
         self.whole = terms.schema
-        self.terms = Terms(terms.crossing.levelled(terms.schema))
+        self.terms = DataSpec(terms.crossing.levelled(terms.schema))
         schema = self.terms.schema
         self.target = schema.column(schema.target)
         wanted = Number if kind == LINEAR else YesNo

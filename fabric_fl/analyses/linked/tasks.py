@@ -12,7 +12,7 @@ from fabric_fl.analyses.linked.columns import Joint
 from fabric_fl.analyses.linked.mpc import SEATS
 from fabric_fl.analyses.linked.record_linkage import records_in
 from fabric_fl.analyses.linked.report import Layout
-from fabric_fl.data.spec import Terms
+from fabric_fl.data.spec import DataSpec
 from fl_chaincode.records import Round, Task
 from fl_chaincode.training.mpc_messages import seats
 
@@ -28,7 +28,7 @@ def joint_of(kind: str, architecture: str, data: str | None) -> Joint:
         StudyError: It describes none.
     """
     try:
-        return Joint(kind.removeprefix(KIND), json.loads(architecture), Terms.from_text(data or ""))
+        return Joint(kind.removeprefix(KIND), json.loads(architecture), DataSpec.from_text(data or ""))
     except (TypeError, ValueError, RecursionError) as error:
         raise StudyError(f"the task's model describes no regression: {error}") from error
 

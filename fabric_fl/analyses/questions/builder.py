@@ -16,17 +16,17 @@ from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.kinds.data_checks import levels_without_outcome
 from fabric_fl.analyses.kinds.regressions import SAME_LENGTH_QUESTION
 from fabric_fl.analyses.questions.columns import OUTCOMES, TREATMENTS, Columns, LeftOut, guessed, has_word, parsed
-from fabric_fl.analyses.questions.form import ALONG, COMPARING, KINDS, NEXT, OFTEN, SOON, WHO, Said, wording
+from fabric_fl.analyses.questions.form import ALONG, COMPARING, KINDS, NEXT, OFTEN, SOON, WHO, QuestionForm, wording
 from fabric_fl.analyses.questions.population import History, patients
 from fabric_fl.analyses.questions.power import detectable, too_many_columns
 from fabric_fl.analyses.registry import analysis_of, new_study
-from fabric_fl.data import ReadingOptions, Table, Terms
+from fabric_fl.data import DataSpec, ReadingOptions, Table
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.clarifications import POSSIBLE
 from fabric_fl.data.labels import spoken
 from fabric_fl.data.mapping.build_preview import look_and_read
 from fabric_fl.data.mapping.infer_schema import CATEGORY, DATE, NUMBER, YES_NO, flow
-from fabric_fl.data.mapping.preview import Line, Look, Need, Option
+from fabric_fl.data.mapping.preview import Line, Need, Option, TablePreview
 from fabric_fl.data.parsing.units import SECONDS
 from fabric_fl.data.population import Population
 from fabric_fl.data.schema import SPANS, Category, Number, Schema
@@ -85,8 +85,8 @@ class Understood:
         advice: A warning that the question has too many columns; empty if it does not.
     """
 
-    said: Said
-    look: Look
+    said: QuestionForm
+    look: TablePreview
     columns: tuple[Offered, ...]
     left_out: tuple[LeftOut, ...]
     fits: tuple[str, ...]
@@ -128,7 +128,9 @@ class Understood:
         return wording(kind, is_number=isinstance(target, Number))
 
 
-def understand(path: Path, said: Said, history: History | None = None, *, keeps_reading: bool = True) -> Understood:
+def understand(
+    path: Path, said: QuestionForm, history: History | None = None, *, keeps_reading: bool = True
+) -> Understood:
     """Return a table and a question about it as they are understood, with guesses for what is not said yet.
 
     Args:
@@ -182,10 +184,10 @@ class _Understanding:
             return understood
         return self._planned(understood, read)
 
-    def _look(self, names: Sequence[str]) -> tuple[Look, Table | None]:
+    def _look(self, names: Sequence[str]) -> tuple[TablePreview, Table | None]:
         return look_and_read(self._path, self._columns.schema(names), self._columns.reading(names))
 
-    def _guessed(self, unfit: set[str]) -> Said:
+    def _guessed(self, unfit: set[str]) -> QuestionForm:
         """Return what was said, with the likeliest kind of question and the columns that it uses."""
         said, others = self._said, self._others
         groups = [name for name in others if self._columns.fields[name]["kind"] != NUMBER]
@@ -303,10 +305,10 @@ class _Understanding:
         return "poisson" if counts and quarters and float(quarters[-1]) <= _MOST_COUNTED else "linear"
 
 
-def _designed(model: Mapping[str, Any], table: Table, plan: Plan, said: Said) -> tuple[Plan, list[Need]]:
+def _designed(model: Mapping[str, Any], table: Table, plan: Plan, said: QuestionForm) -> tuple[Plan, list[Need]]:
     """Return a plan with the answers about the study's design, and what the analysis asks about it and the table."""
     options = {name: value for name, value in model.items() if name != "kind"}
-    analysis = analysis_of(model["kind"], options, Terms(table.schema, plan=plan))
+    analysis = analysis_of(model["kind"], options, DataSpec(table.schema, plan=plan))
     if analysis is None:
         return plan, []
     has_unused_time = bool(said.time) and model["kind"] == "logistic"
@@ -322,13 +324,13 @@ def _designed(model: Mapping[str, Any], table: Table, plan: Plan, said: Said) ->
     impossible = {name: tuple(levels_without_outcome(table, name)) for name, _, kind in denied if kind == POSSIBLE}
     plan = replace(plan, design=design, impossible=impossible)
     try:
-        (analysis_of(model["kind"], options, Terms(table.schema, plan=plan)) or analysis).check_design()
+        (analysis_of(model["kind"], options, DataSpec(table.schema, plan=plan)) or analysis).check_design()
     except StudyError as error:
         needs.append(Need("", f"{capitalised(error.message)}.", "Use other columns, or ask something else."))
     return plan, needs
 
 
-def _control(table: Table, said: Said) -> Need | None:
+def _control(table: Table, said: QuestionForm) -> Need | None:
     """Return the question with which group the others are compared; None unless a category is asked about."""
     column = table.schema.column(said.about) if said.about else None
     if not isinstance(column, Category):
@@ -340,7 +342,7 @@ def _control(table: Table, said: Said) -> Need | None:
     return Need("control", "Which is the control group?", why, options, chosen=chosen, stays=True)
 
 
-def _horizon(table: Table, said: Said) -> Need:
+def _horizon(table: Table, said: QuestionForm) -> Need:
     """Return the question when the groups are compared, with times for which a third of the people were followed."""
     column = table.schema.column(said.time)
     times = column.numbers(table.values[said.time][table.given(said.time)])
@@ -360,7 +362,7 @@ def _curves(schema: Schema, time: str, by: str) -> dict[str, Any]:
     """Return the options of survival curves by a column; none if it has no groups, or too many."""
     options = {"time": time, "by": by}
     try:
-        new_study(CURVES, {"organisations": 1, **options}, Terms(schema))
+        new_study(CURVES, {"organisations": 1, **options}, DataSpec(schema))
     except StudyError:
         return {}
     return options

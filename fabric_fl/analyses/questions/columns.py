@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from fabric_fl.analyses.questions.form import WHO, Said
+from fabric_fl.analyses.questions.form import WHO, QuestionForm
 from fabric_fl.data import ReadingOptions, SchemaError, Table, examine
 from fabric_fl.data.errors import TableError
 from fabric_fl.data.mapping.infer_schema import (
@@ -87,7 +87,7 @@ class Columns:
         TableError: It is not a table, or nothing can be asked about it.
     """
 
-    def __init__(self, path: Path, said: Said, *, keeps_reading: bool) -> None:
+    def __init__(self, path: Path, said: QuestionForm, *, keeps_reading: bool) -> None:
         self._path = path
         self.keeps_reading = keeps_reading
         self.needs: list[Need] = []
@@ -159,7 +159,7 @@ class Columns:
         missing = [word for word in self.draft.missing if word in NOTHING]  # other words are this table's own
         return replace(self.draft, columns=columns, target=target, left_out={}, missing=missing).to_yaml()
 
-    def _drafted(self, said: Said) -> tuple[Said, SchemaDraft]:
+    def _drafted(self, said: QuestionForm) -> tuple[QuestionForm, SchemaDraft]:
         """Return the draft with the outcome that was chosen or is guessed."""
         reading = replace(said.reading, yes={}, no={}) if self.keeps_reading else said.reading
         try:

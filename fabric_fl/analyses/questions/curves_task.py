@@ -6,7 +6,7 @@ from typing import Any
 
 from fabric_fl.analyses.jobs.model_kind import describe_study
 from fabric_fl.blobs import BlobStore
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.learning.models.description import ModelRequest
 from fabric_fl.learning.registry import KINDS
 from fabric_fl.ledger import FLLedger
@@ -32,7 +32,7 @@ def curves_task(ledger: FLLedger, store: BlobStore, task: Task) -> Task | None:
         LedgerRefused: Somebody has created another task under this name (FL-CONFLICT).
         StudyError: Too few people were counted.
     """
-    terms = None if task.data is None or task.model.kind == COUNTS else Terms.from_text(task.data)
+    terms = None if task.data is None or task.model.kind == COUNTS else DataSpec.from_text(task.data)
     if terms is None or terms.plan is None or not terms.plan.curves or name_of(task) != task.id:
         return None
     status = ledger.status(task.id)
@@ -42,7 +42,7 @@ def curves_task(ledger: FLLedger, store: BlobStore, task: Task) -> Task | None:
     return created_once(ledger, store, spec, initial, _AGREED)
 
 
-def _spec(task: Task, terms: Terms) -> tuple[dict[str, Any], bytes]:
+def _spec(task: Task, terms: DataSpec) -> tuple[dict[str, Any], bytes]:
     """Return what tasks:Create takes, and the initial model."""
     assert terms.plan is not None
     described = describe_study(ModelRequest(CURVES, terms.plan.curves, terms, len(task.trainers)))

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, fields, replace
 from typing import Any
 
-from fabric_fl.data import ReadingOptions, Terms
+from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.mapping.replies import by_kind, replied
 from fabric_fl.data.options import reading_of
@@ -35,7 +35,7 @@ def wording(kind: str, *, is_number: bool = False) -> str:
 
 
 @dataclass(frozen=True)
-class Said:
+class QuestionForm:
     """What an analyst has said. The program guesses what is empty. Columns have the names that their headers give.
 
     Attributes:
@@ -86,7 +86,7 @@ class Said:
     replaces: str = ""
 
     @classmethod
-    def from_json(cls, stored: Mapping[str, Any]) -> Said:
+    def from_json(cls, stored: Mapping[str, Any]) -> QuestionForm:
         """Read what `asdict` has written. Earlier versions stored the reading options among the other fields."""
         own = {each.name for each in fields(cls)}
         reading = stored.get("reading") or {name: value for name, value in stored.items() if value and name not in own}
@@ -100,7 +100,7 @@ class Said:
         )
 
     @classmethod
-    def correcting(cls, question: str, terms: Terms) -> Said:
+    def correcting(cls, question: str, terms: DataSpec) -> QuestionForm:
         """Return an earlier question as the start of its correction."""
         schema, plan = terms.schema, terms.plan or Plan("")
         names = {column.name: next(iter(column.aliases), column.name) for column in schema.columns}
@@ -117,7 +117,7 @@ class Said:
             replaces=question,
         )
 
-    def with_form(self, form: Mapping[str, str], shown: Said) -> Said:
+    def with_form(self, form: Mapping[str, str], shown: QuestionForm) -> QuestionForm:
         """Return what is said after a form was sent.
 
         Args:

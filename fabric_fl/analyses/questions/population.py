@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fabric_fl.analyses.questions.form import Said
-from fabric_fl.data import ReadingOptions, Schema, Terms
+from fabric_fl.analyses.questions.form import QuestionForm
+from fabric_fl.data import DataSpec, ReadingOptions, Schema
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.clarifications import SAME_PATIENTS
 from fabric_fl.data.mapping.preview import Need, Option
@@ -45,7 +45,7 @@ class Patients:
     reading: ReadingOptions
 
 
-def patients(path: Path, schema: Schema, reading: ReadingOptions, said: Said, history: History) -> Patients:
+def patients(path: Path, schema: Schema, reading: ReadingOptions, said: QuestionForm, history: History) -> Patients:
     """Return who a question is about, as far as the analyst has said it or the organisation's earlier tables show."""
     known = {each.id: each for each in history.populations}
     needs, chosen, is_proposed = [], NEW, False
@@ -65,6 +65,6 @@ def patients(path: Path, schema: Schema, reading: ReadingOptions, said: Said, hi
             others = {f"{SAME_PATIENTS}:{other}": "no" for other in known}
             reading = replace(reading, answers={**others, **reading.answers})
     if population is not None:
-        terms = Terms(schema, plan=Plan("", population=population))
+        terms = DataSpec(schema, plan=Plan("", population=population))
         needs += map(Need.of, patients_of(terms, OwnTable(path, reading=reading), Notes(history.private)).questions)
     return Patients(needs, population, reading)

@@ -6,7 +6,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from fabric_fl.data import SchemaError, Terms
+from fabric_fl.data import DataSpec, SchemaError
 from fabric_fl.data.schema import Category
 from fabric_fl.data.words import folded
 from fabric_fl.errors import FabricFLError
@@ -34,7 +34,7 @@ def require_unnamed(ledger: FLLedger, spec: Mapping[str, Any]) -> None:
     if not kind_of(kind).results or data is None or ledger.find_task(str(spec["id"])) is not None:
         return
     try:
-        schema, options = Terms.from_text(data).schema, json.loads(spec["model"]["architecture"])
+        schema, options = DataSpec.from_text(data).schema, json.loads(spec["model"]["architecture"])
     except (SchemaError, ValueError):  # the contract, or whoever reads the task, says what is wrong
         return
     used = {part for name in options.get("columns") or () for part in (name, *name.split(":"))} | {options.get("by")}

@@ -9,14 +9,14 @@ from fabric_fl.analyses.regression.column_selection import BASE, KEPT
 from fabric_fl.analyses.regression.design_matrix import Term, level_name, levels
 from fabric_fl.analyses.regression.fit import Fit
 from fabric_fl.analyses.regression.likelihood import COX, LOGISTIC
-from fabric_fl.analyses.regression.shared import Agreed
+from fabric_fl.analyses.regression.shared import SharedRegression
 from fabric_fl.analyses.report import measured
 from fabric_fl.data.schema import Column, Number
 
 _UNTOLD = "too few to be shown"
 
 
-def characteristics(study: Agreed, fit: Fit) -> Iterator[tuple[str, str]]:
+def characteristics(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, str]]:
     """Yield each column's name and what is usual among those who take part.
 
     Only of columns that the sums have: what these tell apart has enough people, see `apart.py`.
@@ -45,7 +45,7 @@ class _Told:
         places: Its columns of numbers.
     """
 
-    def __init__(self, study: Agreed, fit: Fit, column: Column, places: Sequence[int]) -> None:
+    def __init__(self, study: SharedRegression, fit: Fit, column: Column, places: Sequence[int]) -> None:
         first = int(study.common)
         course, self._column, self._places = fit.course, column, places
         self._why = {place: int(course.why[first + place]) for place in places}

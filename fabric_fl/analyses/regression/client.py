@@ -24,8 +24,8 @@ from fabric_fl.analyses.regression.extra_sums import Additions, stages_of
 from fabric_fl.analyses.regression.fit import fit_of
 from fabric_fl.analyses.regression.likelihood import COX, LINEAR, POISSON
 from fabric_fl.analyses.regression.local_sums import OwnFit, Records, added_up, checked, expit
-from fabric_fl.analyses.regression.newton import AGAIN, CHECKS, COUNTS, FIRST, FIT, Course, Opened
-from fabric_fl.analyses.regression.shared import STAGED, Agreed
+from fabric_fl.analyses.regression.newton import AGAIN, CHECKS, COUNTS, FIRST, FIT, LikelihoodSums, NewtonState
+from fabric_fl.analyses.regression.shared import STAGED, SharedRegression
 from fabric_fl.analyses.regression.stages import Known, Stages
 from fabric_fl.analyses.regression.univariable import Crude
 from fabric_fl.analyses.report import Report
@@ -35,7 +35,7 @@ from fabric_fl.data.parsing.chunk import Mask
 from fabric_fl.data.table import Table
 
 
-class Rounds(Agreed):
+class FederatedRegression(SharedRegression):
     """A linear, logistic, Poisson or Cox regression, as an organisation takes part in it."""
 
     def usable(self, table: Table) -> Table:
@@ -87,7 +87,7 @@ class Rounds(Agreed):
         """Return the totals that are added alongside the fit."""
         return stages_of(self) if self.version >= STAGED else Stages()
 
-    def _staged(self, table: Table, course: Course, known: Known, repeated: encoding.Integers) -> dict[str, Any]:
+    def _staged(self, table: Table, course: NewtonState, known: Known, repeated: encoding.Integers) -> dict[str, Any]:
         """Return an organisation's totals for the stage that is due."""
         records, kept, fit = self._records(table, course if known else None), self.kept(course), None
         if self.stages.needs_fit(known):
@@ -130,7 +130,7 @@ class Rounds(Agreed):
         few = people.anybody(self._complete(whole) & ~taken, "too few")
         return [*told.values(), few, people.about(~taken, "left out")]
 
-    def _records(self, table: Table, course: Course | None) -> Records:
+    def _records(self, table: Table, course: NewtonState | None) -> Records:
         """Return an organisation's records with the columns that are left; None for all."""
         values = table.values[self.target.name]
         answers = in_units(self.target, values)
@@ -148,7 +148,7 @@ class Rounds(Agreed):
             start[start <= 0] = -1
         return Records(self.kind, table, predictors, answers, time, self.common, start)
 
-    def _sums(self, table: Table, course: Course, crude: Crude) -> encoding.Integers:
+    def _sums(self, table: Table, course: NewtonState, crude: Crude) -> encoding.Integers:
         """Return what a round of the fit opens; the first one has the moments of each column, too."""
         kept, records = self.kept(course), self._records(table, course)
         made = added_up(records, course.point[kept], course.scale[kept])
@@ -165,7 +165,7 @@ class Rounds(Agreed):
             numbers += self._alone(records, course, crude)
         return encoding.steps(np.concatenate(numbers), BITS)
 
-    def _alone(self, records: Records, course: Course, crude: Crude) -> Iterator[Float64]:
+    def _alone(self, records: Records, course: NewtonState, crude: Crude) -> Iterator[Float64]:
         """Yield what the regressions of single columns open, at their own coefficients."""
         order = np.cumsum(self.kept(course)) - 1
         for block, point in self.alone.points(crude):
@@ -178,7 +178,7 @@ class Rounds(Agreed):
                 scalars = np.array([made.likelihood, made.failed])
             yield np.concatenate([matrix[np.triu_indices(len(block))], slope, scalars])
 
-    def _checks(self, table: Table, course: Course, crude: Crude, opened: Opened) -> encoding.Integers:
+    def _checks(self, table: Table, course: NewtonState, crude: Crude, opened: LikelihoodSums) -> encoding.Integers:
         kept, rows = self.kept(course), self.rows(course)
         inverse, errors = self.errors(course, opened, rows)
         forms = np.array([self.form(row, course) for row in rows])[:, kept]
@@ -190,7 +190,7 @@ class Rounds(Agreed):
         more = self._examined(records, course, crude, rows)
         return encoding.steps(np.concatenate([made.robust, [made.pearson, made.level], link, more.numbers()]), BITS)
 
-    def _examined(self, records: Records, course: Course, crude: Crude, rows: tuple[Row, ...]) -> Examined:
+    def _examined(self, records: Records, course: NewtonState, crude: Crude, rows: tuple[Row, ...]) -> Examined:
         """Return what the last round opens beside the table."""
         kept, nothing, robust = self.kept(course), self.examined(course), self.is_robust(course)
         if not self.is_examined:

@@ -20,7 +20,7 @@ from fabric_fl.analyses.regression.fit import Fit, fit_of
 from fabric_fl.analyses.regression.formula import cell, effect, exponential, prediction
 from fabric_fl.analyses.regression.likelihood import COX, LINEAR, LOGISTIC, POISSON
 from fabric_fl.analyses.regression.results import findings_of
-from fabric_fl.analyses.regression.shared import Agreed
+from fabric_fl.analyses.regression.shared import SharedRegression
 from fabric_fl.analyses.report import Report, counted, equals_p, measured, p_value, ratio
 from fabric_fl.analyses.stats.distributions import chi_squared_p, f_p, normal_p, quantile, t_p
 from fabric_fl.data.schema import Number
@@ -31,7 +31,7 @@ _SURE = 0.05
 _FEW = 10  # records for each column and organisation, below which own levels make ratios too large
 
 
-def ratios(study: Agreed, model: Model) -> Report:
+def ratios(study: SharedRegression, model: Model) -> Report:
     """Return what a committed model says of each column, or why there is no table."""
     course, _ = study.read(model)
     if not course.settled:
@@ -95,14 +95,14 @@ def _between(record: Mapping[str, Any]) -> str:
     return "" if record["organisations_p"] is None else equals_p(record["organisations_p"])
 
 
-def _has_people(study: Agreed, fit: Fit, row: Row) -> bool:
+def _has_people(study: SharedRegression, fit: Fit, row: Row) -> bool:
     """Return whether there is anybody of whom a row tells: often nobody lacks a value."""
     place = study.design.places.get(row.term.key)
     is_missing = len(row.term.factors) == 1 and row.term.factors[0].kind == "missing"
     return not is_missing or place is None or bool(study.verdicts(fit.course).sizes[place])
 
 
-def _records(study: Agreed, fit: Fit) -> Iterator[dict[str, Any]]:
+def _records(study: SharedRegression, fit: Fit) -> Iterator[dict[str, Any]]:
     """Yield each row's numbers per so many units, or why there are none."""
     freedom = study.freedom(fit.course, fit.rank) if study.kind == LINEAR else None
     reach = quantile(freedom)
@@ -134,7 +134,7 @@ def _records(study: Agreed, fit: Fit) -> Iterator[dict[str, Any]]:
         yield record | (_beside(study, fit, index, row, reach) if _is_examined(fit) else {})
 
 
-def _beside(study: Agreed, fit: Fit, index: int, row: Row, reach: float) -> dict[str, Any]:
+def _beside(study: SharedRegression, fit: Fit, index: int, row: Row, reach: float) -> dict[str, Any]:
     """Return what is told of a row beside its value: without any other column, and between organisations."""
     made: dict[str, Any] = dict.fromkeys(("crude", "crude_low", "crude_high", "crude_p"))
     value, error = (float(numbers[index]) * row.term.per for numbers in fit.crude)
@@ -147,7 +147,7 @@ def _beside(study: Agreed, fit: Fit, index: int, row: Row, reach: float) -> dict
     return made | {"organisations_p": None if study.penalty else between_p(fit, index)}
 
 
-def _answers_alike(study: Agreed, fit: Fit, row: Row) -> str | None:
+def _answers_alike(study: SharedRegression, fit: Fit, row: Row) -> str | None:
     """Return how those answer of whom a row tells, where they, or all others, answer alike; None otherwise."""
     form = np.append(np.zeros(int(study.common)), row.form)
     alike = np.flatnonzero((form != 0) & (fit.course.apart > 0))
@@ -158,7 +158,7 @@ def _answers_alike(study: Agreed, fit: Fit, row: Row) -> str | None:
     return f"{'' if name == row.term.name else f'{name}: '}{yes or 'none'} yes, {no or 'none'} no"
 
 
-def _line(study: Agreed, record: dict[str, Any]) -> tuple[str, ...]:
+def _line(study: SharedRegression, record: dict[str, Any]) -> tuple[str, ...]:
     if why := record["why"] or record.get("withheld"):
         return record["label"], "-", why, ""
     if study.kind == LINEAR:
@@ -175,7 +175,7 @@ def _line(study: Agreed, record: dict[str, Any]) -> tuple[str, ...]:
 _TOLD = ("ratio", "low", "high")
 
 
-def baseline(study: Agreed, fit: Fit) -> Float64:
+def baseline(study: SharedRegression, fit: Fit) -> Float64:
     """Return the columns of one of whom all numbers are 0, and who has what the others are compared with."""
     against = {
         factor.column.name: factor.against
@@ -192,7 +192,7 @@ def baseline(study: Agreed, fit: Fit) -> Float64:
     return np.array([math.prod(map(value, term.factors)) for term in study.predictors(fit.course).terms])
 
 
-def _intercept(study: Agreed, fit: Fit) -> dict[str, Any]:
+def _intercept(study: SharedRegression, fit: Fit) -> dict[str, Any]:
     """Return the mean level as a row: that of `baseline`."""
     level = float(np.sum(baseline(study, fit) * fit.slopes)) + (0.0 if study.common else fit.level)
     if study.kind == LINEAR and isinstance(study.target, Number):
@@ -203,7 +203,7 @@ def _intercept(study: Agreed, fit: Fit) -> dict[str, Any]:
     return record | {"label": "intercept", "why": None, "answers": None}
 
 
-def _covariance(study: Agreed, fit: Fit) -> tuple[tuple[float, ...], ...]:
+def _covariance(study: SharedRegression, fit: Fit) -> tuple[tuple[float, ...], ...]:
     """Return the covariance of those rows that have an error, per so many units."""
     if fit.covariance is None or study.penalty or fit.course.held.any():
         return ()
@@ -212,7 +212,7 @@ def _covariance(study: Agreed, fit: Fit) -> tuple[tuple[float, ...], ...]:
     return tuple(tuple(row) for row in (fit.covariance[np.ix_(told, told)] * per * per[:, np.newaxis]).tolist())
 
 
-def _categories(study: Agreed, fit: Fit) -> Iterator[tuple[str, int, float]]:
+def _categories(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, int, float]]:
     """Yield for each category of several levels its degrees of freedom, and the p-value of all its rows together."""
     if not _covariance(study, fit) or fit.covariance is None:
         return
@@ -230,7 +230,7 @@ def _categories(study: Agreed, fit: Fit) -> Iterator[tuple[str, int, float]]:
             yield name, len(rows), p
 
 
-def _title(study: Agreed, fit: Fit, flow: Flow) -> str:
+def _title(study: SharedRegression, fit: Fit, flow: Flow) -> str:
     name, course = study.target.name, fit.course
     records, text = flow.records, f"{name}: {flow.summary}"
     if study.kind == LINEAR and isinstance(study.target, Number):
@@ -242,7 +242,7 @@ def _title(study: Agreed, fit: Fit, flow: Flow) -> str:
     return f"{text}, {round(course.answers):,} {'in all' if study.kind == POISSON else 'yes'}"
 
 
-def _facts(study: Agreed, fit: Fit) -> Iterator[tuple[str, float]]:
+def _facts(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, float]]:
     """Yield what describes the whole model, as far as it holds."""
     course, rank, freedom = fit.course, fit.rank, study.freedom(fit.course, fit.rank)
     yield "records", round(course.records)
@@ -278,7 +278,7 @@ def _facts(study: Agreed, fit: Fit) -> Iterator[tuple[str, float]]:
         yield "link_p", link
 
 
-def _residuals(study: Agreed, fit: Fit) -> Iterator[tuple[str, float]]:
+def _residuals(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, float]]:
     """Yield what a linear regression explains within organisations, and what it leaves."""
     squares, left, freedom = -2 * fit.course.null, fit.checks.pearson, study.freedom(fit.course, fit.rank)
     if squares > 0:
@@ -287,7 +287,7 @@ def _residuals(study: Agreed, fit: Fit) -> Iterator[tuple[str, float]]:
     yield "residual_error", math.sqrt(left / freedom) * float(study.terms.scaling[study.target.name][1])
 
 
-def _held(study: Agreed, fit: Fit) -> Iterator[tuple[str, float]]:
+def _held(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, float]]:
     """Yield how well the model holds over time, and for single people."""
     for name, value, freedom in time_tests(study, fit):
         yield f"time_p {name}".rstrip(), chi_squared_p(value, freedom)
@@ -296,7 +296,7 @@ def _held(study: Agreed, fit: Fit) -> Iterator[tuple[str, float]]:
         yield from {"auc": auc.value, "auc_low": auc.low, "auc_high": auc.high}.items()
 
 
-def _notes(study: Agreed, fit: Fit, facts: dict[str, float]) -> Iterator[str]:
+def _notes(study: SharedRegression, fit: Fit, facts: dict[str, float]) -> Iterator[str]:
     course = fit.course
     if "f" in facts:
         together = (
@@ -347,7 +347,7 @@ def _notes(study: Agreed, fit: Fit, facts: dict[str, float]) -> Iterator[str]:
             yield f"{name} is not known for {share}. Other {others} may be wrong by this."
 
 
-def _holds(study: Agreed, fit: Fit, facts: dict[str, float]) -> Iterator[str]:
+def _holds(study: SharedRegression, fit: Fit, facts: dict[str, float]) -> Iterator[str]:
     """Yield in sentences where a model does not hold, and how well it tells people apart."""
     told = [index for index in range(len(fit.rows)) if index not in fit.why]
     for index in told:
@@ -374,7 +374,7 @@ def _holds(study: Agreed, fit: Fit, facts: dict[str, float]) -> Iterator[str]:
         yield f"AUC = {facts['auc']:.3f} (95 % interval {interval}), on the records that the model was fitted to."
 
 
-def _formula(study: Agreed, fit: Fit) -> str:
+def _formula(study: SharedRegression, fit: Fit) -> str:
     """Return the prediction as a formula for spreadsheets: beside a table whose columns are called as in the schema."""
     terms, slopes = study.predictors(fit.course).terms, fit.slopes
     if not study.common:

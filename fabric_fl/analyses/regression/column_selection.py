@@ -18,11 +18,11 @@ import numpy.typing as npt
 from fabric_fl.analyses.encoding import Integers
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.regression.design_matrix import Factor, Predictors, Term, levels, predictors
-from fabric_fl.analyses.stats.min_cell_size import People, Told
+from fabric_fl.analyses.stats.min_cell_size import GroupCounts, People
 from fabric_fl.data.parsing.chunk import Mask
 from fabric_fl.data.parsing.distinct import distinct
 from fabric_fl.data.schema import Category
-from fabric_fl.data.spec import Terms
+from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.table import Table
 
 KEPT, BASE, FEW, PLACES, SAME, PARTS = range(6)
@@ -70,7 +70,7 @@ class Design:
     """
 
     def __init__(
-        self, terms: Terms, names: Sequence[str], reference: Mapping[str, str], without: Sequence[str]
+        self, terms: DataSpec, names: Sequence[str], reference: Mapping[str, str], without: Sequence[str]
     ) -> None:
         self.told = predictors(terms, names, reference, intercept=False, without=without)
         singles: dict[str, tuple[Factor, ...]] = {}
@@ -217,7 +217,7 @@ class Design:
 
     def judge(self, totals: Integers, least: int) -> Verdicts:
         """Return what becomes of each column of numbers, by everybody's counts."""
-        told = Told.of(totals)
+        told = GroupCounts.of(totals)
         enough = told.enough(least)
         why, about, sizes = (np.zeros(len(self), np.int64) for _ in range(3))
         start = 0

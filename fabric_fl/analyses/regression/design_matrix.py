@@ -21,7 +21,7 @@ from fabric_fl.analyses.errors import StudyError
 from fabric_fl.data.counts import Counts
 from fabric_fl.data.parsing.chunk import Mask, missing_in
 from fabric_fl.data.schema import Category, Column, Number, Schema
-from fabric_fl.data.spec import Terms
+from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.table import Table
 
 Float64 = npt.NDArray[np.float64]
@@ -183,7 +183,7 @@ def levels(column: Column) -> int:
 
 
 def predictors(
-    terms: Terms,
+    terms: DataSpec,
     names: Sequence[str],
     reference: Mapping[str, str],
     *,
@@ -246,7 +246,7 @@ def _parts(name: str, known: Mapping[str, Column]) -> tuple[str, ...]:
     raise StudyError(f"the schema has no column {name!r}; it has {', '.join(known)}")
 
 
-def _factors(terms: Terms, column: Column, reference: str | None) -> Iterator[Factor]:
+def _factors(terms: DataSpec, column: Column, reference: str | None) -> Iterator[Factor]:
     if isinstance(column, Number):
         center, scale = map(float, terms.scaling[column.name])
         yield Factor(column, "number", center=center, scale=scale)
@@ -259,7 +259,7 @@ def _factors(terms: Terms, column: Column, reference: str | None) -> Iterator[Fa
         yield Factor(column, "missing", against)
 
 
-def _reference(terms: Terms, column: Column, wanted: str | None) -> int:
+def _reference(terms: DataSpec, column: Column, wanted: str | None) -> int:
     names = [level_name(column, level) for level in range(levels(column))]
     if wanted is not None:
         if wanted not in names:

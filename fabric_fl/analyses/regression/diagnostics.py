@@ -17,7 +17,7 @@ from fabric_fl.analyses.regression.design_matrix import Float64
 from fabric_fl.analyses.regression.diagnostic_sums import RANGES
 from fabric_fl.analyses.regression.fit import Fit
 from fabric_fl.analyses.regression.prediction import auc_within
-from fabric_fl.analyses.regression.shared import Agreed
+from fabric_fl.analyses.regression.shared import SharedRegression
 from fabric_fl.analyses.stats.distributions import chi_squared_p, quantile, wilson
 
 _TENTHS = 10
@@ -56,7 +56,7 @@ def link_p(fit: Fit, dispersion: float = 1.0) -> float | None:
     )
 
 
-def tested_columns(study: Agreed, fit: Fit) -> Iterator[tuple[str, list[int]]]:
+def tested_columns(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, list[int]]]:
     """Yield the columns of a Cox model of which it is tested whether ratios change with time: each, and "" for all."""
     if not study.tests_time(fit.course) or not fit.examined.second.any():
         return
@@ -69,7 +69,7 @@ def tested_columns(study: Agreed, fit: Fit) -> Iterator[tuple[str, list[int]]]:
     yield "", there
 
 
-def time_tests(study: Agreed, fit: Fit) -> Iterator[tuple[str, float, int]]:
+def time_tests(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, float, int]]:
     """Yield for each column of a Cox model chi-squared and its degrees of freedom for a ratio that changes with time.
 
     The last one, under the name "", is for all columns together.

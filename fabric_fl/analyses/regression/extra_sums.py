@@ -10,10 +10,10 @@ from fabric_fl.analyses.regression.column_selection import KEPT
 from fabric_fl.analyses.regression.group_contrasts import Compared, levels_of, most_settings, percentiles_of
 from fabric_fl.analyses.regression.likelihood import COX, LOGISTIC, POISSON
 from fabric_fl.analyses.regression.local_sums import OwnFit, Records
-from fabric_fl.analyses.regression.newton import Course
+from fabric_fl.analyses.regression.newton import NewtonState
 from fabric_fl.analyses.regression.prediction import Predictions, outcome_sizes, prediction_sizes
 from fabric_fl.analyses.regression.sandwich import own_squares
-from fabric_fl.analyses.regression.shared import Agreed
+from fabric_fl.analyses.regression.shared import SharedRegression
 from fabric_fl.analyses.regression.stages import Known, Stages, triangle_size
 from fabric_fl.analyses.regression.standardisation import Risks, column_risks, risk_sizes
 from fabric_fl.analyses.survival.standardised_curves import OwnCurves, SameMix, curve_sizes
@@ -21,7 +21,7 @@ from fabric_fl.analyses.survival.time_grid import Timeline
 from fabric_fl.data.schema import Column, Number
 
 
-def stages_of(study: Agreed) -> Stages:
+def stages_of(study: SharedRegression) -> Stages:
     """Return a regression's stages. They follow from its options and terms, before anything is counted."""
     counts, groups, events, at_fit, squares = ({"people": 1}, *(dict[str, int]() for _ in range(4)))
     settings, subgroups = most_settings(study.about), most_settings(subgroup_column(study))
@@ -41,14 +41,14 @@ def stages_of(study: Agreed) -> Stages:
     return Stages(counts, groups, events, later=(at_fit, squares))
 
 
-def subgroup_column(study: Agreed) -> Column | None:
+def subgroup_column(study: SharedRegression) -> Column | None:
     """Return the category or yes-or-no column that interacts with the one in question; `within` if it does."""
     about = "" if study.about is None else study.about.name
     others = [column for column in study.design.terms.columns if about in study.design.products_with(column.name)]
     return min(others, key=lambda column: column.name != study.within, default=None)
 
 
-def _timeline(study: Agreed) -> Timeline:
+def _timeline(study: SharedRegression) -> Timeline:
     time = study.terms.schema.column(study.time or "")
     assert isinstance(time, Number)  # A Cox model has one.
     return Timeline(study.terms, time, study.organisations)
@@ -58,8 +58,8 @@ def _timeline(study: Agreed) -> Timeline:
 class Additions:
     """What a regression compares and predicts, once its columns are counted."""
 
-    study: Agreed
-    course: Course
+    study: SharedRegression
+    course: NewtonState
 
     def compared(self, column: Column | None) -> Compared | None:
         """Return the levels or values at which a column is compared; None if it has too few people for that."""

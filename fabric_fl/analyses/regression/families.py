@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from fabric_fl.analyses.options import COLUMNS
-from fabric_fl.analyses.regression.client import Rounds
+from fabric_fl.analyses.regression.client import FederatedRegression
 
 _REGRESSION = COLUMNS | {
     "reference": "the reference level of each category, with which the other levels are compared",
@@ -14,27 +14,27 @@ _REGRESSION = COLUMNS | {
 _LEVEL = {"level": "`common` for one intercept for all organisations; by default, each has its own"}
 
 
-class Linear(Rounds):
+class Linear(FederatedRegression):
     """Differences of a number."""
 
     options = _REGRESSION | _LEVEL
 
 
-class Logistic(Rounds):
+class Logistic(FederatedRegression):
     """Odds ratios of yes and no."""
 
     options = _REGRESSION | _LEVEL
     iterates = True
 
 
-class Poisson(Rounds):
+class Poisson(FederatedRegression):
     """Rate ratios of a count."""
 
     options = _REGRESSION | _LEVEL | {"time": "the column with the time over which the events were counted"}
     iterates = True
 
 
-class Cox(Rounds):
+class Cox(FederatedRegression):
     """Hazard ratios."""
 
     options = _REGRESSION | {"time": "the column with the time until the event, or the end of observation"}

@@ -16,10 +16,10 @@ from fabric_fl.analyses.regression.design_matrix import Float64
 from fabric_fl.analyses.regression.diagnostic_sums import Examined
 from fabric_fl.analyses.regression.likelihood import COX, LINEAR, normal_likelihood
 from fabric_fl.analyses.regression.local_sums import Checks
-from fabric_fl.analyses.regression.newton import Course
+from fabric_fl.analyses.regression.newton import NewtonState
 from fabric_fl.analyses.regression.prediction import Predictions
 from fabric_fl.analyses.regression.sandwich import robust_covariance
-from fabric_fl.analyses.regression.shared import Agreed
+from fabric_fl.analyses.regression.shared import SharedRegression
 from fabric_fl.analyses.regression.stages import Known
 
 
@@ -49,7 +49,7 @@ class Fit:
         known: The totals of the stages that are finished; empty in earlier versions.
     """
 
-    course: Course
+    course: NewtonState
     rows: tuple[Row, ...]
     values: Float64
     errors: Float64
@@ -68,7 +68,7 @@ class Fit:
     known: Known
 
 
-def fit_of(study: Agreed, model: Model) -> Fit:
+def fit_of(study: SharedRegression, model: Model) -> Fit:
     """Return what a committed model has found.
 
     Raises:
@@ -135,7 +135,7 @@ def fit_of(study: Agreed, model: Model) -> Fit:
 
 
 def _crude(
-    study: Agreed, model: Model, course: Course, rows: tuple[Row, ...], more: Examined, *, robust: bool
+    study: SharedRegression, model: Model, course: NewtonState, rows: tuple[Row, ...], more: Examined, *, robust: bool
 ) -> tuple[Float64, Float64]:
     """Return the value of each row without any other column, and its standard error."""
     values, errors = np.full(len(rows), np.nan), np.full(len(rows), np.nan)

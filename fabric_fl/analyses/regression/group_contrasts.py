@@ -16,7 +16,7 @@ from fabric_fl.analyses.stats.inference import as_ratio, wald, with_interval
 from fabric_fl.analyses.survival.kaplanmeier import NOT_KNOWN
 from fabric_fl.data.parsing.chunk import missing_in
 from fabric_fl.data.schema import CELLS, Column, Number
-from fabric_fl.data.spec import Terms
+from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.table import Table
 
 NO_GROUP = -1
@@ -139,7 +139,7 @@ def levels_of(design: Design, verdicts: Verdicts, column: Column, *, with_unknow
     return Compared(column, tuple(settings), largest, has_unknown) if len(settings) > 1 else None
 
 
-def percentiles_of(terms: Terms, column: Number, mean: float, deviation: float, *, with_median: bool) -> Compared:
+def percentiles_of(terms: DataSpec, column: Number, mean: float, deviation: float, *, with_median: bool) -> Compared:
     """Return about the 10th and 90th percentiles of a number, rounded to its decimals.
 
     They are read from the initial counts. If those cells are too wide for the number, a normal distribution with its

@@ -19,7 +19,7 @@ import numpy.typing as npt
 
 from fabric_fl.analyses.regression.design_matrix import Float64, Predictors
 from fabric_fl.analyses.regression.likelihood import COX, LINEAR, LOGISTIC, POISSON, partial, parts, score_residuals
-from fabric_fl.analyses.regression.newton import Opened
+from fabric_fl.analyses.regression.newton import LikelihoodSums
 from fabric_fl.data.table import Table
 
 _FURTHEST = 40.0  # from all predictions: the level of records that nearly all answer alike
@@ -150,10 +150,10 @@ def own_level(family: str, ahead: Float64, answers: Float64) -> float:
     return level
 
 
-def added_up(records: Records, beta: Float64, scale: Float64) -> Opened:
+def added_up(records: Records, beta: Float64, scale: Float64) -> LikelihoodSums:
     """Return an organisation's sums at these coefficients; zeros where they hold nothing."""
     columns = len(beta)
-    nothing = Opened(np.zeros((columns, columns)), np.zeros(columns), 0.0)
+    nothing = LikelihoodSums(np.zeros((columns, columns)), np.zeros(columns), 0.0)
     if not records.tell:
         return nothing
     with np.errstate(all="ignore"), suppress(ArithmeticError, ValueError):  # of coefficients that have gone astray
@@ -164,13 +164,13 @@ def added_up(records: Records, beta: Float64, scale: Float64) -> Opened:
     return replace(nothing, failed=1)
 
 
-def _partial(records: Records, beta: Float64, scale: Float64) -> Opened:
+def _partial(records: Records, beta: Float64, scale: Float64) -> LikelihoodSums:
     x = np.concatenate([x for _, x in records.stretches(scale)])
     sums = partial(x, records.time, records.answers > 0, x @ beta, records.start)
-    return Opened(sums.information, sums.slope, sums.log_likelihood)
+    return LikelihoodSums(sums.information, sums.slope, sums.log_likelihood)
 
 
-def _generalised(records: Records, beta: Float64, scale: Float64) -> Opened:
+def _generalised(records: Records, beta: Float64, scale: Float64) -> LikelihoodSums:
     fitted, y = expected(records, beta, scale), records.answers
     center = _center(records, fitted, scale)
     matrix, slope = np.zeros((len(beta), len(beta))), np.zeros(len(beta))
@@ -178,7 +178,7 @@ def _generalised(records: Records, beta: Float64, scale: Float64) -> Opened:
         apart = x - center
         matrix += (apart * fitted.weight[rows, np.newaxis]).T @ apart
         slope += apart.T @ (y[rows] - fitted.mean[rows])
-    return Opened(matrix, slope, log_likelihood(records, fitted))
+    return LikelihoodSums(matrix, slope, log_likelihood(records, fitted))
 
 
 def _center(records: Records, fitted: Fitted, scale: Float64) -> Float64:

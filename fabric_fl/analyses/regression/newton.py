@@ -35,7 +35,7 @@ _DIGITS = 30
 
 
 @dataclass(frozen=True)
-class Course:
+class NewtonState:
     """Where a study stands, and at which coefficients a round adds up: at `good` + `step` / 2^`halved`.
 
     Attributes:
@@ -90,7 +90,7 @@ class Course:
     unknown: Float64
 
     @classmethod
-    def start(cls, columns: int, of_table: int) -> Course:
+    def start(cls, columns: int, of_table: int) -> NewtonState:
         """Return the course before anything was counted.
 
         Args:
@@ -108,11 +108,11 @@ class Course:
         whole: Float64 = np.concatenate([scalars, *arrays])
         return whole
 
-    def read(self, numbers: Float64) -> Course:
+    def read(self, numbers: Float64) -> NewtonState:
         """Return the course that such a list describes, with as many columns as this one."""
         values: dict[str, Any] = dict(zip(_SCALARS, numbers.tolist(), strict=False))
         ends = np.cumsum([len(_SCALARS), *(len(getattr(self, name)) for name in _ARRAYS)])
-        return Course(**values | dict(zip(_ARRAYS, np.split(numbers, ends)[1:], strict=False)))
+        return NewtonState(**values | dict(zip(_ARRAYS, np.split(numbers, ends)[1:], strict=False)))
 
     @property
     def point(self) -> Float64:
@@ -130,12 +130,12 @@ class Course:
         return self.phase in (CHECKS, AGAIN)
 
 
-_SCALARS = tuple(field.name for field in fields(Course) if field.type == "float")
-_ARRAYS = tuple(field.name for field in fields(Course) if field.type != "float")
+_SCALARS = tuple(field.name for field in fields(NewtonState) if field.type == "float")
+_ARRAYS = tuple(field.name for field in fields(NewtonState) if field.type != "float")
 
 
 @dataclass(frozen=True)
-class Opened:
+class LikelihoodSums:
     """What all organisations add up to at a point.
 
     Attributes:
@@ -150,11 +150,11 @@ class Opened:
     likelihood: float
     failed: int = 0
 
-    def divided(self, scale: Float64) -> Opened:
+    def divided(self, scale: Float64) -> LikelihoodSums:
         """Return the sums of columns that are divided by `scale`."""
         return replace(self, matrix=self.matrix / scale[:, np.newaxis] / scale, slope=self.slope / scale)
 
-    def drawn(self, course: Course, penalty: float, first: int) -> Opened:
+    def drawn(self, course: NewtonState, penalty: float, first: int) -> LikelihoodSums:
         """Return the sums with prior and penalty.
 
         Args:
@@ -179,10 +179,10 @@ class Opened:
                 likelihood.append(float(value / 2 - more.ln()))
                 slope[column] += (0.5 - share) / scale
                 matrix[column, column] += share * (1 - share) / scale / scale
-        return Opened(matrix, slope, math.fsum(likelihood), self.failed)
+        return LikelihoodSums(matrix, slope, math.fsum(likelihood), self.failed)
 
 
-def following(course: Course, opened: Opened, *, one_step: bool) -> Course:
+def following(course: NewtonState, opened: LikelihoodSums, *, one_step: bool) -> NewtonState:
     """Return where the next round adds up.
 
     Args:
@@ -200,7 +200,7 @@ def following(course: Course, opened: Opened, *, one_step: bool) -> Course:
     return _ended(replace(here, good=course.point, step=step))
 
 
-def _ended(course: Course) -> Course:
+def _ended(course: NewtonState) -> NewtonState:
     """Return the next point, or the end where no further matrix may be opened."""
     if course.matrices >= MATRICES:
         return replace(course, phase=STOPPED)

@@ -22,7 +22,7 @@ from fabric_fl.analyses.findings import Estimate, Prediction, Tenth
 from fabric_fl.analyses.regression.design_matrix import Float64
 from fabric_fl.analyses.regression.likelihood import LOGISTIC
 from fabric_fl.analyses.regression.local_sums import OwnFit, Records, expit
-from fabric_fl.analyses.regression.newton import Course
+from fabric_fl.analyses.regression.newton import NewtonState
 from fabric_fl.analyses.regression.stages import Known
 from fabric_fl.analyses.stats.distributions import quantile, wilson
 from fabric_fl.analyses.stats.min_cell_size import are_enough, size_flags, smallest_group
@@ -60,7 +60,7 @@ class Predictions:
     """
 
     family: str
-    course: Course
+    course: NewtonState
     is_common: bool
 
     @property

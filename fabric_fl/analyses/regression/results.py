@@ -27,13 +27,13 @@ from fabric_fl.analyses.regression.extra_sums import Additions
 from fabric_fl.analyses.regression.fit import Fit
 from fabric_fl.analyses.regression.group_contrasts import Compared, Means, Setting
 from fabric_fl.analyses.regression.likelihood import COX, LINEAR, LOGISTIC, POISSON
-from fabric_fl.analyses.regression.shared import Agreed
+from fabric_fl.analyses.regression.shared import SharedRegression
 from fabric_fl.analyses.regression.standardised_means import LinearMeans
 from fabric_fl.analyses.stats.distributions import chi_squared_p
 from fabric_fl.analyses.stats.inference import Coefficients, as_ratio, holm, inflation, with_interval
 
 
-def findings_of(study: Agreed, fit: Fit, facts: Mapping[str, float]) -> Findings:
+def findings_of(study: SharedRegression, fit: Fit, facts: Mapping[str, float]) -> Findings:
     """Return what a settled regression found.
 
     Args:
@@ -67,7 +67,7 @@ def findings_of(study: Agreed, fit: Fit, facts: Mapping[str, float]) -> Findings
 class _Results:
     """The parts of a regression's findings."""
 
-    def __init__(self, study: Agreed, fit: Fit) -> None:
+    def __init__(self, study: SharedRegression, fit: Fit) -> None:
         self._study, self._fit, self._course = study, fit, fit.course
         self._rows = study.rows(fit.course, by_subgroup=False)
         self._additions, self._known = Additions(study, fit.course), fit.known

@@ -16,25 +16,25 @@ import numpy as np
 from fabric_fl.analyses.regression.design_matrix import Float64
 from fabric_fl.analyses.regression.likelihood import LINEAR
 from fabric_fl.analyses.regression.local_sums import OwnFit, by_person
-from fabric_fl.analyses.regression.newton import Course
+from fabric_fl.analyses.regression.newton import NewtonState
 from fabric_fl.analyses.regression.stages import symmetric, triangle
 
 
-def own_squares(own: OwnFit, course: Course) -> Float64:
+def own_squares(own: OwnFit, course: NewtonState) -> Float64:
     """Return what an organisation adds."""
     directions = _root(own.inverse) * np.sqrt(_units(own.records.family, course))
     influence = by_person(own.records.table.by_group(), own.scores(directions))
     return np.rint(triangle(influence.T @ influence))
 
 
-def robust_covariance(squares: Float64, inverse: Float64, family: str, course: Course) -> Float64 | None:
+def robust_covariance(squares: Float64, inverse: Float64, family: str, course: NewtonState) -> Float64 | None:
     """Return the covariance (HC0) that follows from the combined squares; None if they are all 0."""
     root = _root(inverse)
     covariance = root @ symmetric(squares, root.shape[1]) @ root.T / _units(family, course)
     return covariance if covariance.any() else None
 
 
-def _units(family: str, course: Course) -> float:
+def _units(family: str, course: NewtonState) -> float:
     """Return how many units the model's own variance has."""
     if family != LINEAR:
         return course.records

@@ -15,7 +15,7 @@ import numpy as np
 from fabric_fl.analyses import encoding
 from fabric_fl.analyses.computation import STEP, Model
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.multiround import BITS, Reader, Repeating
+from fabric_fl.analyses.multiround import BITS, MultiRoundStudy, Reader
 from fabric_fl.analyses.options import Options
 from fabric_fl.analyses.participant_flow import MISSING, TOO_SMALL, Exclusion, Flow
 from fabric_fl.analyses.regression.column_selection import KEPT, Design, Verdicts
@@ -31,8 +31,8 @@ from fabric_fl.analyses.regression.newton import (
     FIT,
     ROUNDS,
     STOPPED,
-    Course,
-    Opened,
+    LikelihoodSums,
+    NewtonState,
     following,
     logarithm,
 )
@@ -54,7 +54,7 @@ _ROOM = 7
 COMMON = "common"
 
 
-class Agreed(Repeating):
+class SharedRegression(MultiRoundStudy):
     """A regression without anybody's records.
 
     Its options are `columns`, `reference`, `penalty`, `robust`, `level`, `within`, and `time` of a Cox or Poisson
@@ -109,7 +109,7 @@ class Agreed(Repeating):
         if self._robust is not None:
             self.fields["robust"] = self._robust
 
-    def is_robust(self, course: Course) -> bool:
+    def is_robust(self, course: NewtonState) -> bool:
         """Return whether errors hold without the model's spread.
 
         Unless people say it, they do so for rates, and where somebody has several records.
@@ -126,7 +126,7 @@ class Agreed(Repeating):
         """Return how many levels the study has found: one for each organisation, or one for all."""
         return 1 if self.common else self.organisations
 
-    def freedom(self, course: Course, rank: int) -> float:
+    def freedom(self, course: NewtonState, rank: int) -> float:
         """Return the residual degrees of freedom, if `rank` columns have a coefficient."""
         return max(1.0, course.records - rank - self.levels)
 
@@ -149,12 +149,12 @@ class Agreed(Repeating):
         alike, opened = self.parts_of(model)
         return self.stages.known(alike[self._fit_length :], opened[self.fit_room :])
 
-    def is_adding(self, course: Course, known: Known) -> bool:
+    def is_adding(self, course: NewtonState, known: Known) -> bool:
         """Return whether the round with this course adds a stage."""
         can_go_on = course.settled if self.stages.needs_fit(known) else course.phase != STOPPED
         return bool(self.stages.due(known)) and can_go_on
 
-    def written(self, course: Course, crude: Crude, known: Known) -> Float64:
+    def written(self, course: NewtonState, crude: Crude, known: Known) -> Float64:
         """Return what all write alike in the round with this course."""
         stages = self.stages.alike(known, is_adding=self.is_adding(course, known))
         return np.concatenate([course.numbers(), crude.numbers(), stages])
@@ -184,8 +184,8 @@ class Agreed(Repeating):
         return tuple(name for name in (self.target.name, self.time, self.start) if name)
 
     @cached_property
-    def _start(self) -> Course:
-        return Course.start(self.columns, len(self.of_table))
+    def _start(self) -> NewtonState:
+        return NewtonState.start(self.columns, len(self.of_table))
 
     @cached_property
     def alone(self) -> Alone:
@@ -229,18 +229,18 @@ class Agreed(Repeating):
         checks = len(self.rows(self._start)) + self.columns + 4 + len(self.examined(self._start).numbers())
         return max(first, self.fitted + max(2 * self.columns, self.alone.count, checks))
 
-    def examined(self, course: Course) -> Examined:
+    def examined(self, course: NewtonState) -> Examined:
         """Return zeros for what the last round opens beside the table."""
         if not self.is_examined:
             return Examined.nothing("", 0, 0)
         has_ranges = self.kind == LOGISTIC and self.version < STAGED
         return Examined.nothing(self.kind, len(self.rows(course)), self.columns, has_ranges=has_ranges)
 
-    def tests_time(self, course: Course) -> bool:
+    def tests_time(self, course: NewtonState) -> bool:
         """Return whether it is tested that ratios of hazards stay the same: a study opens nine matrices at most."""
         return self.kind == COX and self.is_examined and course.matrices <= _ROOM
 
-    def read(self, model: Model) -> tuple[Course, encoding.Integers]:
+    def read(self, model: Model) -> tuple[NewtonState, encoding.Integers]:
         """Return the course of a committed model, and what its round has opened.
 
         Raises:
@@ -252,7 +252,7 @@ class Agreed(Repeating):
         opened[:again] = self.repeated(opened[:again])
         return course, opened
 
-    def following(self, before: Model | None) -> tuple[Course, encoding.Integers]:
+    def following(self, before: Model | None) -> tuple[NewtonState, encoding.Integers]:
         """Return the course of the next round, and what the round before has opened.
 
         Raises:
@@ -260,7 +260,7 @@ class Agreed(Repeating):
         """
         return self.after(before)[::2]
 
-    def after(self, before: Model | None) -> tuple[Course, Crude, encoding.Integers]:
+    def after(self, before: Model | None) -> tuple[NewtonState, Crude, encoding.Integers]:
         """Return the same, with where the regressions of single columns stand."""
         if before is None:
             return self._start, self.alone.start(), np.zeros(0, object)
@@ -290,7 +290,7 @@ class Agreed(Repeating):
         course, crude, _ = self.after(before)
         return self.written(course, crude, self.known(before))
 
-    def _counted(self, opened: encoding.Integers) -> Course:
+    def _counted(self, opened: encoding.Integers) -> NewtonState:
         """Return the course after the counts: which columns are left, and which the prior holds."""
         reader = Reader(opened)
         records, several = (int(number) for number in reader.take(2))
@@ -344,7 +344,7 @@ class Agreed(Repeating):
             return logarithm((answers or 0.5) / time)
         return logarithm((answers or 0.5) / (records - answers or 0.5))
 
-    def _scaled(self, course: Course, opened: encoding.Integers) -> Course:
+    def _scaled(self, course: NewtonState, opened: encoding.Integers) -> NewtonState:
         """Return the course with mean and deviation of each column, and the likelihood without any."""
         reader = Reader(opened[self.fitted :])
         mean, squares = (encoding.from_steps(reader.take(self.columns), BITS) / course.records for _ in range(2))
@@ -355,7 +355,7 @@ class Agreed(Repeating):
         null = encoding.from_steps(opened[self.fitted - 2 : self.fitted - 1], BITS)[0]
         return replace(course, mean=mean, deviation=deviation, null=float(null))
 
-    def opened(self, course: Course, opened: encoding.Integers) -> Opened:
+    def opened(self, course: NewtonState, opened: encoding.Integers) -> LikelihoodSums:
         """Return the sums of a round, of divided columns."""
         numbers = Reader(encoding.from_steps(opened[: self.fitted], BITS))
         matrix = np.zeros((self.columns, self.columns))
@@ -364,30 +364,30 @@ class Agreed(Repeating):
         matrix = matrix + np.triu(matrix, 1).T
         slope = numbers.take(self.columns)
         likelihood, failed = numbers.take(2).tolist()
-        made = Opened(matrix, slope, likelihood, round(failed))
+        made = LikelihoodSums(matrix, slope, likelihood, round(failed))
         return made.divided(course.deviation) if course.matrices == 1 else made
 
-    def kept(self, course: Course) -> Mask:
+    def kept(self, course: NewtonState) -> Mask:
         """Return which columns the sums have."""
         return np.asarray(course.why == KEPT)
 
-    def predictors(self, course: Course) -> Predictors:
+    def predictors(self, course: NewtonState) -> Predictors:
         """Return the columns that are left."""
         all_ = (*([Term(())] if self.common else []), *self.design.terms.terms)
         return Predictors(tuple(term for term, kept in zip(all_, self.kept(course), strict=True) if kept))
 
-    def verdicts(self, course: Course) -> Verdicts:
+    def verdicts(self, course: NewtonState) -> Verdicts:
         """Return what became of each column of numbers."""
         first = int(self.common)
         return Verdicts(*(part[first:].astype(np.int64) for part in (course.why, course.about, course.sizes)))
 
-    def rows(self, course: Course, *, by_subgroup: bool = True) -> tuple[Row, ...]:
+    def rows(self, course: NewtonState, *, by_subgroup: bool = True) -> tuple[Row, ...]:
         """Return the rows of the results table; with `by_subgroup` false, as if `within` were not given."""
         first, least = int(self.common), self.terms.schema.least
         made = Contrasts(self.design, self.verdicts(course), course.mean[first:], course.deviation[first:], least)
         return tuple(made.rows(self.within if by_subgroup else None))
 
-    def form(self, row: Row, course: Course) -> Float64:
+    def form(self, row: Row, course: NewtonState) -> Float64:
         """Return which coefficients of divided columns a row adds up, in the unit of the answer."""
         form = np.append(np.zeros(int(self.common)), row.form)
         return form / course.deviation * self.scale
@@ -403,11 +403,11 @@ class Agreed(Repeating):
             return np.zeros(len(self.design))
         return np.asarray(row.form * [len(term.factors) == 1 for term in self.design.terms.terms])
 
-    def crude_form(self, row: Row, course: Course) -> Float64:
+    def crude_form(self, row: Row, course: NewtonState) -> Float64:
         """Return the same of divided columns, in the unit of the answer."""
         return self.form(replace(row, form=self.crude_row(row)), course)
 
-    def errors(self, course: Course, opened: Opened, rows: tuple[Row, ...]) -> tuple[Float64, Float64]:
+    def errors(self, course: NewtonState, opened: LikelihoodSums, rows: tuple[Row, ...]) -> tuple[Float64, Float64]:
         """Return A⁻¹, and each row's standard error as far as it follows from that."""
         drawn = opened.drawn(course, self.penalty, int(self.common))
         inverse, _, _, _ = sweep(drawn.matrix, drawn.slope, 0.0)
@@ -429,7 +429,7 @@ class Agreed(Repeating):
             return {STEP: 0.0}  # no column is left, and nothing will follow
         return {STEP: course.moved if course.settled and not self.stages.due(self.known(model)) else 1.0}
 
-    def unsettled(self, course: Course) -> str:
+    def unsettled(self, course: NewtonState) -> str:
         """Return why there is no table yet, or none at all."""
         name = self.target.name
         if course.phase != STOPPED:

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from fabric_fl.analyses.findings import Comparison, Estimate
 from fabric_fl.analyses.regression.design_matrix import Float64, Term
 from fabric_fl.analyses.regression.group_contrasts import Compared, Setting
-from fabric_fl.analyses.regression.newton import Course
-from fabric_fl.analyses.regression.shared import Agreed
+from fabric_fl.analyses.regression.newton import NewtonState
+from fabric_fl.analyses.regression.shared import SharedRegression
 from fabric_fl.analyses.stats.inference import Coefficients
 
 
@@ -18,8 +18,8 @@ from fabric_fl.analyses.stats.inference import Coefficients
 class LinearMeans:
     """The standardised means of a settled linear regression. Columns that are not set keep everyone's values."""
 
-    study: Agreed
-    course: Course
+    study: SharedRegression
+    course: NewtonState
 
     def comparison(self, coefficients: Coefficients, compared: Compared, subgroup: Mapping[str, Setting]) -> Comparison:
         """Return the mean at each setting of a column, if another column is set as in `subgroup`."""

@@ -14,7 +14,7 @@ import numpy as np
 
 from fabric_fl.analyses.multiround import Reader
 from fabric_fl.analyses.regression.design_matrix import Float64
-from fabric_fl.analyses.regression.newton import SETTLED, Course, Opened, following
+from fabric_fl.analyses.regression.newton import SETTLED, LikelihoodSums, NewtonState, following
 from fabric_fl.analyses.stats.sweep import sweep
 
 _NEAR = 1e-2
@@ -87,14 +87,14 @@ class Alone:
             point = crude.good[places] + crude.step[places] * float(0.5 ** crude.halved[index])
             yield block, None if is_over else point
 
-    def first(self, opened: Opened) -> list[Opened]:
+    def first(self, opened: LikelihoodSums) -> list[LikelihoodSums]:
         """Return the sums of each where no column has a coefficient yet: parts of those of all columns."""
         return [
             replace(opened, matrix=opened.matrix[np.ix_(block, block)], slope=opened.slope[list(block)])
             for block in self.blocks
         ]
 
-    def opened(self, numbers: Float64) -> list[Opened]:
+    def opened(self, numbers: Float64) -> list[LikelihoodSums]:
         """Return the sums that a round has opened for each."""
         reader, made = Reader(numbers), []
         for block in self.blocks:
@@ -102,10 +102,10 @@ class Alone:
             matrix[np.triu_indices(len(block))] = reader.take(_triangle(block))
             slope = reader.take(len(block))
             likelihood, failed = reader.take(2).tolist()
-            made.append(Opened(matrix + np.triu(matrix, 1).T, slope, likelihood, round(failed)))
+            made.append(LikelihoodSums(matrix + np.triu(matrix, 1).T, slope, likelihood, round(failed)))
         return made
 
-    def following(self, crude: Crude, course: Course, opened: Sequence[Opened]) -> Crude:
+    def following(self, crude: Crude, course: NewtonState, opened: Sequence[LikelihoodSums]) -> Crude:
         """Return where they stand after a round with these sums, of divided columns."""
         after = Crude(*(getattr(crude, field.name).copy() for field in fields(crude)))
         start = 0

@@ -16,7 +16,7 @@ import numpy.typing as npt
 
 from fabric_fl.analyses.encoding import Integers
 from fabric_fl.data.parsing.chunk import Mask
-from fabric_fl.data.random_rounding import Chance, in_threes, nobody_or_three
+from fabric_fl.data.random_rounding import Chance, nobody_or_three, round_to_base_3
 from fabric_fl.data.table import Table
 
 _SOME, _MANY = 32, 40  # the bits from which a number for a group holds how many organisations have enough people
@@ -67,7 +67,7 @@ class People:
         return nobody_or_three(several, "several records", self._chance)
 
     def told(self, members: Mask, label: str, *, exactly_none: bool = False) -> int:
-        """Return one number for a group, which adds up with those of other organisations; see `Told`.
+        """Return one number for a group, which adds up with those of other organisations; see `GroupCounts`.
 
         Args:
             members: Which records are theirs.
@@ -76,7 +76,7 @@ class People:
         """
         size = self.count(members)
         some, many = size_flags(size, self._least)
-        count = (nobody_or_three if exactly_none else in_threes)(size, label, self._chance)
+        count = (nobody_or_three if exactly_none else round_to_base_3)(size, label, self._chance)
         return count // 3 + (some << _SOME) + (many << _MANY)
 
     def anybody(self, members: Mask, label: str) -> int:
@@ -85,11 +85,11 @@ class People:
 
     def about(self, members: Mask, label: str) -> int:
         """Return a count in threes."""
-        return in_threes(self.count(members), label, self._chance)
+        return round_to_base_3(self.count(members), label, self._chance)
 
 
 @dataclass(frozen=True)
-class Told:
+class GroupCounts:
     """What all organisations together have told of some groups.
 
     Attributes:
@@ -103,7 +103,7 @@ class Told:
     many: npt.NDArray[np.int64]
 
     @classmethod
-    def of(cls, totals: Integers) -> Told:
+    def of(cls, totals: Integers) -> GroupCounts:
         """Read the sums of what `People.told` returns."""
         numbers = totals.astype(np.int64)
         return cls(3 * (numbers % (1 << _SOME)), (numbers >> _SOME) % (1 << (_MANY - _SOME)), numbers >> _MANY)

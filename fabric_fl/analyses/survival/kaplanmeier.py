@@ -20,7 +20,7 @@ from fabric_fl.analyses.stats.distributions import quantile
 from fabric_fl.data.labels import event_of
 from fabric_fl.data.parsing.chunk import missing_in
 from fabric_fl.data.schema import Column, Number, YesNo
-from fabric_fl.data.spec import Terms
+from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.table import Table
 
 NOT_KNOWN = "not known"
@@ -63,7 +63,7 @@ class Curve:
         return int(np.searchsorted(self.time, time, side="right")) - 1
 
 
-def time_and_groups(terms: Terms, time: str | None, by: str | None) -> tuple[Number, Column | None]:
+def time_and_groups(terms: DataSpec, time: str | None, by: str | None) -> tuple[Number, Column | None]:
     """Return the column of the time, and the one whose groups are compared.
 
     Raises:

@@ -15,7 +15,7 @@ from fabric_fl.analyses import encoding
 from fabric_fl.analyses.computation import Model, too_few
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.legacy.survival import Survival
-from fabric_fl.analyses.multiround import Repeating
+from fabric_fl.analyses.multiround import MultiRoundStudy
 from fabric_fl.analyses.options import Options
 from fabric_fl.analyses.participant_flow import Flow
 from fabric_fl.analyses.regression.column_selection import BASE, KEPT, Design, Verdicts
@@ -28,7 +28,7 @@ from fabric_fl.data.schema import Column, Number
 from fabric_fl.data.table import Table
 
 
-class Grouped(Repeating):
+class Grouped(MultiRoundStudy):
     """A survival analysis that counts its groups first.
 
     Attributes:

@@ -18,7 +18,7 @@ from fabric_fl.analyses.findings import Time
 from fabric_fl.analyses.regression.design_matrix import Float64
 from fabric_fl.analyses.stats.min_cell_size import are_enough
 from fabric_fl.data.schema import CELLS, Number
-from fabric_fl.data.spec import Terms
+from fabric_fl.data.spec import DataSpec
 
 _IN_A_YEAR = {"day": 365.25, "d": 365.25, "week": 365.25 / 7, "month": 12.0, "year": 1.0}
 _POINTS = 56  # The grid has at most so many times while people were observed,
@@ -52,7 +52,7 @@ class Timeline:
         borders: The same times in steps of the column's last decimal.
     """
 
-    def __init__(self, terms: Terms, column: Number, organisations: int) -> None:
+    def __init__(self, terms: DataSpec, column: Number, organisations: int) -> None:
         self._least, self._needed = terms.schema.least, events_needed(terms.schema.least, organisations)
         low, high = column.bounds
         observed = last_observed(low, high, None if terms.counts is None else terms.counts[column.name])

@@ -10,7 +10,7 @@ from fabric_fl.analyses.presentation import Headline as Headline  # noqa: PLC041
 from fabric_fl.analyses.registry import STUDIES, analysis_class, analysis_of
 from fabric_fl.analyses.report import Report
 from fabric_fl.data.labels import spoken
-from fabric_fl.data.spec import Terms
+from fabric_fl.data.spec import DataSpec
 from fabric_fl.reporting.model_quality import Outcome, terms_of, usual_answer
 from fabric_fl.tasks.taskgroup import COUNTS
 from fl_chaincode.records import Task
@@ -42,7 +42,7 @@ def headline(task: Task, report: Report | None, context: Context | None = None) 
     return analysis.answer(report, context or Context())
 
 
-def prediction_headline(terms: Terms, outcome: Outcome, benefit: Report | None = None) -> Headline:
+def prediction_headline(terms: DataSpec, outcome: Outcome, benefit: Report | None = None) -> Headline:
     """Return how well a trained model predicts.
 
     Args:
@@ -53,7 +53,7 @@ def prediction_headline(terms: Terms, outcome: Outcome, benefit: Report | None =
     return _judged(terms, outcome, benefit) if benefit is not None and benefit.records else _predicted(terms, outcome)
 
 
-def _predicted(terms: Terms, outcome: Outcome) -> Headline:
+def _predicted(terms: DataSpec, outcome: Outcome) -> Headline:
     """Return how often a model is right, beside always giving the same answer."""
     usual = usual_answer(terms)
     measured_on = (
@@ -77,7 +77,7 @@ def _predicted(terms: Terms, outcome: Outcome) -> Headline:
     return Headline(sentence, numbers=measured_on)
 
 
-def _judged(terms: Terms, outcome: Outcome, worth: Report) -> Headline:
+def _judged(terms: DataSpec, outcome: Outcome, worth: Report) -> Headline:
     """Return how often a model is right beside always giving the same answer, both asked about the same records."""
     records, right, always = (worth.facts[name] for name in ("records", "right_common", "right_guess"))
     usual = usual_answer(terms)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.linked_schema import Crossing
 from fabric_fl.data.schema import Number, Schema
 from fabric_fl.ledger.display_names import listed
@@ -30,7 +30,7 @@ def kept_apart(task: Task) -> str:
 
 
 def _of(task: Task) -> tuple[Schema, Crossing]:
-    terms = Terms.from_text(task.data or "")
+    terms = DataSpec.from_text(task.data or "")
     assert terms.crossing is not None  # asked of tasks that have it
     return terms.schema, terms.crossing
 

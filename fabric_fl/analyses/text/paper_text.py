@@ -15,7 +15,7 @@ from fabric_fl.analyses.presentation import Analysis, Context, Headline
 from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.stats.sequential_testing import Look
 from fabric_fl.analyses.text.methods import methods
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.labels import spoken
 from fabric_fl.data.schema import Column, Number
 from fabric_fl.ledger.display_names import listed
@@ -104,7 +104,7 @@ class Described:
             yield "how people were randomised, how allocation was concealed, who was blinded, and which harms occurred"
 
 
-def variables(terms: Terms) -> Iterator[tuple[str, str]]:
+def variables(terms: DataSpec) -> Iterator[tuple[str, str]]:
     """Yield each column with what it may hold."""
     for column in terms.schema.columns:
         yield column.name, _meaning(column)

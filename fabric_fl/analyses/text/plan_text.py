@@ -9,7 +9,7 @@ from fabric_fl.analyses.text.headline import analysis_in
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.labels import had_none, spoken
 from fabric_fl.data.schema import Category, Column, Number, Schema, YesNo
-from fabric_fl.data.spec import Terms
+from fabric_fl.data.spec import DataSpec
 from fabric_fl.ledger.display_names import all_of, called, date_in_words, in_words, listed
 from fabric_fl.reporting.model_quality import terms_of
 from fabric_fl.reporting.visibility import who_reads
@@ -22,7 +22,7 @@ def planned(task: Task) -> tuple[str, ...]:
     return () if terms is None else tuple(_sentences(task, terms, terms.plan or Plan("")))
 
 
-def _sentences(task: Task, terms: Terms, plan: Plan) -> Iterator[str]:
+def _sentences(task: Task, terms: DataSpec, plan: Plan) -> Iterator[str]:
     schema = terms.schema
     if plan.question:
         yield called(task.sponsor) + f" asks: {plan.question}"
@@ -63,7 +63,7 @@ def _summed(schema: Schema) -> str:
     return f"how many had {spoken(target.name)}" if isinstance(target, YesNo) else "how many there are"
 
 
-def curves_told(terms: Terms, plan: Plan) -> str:
+def curves_told(terms: DataSpec, plan: Plan) -> str:
     """Return what follows the answer, from the same tables and with the same approval."""
     by = f", by {spoken(plan.curves['by'])}" if "by" in plan.curves else ""
     event = had_none(terms.schema.target)
@@ -81,7 +81,7 @@ def _told(column: Column) -> str:
     return f"{column.name} (yes or no)"
 
 
-def leaving(terms: Terms) -> tuple[tuple[str, str], ...]:
+def leaving(terms: DataSpec) -> tuple[tuple[str, str], ...]:
     """Return what of the sponsor's own table leaves with the plan, by column: words and ranges, never a record."""
     return tuple((column.name, "; ".join(_leaves(column))) for column in terms.schema.columns)
 

@@ -21,7 +21,7 @@ from fabric_fl.aggregation import ModelBlob
 from fabric_fl.analyses.report import Report
 from fabric_fl.cli.support.session import open_session
 from fabric_fl.coordinator import TaskDraft, count_data, create_task, read_task_file
-from fabric_fl.data import Terms, read_schema
+from fabric_fl.data import DataSpec, read_schema
 from fabric_fl.data.schema import Number
 from fabric_fl.errors import FabricFLError
 from fabric_fl.examples.datasets import TRADES, Site, Trade
@@ -118,7 +118,7 @@ class RunningExample:
         """Return a model's loss as people read it, in the terms that the `data` of the task says."""
         if not isinstance(self._target, Number):
             return loss
-        return float(loss**0.5 * float(Terms.from_text(data).scaling[self._target.name][1]))
+        return float(loss**0.5 * float(DataSpec.from_text(data).scaling[self._target.name][1]))
 
     @contextmanager
     def training(self, *, plain: bool = False, kind: str = "numpy-mlp") -> Iterator[Processes]:

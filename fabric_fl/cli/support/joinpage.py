@@ -14,7 +14,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.network.directory import shown
 from fabric_fl.network.membership.invitation import Invitation, Request
 from fabric_fl.network.membership.joining import Newcomer
-from fabric_fl.workspace.isolated import apart, seconds_for
+from fabric_fl.workspace.isolated import run_in_subprocess, seconds_for
 from hlf.osutil.atomic_write import write_whole
 
 logger = logging.getLogger(__name__)
@@ -80,7 +80,7 @@ class FolderJoining:
 
     def tried(self, table: Path) -> str:
         """Return how well the invitation's model does on a table."""
-        made, notes = apart(try_model, self._invited(), table, seconds=seconds_for(table.stat().st_size))
+        made, notes = run_in_subprocess(try_model, self._invited(), table, seconds=seconds_for(table.stat().st_size))
         return " ".join([made.sentence, *notes, "Nothing has been sent."])
 
     def ask(self, name: str, contact: str, host: str, blobs: str) -> None:

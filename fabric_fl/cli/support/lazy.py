@@ -19,7 +19,7 @@ from fabric_fl.errors import FabricFLError
 
 
 @contextmanager
-def told() -> Iterator[None]:
+def handle_errors() -> Iterator[None]:
     """Turn an error of the SDK into its lines on stderr and the exit code 1."""
     try:
         yield
@@ -58,5 +58,5 @@ class LazyGroup(click.Group):
                 formatter.write_dl([(name.ljust(widest), line) for name, (_, line) in commands.items()])
 
     def invoke(self, ctx: click.Context) -> Any:
-        with told():
+        with handle_errors():
             return super().invoke(ctx)

@@ -36,8 +36,8 @@ def await_counts(
     told: str | None = None
     outage = LedgerOutage(ledger, lambda text: click.echo(text, err=True))
     try:
-        while (ready := outage.outlast(counted)) is None:
-            now = outage.outlast(lambda: "\n".join(missing_lines(ledger, msp_id, name, profile)))
+        while (ready := outage.call_with_retry(counted)) is None:
+            now = outage.call_with_retry(lambda: "\n".join(missing_lines(ledger, msp_id, name, profile)))
             if now != told:
                 click.echo(now, err=True)
                 told = now

@@ -137,7 +137,7 @@ class ConnectedOrganisation:
         while True:
             time.sleep(_LOOK_S)
             try:
-                if outage.outlast(lambda: self._create_if_counted(draft), None):
+                if outage.call_with_retry(lambda: self._create_if_counted(draft), None):
                     return
                 outage.end()
             except GatewayError as error:

@@ -18,7 +18,7 @@ from fabric_fl.data.formats.packed import GROUPS, TERMS, X, Y, is_folder, open_t
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.reader import read_table
 from fabric_fl.data.schema import Schema
-from fabric_fl.data.spec import Terms
+from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.table import Table
 from fabric_fl.errors import FabricFLError
 from hlf.osutil.atomic_write import sync
@@ -61,7 +61,7 @@ def pack_table(data: Any, schema: Schema, folder: Path, options: ReadingOptions 
             with ArrayWriter(place / GROUPS, np.dtype(np.int64)) as groups:
                 for stretch in table.stretches():
                     groups.append(np.asarray(stretch.groups))
-        (place / TERMS).write_text(Terms(schema).to_text(), encoding="utf-8")
+        (place / TERMS).write_text(DataSpec(schema).to_text(), encoding="utf-8")
         notes, doubts, questions = table.notes, table.doubts, table.questions
         del table, target
         shutil.rmtree(scratch)

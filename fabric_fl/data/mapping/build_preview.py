@@ -18,7 +18,18 @@ from fabric_fl.data.clarifications import UNIT, without_options
 from fabric_fl.data.errors import CELL, MEANING, MORE_CELLS, RANGE, OpenQuestionError, Problem, TableError
 from fabric_fl.data.labels import spoken
 from fabric_fl.data.mapping.matching import Match, Own, matches, own_columns
-from fabric_fl.data.mapping.preview import ASKED, CHECK, LACKS, Line, Look, Need, Option, accepted, as_value, is_time
+from fabric_fl.data.mapping.preview import (
+    ASKED,
+    CHECK,
+    LACKS,
+    Line,
+    Need,
+    Option,
+    TablePreview,
+    accepted,
+    as_value,
+    is_time,
+)
 from fabric_fl.data.mapping.replies import in_sentences
 from fabric_fl.data.options import ReadingOptions, and_also, column_of, meanings
 from fabric_fl.data.parsing.categories import words_of
@@ -63,7 +74,7 @@ class Known:
     levels: Mapping[str, str] = field(default_factory=dict)
 
 
-def look(data: Path, schema: Schema, said: ReadingOptions, known: Mapping[str, Known] | None = None) -> Look:
+def look(data: Path, schema: Schema, said: ReadingOptions, known: Mapping[str, Known] | None = None) -> TablePreview:
     """Return how a table is understood.
 
     Args:
@@ -79,7 +90,7 @@ def look(data: Path, schema: Schema, said: ReadingOptions, known: Mapping[str, K
         return _Looking(data, schema, said, known or {}).run(Path(folder) if data.stat().st_size > _LARGE else None)[0]
 
 
-def look_and_read(data: Path, schema: Schema, said: ReadingOptions) -> tuple[Look, Table | None]:
+def look_and_read(data: Path, schema: Schema, said: ReadingOptions) -> tuple[TablePreview, Table | None]:
     """Return what `look` returns, and the records; None instead of these if a question must be answered first."""
     return _Looking(data, schema, said, {}).run(None)
 
@@ -103,7 +114,7 @@ class _Looking:
                 proposed.setdefault(column.name, explained)
         self._reading = _applicable(_with_proposals(replace(said, columns=columns), proposed, schema), schema)
 
-    def run(self, folder: Path | None) -> tuple[Look, Table | None]:
+    def run(self, folder: Path | None) -> tuple[TablePreview, Table | None]:
         """Read the table, into a folder if one is given."""
         lacking = [column for column in self._schema.of_files if not self._has(column)]
         reading = replace(self._reading, absent=tuple({*self._reading.absent, *(column.name for column in lacking)}))
@@ -128,7 +139,7 @@ class _Looking:
         if not needs and complete < self._schema.least:
             needs = [self._too_few(complete)]
         about = {need.column for need in needs}
-        seen = Look(
+        seen = TablePreview(
             lines=[self._line(column, table, about) for column in self._schema.of_files],
             headers=[*self._own],
             dates=[header for header, own in self._own.items() if _are_dates(own, also_numbers=True)][:_MOST_DATES],

@@ -1,6 +1,6 @@
 """A table as the program understands it, and what only its owner can say. It quotes cells: show it to the owner only.
 
-`looking.look` makes a `Look`, for the analyst and for the data manager. `replies.replied` applies their replies.
+`build_preview.look` makes a `TablePreview` for the analyst or data manager. `replies.replied` applies their replies.
 """
 
 from __future__ import annotations
@@ -116,7 +116,7 @@ class Line:
 
 
 @dataclass(frozen=True)
-class Look:
+class TablePreview:
     """A table in the terms of a schema.
 
     Attributes:

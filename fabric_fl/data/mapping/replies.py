@@ -1,4 +1,4 @@
-"""What the owner of a table replies to a `Look`: form fields become reading options, and these become sentences."""
+"""Turn replies to a `TablePreview` into reading options, and describe these options in sentences."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from fabric_fl.data.mapping.preview import ABSENT, CHECK, Look
+from fabric_fl.data.mapping.preview import ABSENT, CHECK, TablePreview
 from fabric_fl.data.options import ReadingOptions, and_also, meanings
 from fabric_fl.errors import FabricFLError
 
@@ -63,7 +63,7 @@ def replied(before: ReadingOptions, fields: Mapping[str, str]) -> ReadingOptions
     return _undone(reading, fields.get("undo", ""))
 
 
-def replied_to(look: Look, before: ReadingOptions, fields: Mapping[str, str]) -> ReadingOptions:
+def replied_to(look: TablePreview, before: ReadingOptions, fields: Mapping[str, str]) -> ReadingOptions:
     """Return what `replied` returns, for a form that lists where the table has each column.
 
     A match that the form leaves as it was shown is kept, so that the replies about a column stay with its header. A

@@ -39,7 +39,7 @@ READINGS = {DECIMAL: MARKS, DATES: (*ORDERS, YEAR_FIRST), NOTHING: ("",)}
 
 
 @dataclass
-class Strand:
+class ColumnCandidate:
     """A column as it is under one reading."""
 
     parts: Parts = field(default_factory=Parts)
@@ -126,7 +126,7 @@ class ColumnPlan:
             self._words = GroupCells(words)
         else:
             raise TypeError(f"nothing reads the cells of a column of the kind {column.kind}")
-        self.strands = {reading: Strand(new_parts(folder)) for reading in READINGS[self.open]}
+        self.strands = {reading: ColumnCandidate(new_parts(folder)) for reading in READINGS[self.open]}
         if isinstance(column, YesNo):
             self.strands[NOTHING].different = set()
 

@@ -10,7 +10,7 @@ import logging
 import math
 
 from fabric_fl.aggregation import BlobFile, read_model
-from fabric_fl.jobs.context import Participation
+from fabric_fl.jobs.context import JobContext
 from fabric_fl.learning import DataError
 from fabric_fl.learning.trainer_checks import measured
 from fabric_fl.ledger import LedgerRefused
@@ -28,7 +28,7 @@ class Divergence:
         participation: The organisation's means.
     """
 
-    def __init__(self, participation: Participation) -> None:
+    def __init__(self, participation: JobContext) -> None:
         self._part = participation
         self._losses: dict[str, float] = {}  # of the present round's two models, by digest
         self._judged: dict[int, bool] = {}

@@ -13,17 +13,17 @@ from fabric_fl.aggregation.masking.keys import ROUND, MaskingKey
 from fabric_fl.aggregation.masking.keystream import PairMask
 from fabric_fl.aggregation.masking.self_test import require_masks
 from fabric_fl.aggregation.masking.weighting import Weighing, exchange_mask, masked_blob
-from fabric_fl.jobs.context import Participation
+from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.journal import Journal, MaskingEntry, Member, UpdateEntry, tasks_with_keys
 from fabric_fl.jobs.roles.publisher import ModelPublisher
 from fabric_fl.jobs.roles.update_file import hand_over, own_update
 from fabric_fl.learning import TrainResult
 from fabric_fl.learning.disclosure.populations import Patients
 from fabric_fl.learning.errors import DataError
-from fabric_fl.learning.trainer import offered
-from fabric_fl.learning.trainer_checks import whole
+from fabric_fl.learning.trainer import optional_member
+from fabric_fl.learning.trainer_checks import require_count
 from fabric_fl.ledger import FLLedger, LedgerRefused
-from fabric_fl.ledger.differencing import Shown, ShownError, answers_for
+from fabric_fl.ledger.differencing import ExposedUpdate, ShownError, answers_for
 from fabric_fl.ledger.masked_weights import MaskedTasks
 from fabric_fl.ledger.populations import population_in
 from fabric_fl.ledger.status import TaskStatus
@@ -52,7 +52,7 @@ class MaskedRole:
     """
 
     def __init__(
-        self, participation: Participation, publisher: ModelPublisher, train: Callable[[int, int], TrainResult]
+        self, participation: JobContext, publisher: ModelPublisher, train: Callable[[int, int], TrainResult]
     ) -> None:
         self._part = participation
         self._publisher = publisher
@@ -105,7 +105,7 @@ class MaskedRole:
     def _table(self) -> int:
         """Return the number of this organisation's table: 1 for a trainer that has none."""
         part = self._part
-        number = offered(part.trainer, "table_number")
+        number = optional_member(part.trainer, "table_number")
         if number is None:
             return 1
         own = part.ledger.records(Masking, {"participant": part.msp_id})
@@ -154,7 +154,7 @@ class MaskedRole:
         population, private = population_in(self._part.task), self._part.private
         return frozenset() if private is None else Patients.as_answered(population, private).same_populations
 
-    def _judge(self, shown: tuple[Shown, ...], remedy: Callable[[], str]) -> None:
+    def _judge(self, shown: tuple[ExposedUpdate, ...], remedy: Callable[[], str]) -> None:
         """Refuse what shows somebody for whom this organisation answers; only tell it where that is accepted."""
         part = self._part
         concerned = answers_for(part.task, shown, part.msp_id)
@@ -199,12 +199,12 @@ class MaskedRole:
         It keeps the weight of its first task with the same data: `maskedtasks.py` says why.
         """
         part = self._part
-        count = offered(part.trainer, "num_examples")
+        count = optional_member(part.trainer, "num_examples")
         if count is None:
             self._trained[round_.j] = self._train(round_.j, round_.number)
             examples = self._trained[round_.j].num_examples
         else:
-            examples = whole(count(part.training), f"{type(part.trainer).__name__}.num_examples returned")
+            examples = require_count(count(part.training), f"{type(part.trainer).__name__}.num_examples returned")
         kept = MaskedTasks(part.ledger).kept(part.task, part.msp_id)
         if kept is not None and kept != examples and part.task.max_examples > 1:
             text = (

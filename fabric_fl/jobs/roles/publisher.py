@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 
 from fabric_fl.blobs import BlobCorruptError
-from fabric_fl.jobs.context import Participation
+from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.journal import MODEL, STATE
 from fl_chaincode.records import COMMITTED, Model
 
@@ -20,7 +20,7 @@ class ModelPublisher:
         participation: the organisation's means.
     """
 
-    def __init__(self, participation: Participation) -> None:
+    def __init__(self, participation: JobContext) -> None:
         self._part = participation
         self._written: dict[int, tuple[str, ...]] = {}
         self._models = 0  # how many committed models have been looked after

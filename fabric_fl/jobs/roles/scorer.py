@@ -11,10 +11,10 @@ from fabric_fl.aggregation import AggregationResult, AggregationWorker, ModelBlo
 from fabric_fl.aggregation.inputs import summands
 from fabric_fl.aggregation.millionths import NUM_EXAMPLES
 from fabric_fl.blobs import BlobUnavailableError
-from fabric_fl.jobs.context import Participation
+from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.journal import ScoreEntry, new_nonce
 from fabric_fl.learning import DataError
-from fabric_fl.learning.trainer import offered
+from fabric_fl.learning.trainer import optional_member
 from fabric_fl.learning.trainer_checks import measured, slope
 from fabric_fl.scoring import Scores, score_gains, score_round
 from fabric_fl.scoring.rounding import rounded
@@ -37,7 +37,7 @@ class Scorer:
         worker: Makes the models that leave one out.
     """
 
-    def __init__(self, participation: Participation, worker: AggregationWorker) -> None:
+    def __init__(self, participation: JobContext, worker: AggregationWorker) -> None:
         self._part = participation
         self._worker = worker
         self._scored: dict[int, tuple[Row, ...]] = {}  # the newest round's updates, which the next one is held to
@@ -79,7 +79,7 @@ class Scorer:
 
     def _gains(self, round_: Round, inputs: RoundInputs, result: AggregationResult) -> Scores:
         trainer, task = self._part.trainer, self._part.training
-        method = offered(trainer, "holdout_gradient")
+        method = optional_member(trainer, "holdout_gradient")
 
         def gradient(model: ModelBlob) -> Tensors:
             return slope(trainer, method(task, model), model.tensors)
@@ -111,7 +111,7 @@ class Scorer:
 
     def _holdout_examples(self, round_: Round) -> int | None:
         """Return how many examples the metrics stand on; None where the trainer does not tell."""
-        count = offered(self._part.trainer, "holdout_examples")
+        count = optional_member(self._part.trainer, "holdout_examples")
         if self._examples is None and count is not None:
             self._examples = count(self._part.training, self._part.models.read(round_.j - 1))
         return self._examples

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from fabric_fl.jobs.context import Participation, Patience
+from fabric_fl.jobs.context import JobContext, PhaseTimer
 from fabric_fl.jobs.roles.validator import ValidatorRole
 from fabric_fl.ledger.status import TaskStatus, Unsettled
 from fl_chaincode.records import RUNNING, SETTLE
@@ -17,9 +17,9 @@ class SettlerRole:
     ended, or when somebody's silence holds a settlement up, they are transactions of their own.
     """
 
-    def __init__(self, participation: Participation) -> None:
+    def __init__(self, participation: JobContext) -> None:
         self._part = participation
-        self._patience = Patience(participation.task.patience_s)
+        self._patience = PhaseTimer(participation.task.patience_s)
 
     def pending(self, status: TaskStatus) -> bool:
         """Return whether this organisation still has to see a settlement through."""

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from fabric_fl.aggregation import ModelBlob, UpdateBlob, decode_update
 from fabric_fl.analyses.jobs.linked_role import CrossingRole
-from fabric_fl.jobs.context import Participation
+from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.journal import UpdateEntry, new_nonce
 from fabric_fl.jobs.roles.masked_trainer import MaskedRole
 from fabric_fl.jobs.roles.publisher import ModelPublisher
@@ -17,10 +17,10 @@ from fabric_fl.jobs.roles.update_file import hand_over, own_update
 from fabric_fl.jobs.scaffold import Scaffold
 from fabric_fl.learning import DataError, ModelError, TrainResult, make_update, training_seed
 from fabric_fl.learning.disclosure.example_filter import Selection
-from fabric_fl.learning.privacy.noise_trial import Worth, rehearse_noise, worth_of
+from fabric_fl.learning.privacy.noise_trial import BaselineComparison, rehearse_noise, worth_of
 from fabric_fl.learning.registry import kind_of
-from fabric_fl.learning.trainer import offered
-from fabric_fl.learning.trainer_checks import rehearse, require_change, trained
+from fabric_fl.learning.trainer import optional_member
+from fabric_fl.learning.trainer_checks import check_trainer_outputs, require_change, train_and_validate
 from fabric_fl.ledger.status import TaskStatus
 from fl_chaincode.hashes import update_commitment
 from fl_chaincode.records import Round
@@ -40,11 +40,11 @@ class TrainerRole:
         publisher: waits, before this organisation submits, until all that it has published is on the disk.
     """
 
-    def __init__(self, participation: Participation, publisher: ModelPublisher) -> None:
+    def __init__(self, participation: JobContext, publisher: ModelPublisher) -> None:
         self._part = participation
         self._publisher = publisher
         self._checked = False
-        self._worths: list[Worth | None] | None = None
+        self._worths: list[BaselineComparison | None] | None = None
         self._awaited: tuple[int, ModelBlob] | None = None
         self._masked = MaskedRole(participation, publisher, self._trained)
         self._selection = _selection(participation)
@@ -125,7 +125,7 @@ class TrainerRole:
 
     def _ready(self, number: int, seed: int | None = None) -> bool:
         """Return whether the trainer answers at once: while it waits for others, this organisation goes on."""
-        answers = offered(self._part.trainer, "answers_at_once")
+        answers = optional_member(self._part.trainer, "answers_at_once")
         if answers is None:
             return True
         self._require_able()
@@ -208,14 +208,14 @@ class TrainerRole:
     def _require_able(self) -> None:
         """Reject a trainer that would ignore the algorithm or the noise that the task asks for."""
         algorithm = self._part.training.algorithm
-        if algorithm is not None and not offered(self._part.trainer, "corrects_drift"):
+        if algorithm is not None and not optional_member(self._part.trainer, "corrects_drift"):
             raise ModelError(
                 f"{self._part.task.id} trains with {algorithm}, which {type(self._part.trainer).__name__} lacks",
                 code="FL-MODEL-OPTION",
                 remedy="Take part with NumpyTrainer, TFFTrainer, KerasTrainer or TorchTrainer. "
                 "For a custom trainer, see `corrects_drift` in docs/api.md.",
             )
-        if self._part.task.privacy is not None and not offered(self._part.trainer, "adds_noise"):
+        if self._part.task.privacy is not None and not optional_member(self._part.trainer, "adds_noise"):
             raise ModelError(
                 f"{self._part.task.id} asks for noise in training, which {type(self._part.trainer).__name__} lacks",
                 code="FL-PRIVACY-TRAINER",
@@ -233,13 +233,15 @@ class TrainerRole:
             self._warn_unmeasured(task.stop.metric, model)
         alone = task.masking is not None and task.masking.groups == 1  # one sum has nothing to be compared with
         by_losses = (
-            scores and not alone and (offered(trainer, "holdout_gradient") is None or not task.scoring.is_cumulative)
+            scores
+            and not alone
+            and (optional_member(trainer, "holdout_gradient") is None or not task.scoring.is_cumulative)
         )
-        rehearse(trainer, self._part.training, model, compares=by_losses or task.worst is not None)
+        check_trainer_outputs(trainer, self._part.training, model, compares=by_losses or task.worst is not None)
 
     def _warn_unmeasured(self, metric: str, model: ModelBlob) -> None:
         """Warn before the first round if this validator cannot measure the metric by which the task stops."""
-        part, count = self._part, offered(self._part.trainer, "holdout_examples")
+        part, count = self._part, optional_member(self._part.trainer, "holdout_examples")
         try:
             if count is not None:
                 count(part.training, model)
@@ -307,7 +309,7 @@ class TrainerRole:
         if self._selection is not None:
             self._selection.begin()
         training = part.training.for_round(j, None if self._scaffold is None else self._scaffold.correction(j, model))
-        result = trained(part.trainer, training, model, self._seed(j, number))
+        result = train_and_validate(part.trainer, training, model, self._seed(j, number))
         if not kind_of(training.kind).adapter:  # The totals of an analysis can be zero.
             require_change(part.trainer, training, result)
         if self._scaffold is not None:
@@ -354,7 +356,7 @@ class TrainerRole:
         return True
 
 
-def _selection(part: Participation) -> Selection | None:
+def _selection(part: JobContext) -> Selection | None:
     """Return what keeps masked training from showing single patients beside earlier tasks.
 
     Studies see to it themselves, noise hides single records anyway, and plain updates are read one by one.

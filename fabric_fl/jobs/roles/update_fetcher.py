@@ -23,7 +23,7 @@ _HANDED_OVER_S = 0.3
 """Seconds to wait for an update whose digest is on the ledger: its author is about to put it into its store."""
 
 
-class Intake:
+class UpdateFetcher:
     """Get updates and sum them.
 
     Attributes:

@@ -7,12 +7,12 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from fabric_fl.blobs import BlobMissingError, BlobUnavailableError
-from fabric_fl.jobs.context import Participation
+from fabric_fl.jobs.context import JobContext
 
 logger = logging.getLogger(__name__)
 
 
-def hand_over(part: Participation, number: int, digest: str) -> bool:
+def hand_over(part: JobContext, number: int, digest: str) -> bool:
     """Move a round's update from the journal to the store, if the ledger names it; return whether it was moved."""
     path = part.journal.update_path(number)
     if not path.exists():
@@ -31,7 +31,7 @@ def hand_over(part: Participation, number: int, digest: str) -> bool:
     return named
 
 
-def own_update(part: Participation, number: int, digest: str, size: int, others: Iterable[str]) -> Path | None:
+def own_update(part: JobContext, number: int, digest: str, size: int, others: Iterable[str]) -> Path | None:
     """Return where the own update of a round lies, or None where nobody has it: then nobody has summed it either.
 
     Args:

@@ -24,11 +24,11 @@ from fabric_fl.aggregation import (
 from fabric_fl.aggregation.inputs import expected_header
 from fabric_fl.analyses.linked.tasks import pieces_of
 from fabric_fl.blobs import BlobStore
-from fabric_fl.jobs.context import Participation, Patience
+from fabric_fl.jobs.context import JobContext, PhaseTimer
 from fabric_fl.jobs.roles.divergence_check import Divergence
 from fabric_fl.jobs.roles.publisher import ModelPublisher
 from fabric_fl.jobs.roles.scorer import Scorer
-from fabric_fl.jobs.roles.update_fetcher import Intake
+from fabric_fl.jobs.roles.update_fetcher import UpdateFetcher
 from fabric_fl.ledger.refusals import Refusal, refusals
 from fabric_fl.ledger.status import Revealed, TaskStatus
 from fl_chaincode import hashes
@@ -99,16 +99,16 @@ class ValidatorRole:
 
     def __init__(
         self,
-        participation: Participation,
+        participation: JobContext,
         worker: AggregationWorker,
         openings: Callable[[TaskStatus], list[dict[str, Any]]],
         publisher: ModelPublisher,
     ) -> None:
         self._part = participation
-        self._intake = Intake(participation.reader, worker)
+        self._intake = UpdateFetcher(participation.reader, worker)
         self._scorer = Scorer(participation, worker)
         self._openings = openings
-        self._patience = Patience(participation.task.patience_s)
+        self._patience = PhaseTimer(participation.task.patience_s)
         self._looked = time.monotonic()  # whether somebody that is waited for was suspended
         self._round = 0
         self._computed: dict[tuple[int, int], Computation] = {}

@@ -12,7 +12,7 @@ import numpy.typing as npt
 
 from fabric_fl.learning.datasets.convert import Array, array_of
 from fabric_fl.learning.datasets.holdout import Share
-from fabric_fl.learning.datasets.lazy_array import Rows, lie_elsewhere, part_size, parts_of, read_size
+from fabric_fl.learning.datasets.lazy_array import Rows, is_lazy_array, part_size, parts_of, read_size
 from fabric_fl.learning.errors import DataError
 from fl_device.network import batches_of
 
@@ -187,7 +187,7 @@ class Examples:
 
 def _taken(values: Any, what: str) -> Any:
     """Return an array of numbers, or rows that stay where they are if there is more than one number in each."""
-    if not lie_elsewhere(values):
+    if not is_lazy_array(values):
         return array_of(values, what)
     rows = Rows(values)
     return rows if np.prod(rows.shape[1:], dtype=np.int64) > 1 else np.asarray(rows)

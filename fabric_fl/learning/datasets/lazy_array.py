@@ -79,7 +79,7 @@ def _numbers(chosen: Any) -> np.ndarray[Any, Any]:
     return np.flatnonzero(places) if places.dtype == np.bool_ else places
 
 
-def lie_elsewhere(values: Any) -> bool:
+def is_lazy_array(values: Any) -> bool:
     """Return whether rows of it can be read one by one, and are not in memory already."""
     return (
         isinstance(getattr(values, "dtype", None), np.dtype)

@@ -11,7 +11,7 @@ import numpy.typing as npt
 
 from fabric_fl._text import in_words
 from fabric_fl.data.parsing.chunk import Mask
-from fabric_fl.learning.disclosure.record_hashes import Hashes, Read, numbered
+from fabric_fl.learning.disclosure.record_hashes import Hashes, RecordHashes, numbered
 
 
 @dataclass(frozen=True)
@@ -39,7 +39,7 @@ class Difference:
     pairs: npt.NDArray[np.int64]
 
     @classmethod
-    def of(cls, now: Read, before: Read) -> Self:
+    def of(cls, now: RecordHashes, before: RecordHashes) -> Self:
         """Compare two analyses."""
         common = sorted(now.columns.keys() & before.columns.keys())
         names = now.names and before.names
@@ -74,7 +74,7 @@ class Difference:
         return any(0 < self.count(records) < least for records in self.changed.values() if records.any())
 
 
-def _pairs(now: Read, before: Read, common: Sequence[str]) -> npt.NDArray[np.int64]:
+def _pairs(now: RecordHashes, before: RecordHashes, common: Sequence[str]) -> npt.NDArray[np.int64]:
     """Return for each record the place of the same one in an earlier analysis; -1 where there is none.
 
     First come records that say the same, then those that differ in one column, then others of the same patient.

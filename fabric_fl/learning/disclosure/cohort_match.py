@@ -10,7 +10,7 @@ from itertools import combinations
 import numpy as np
 import numpy.typing as npt
 
-from fabric_fl.learning.disclosure.record_hashes import Hashes, Read
+from fabric_fl.learning.disclosure.record_hashes import Hashes, RecordHashes
 
 _DISTINGUISHED = 0.3  # Columns can tell if this share of the records has values that no other record has.
 _FOUND = 0.5  # They are the same people if this share of those records is in the earlier table.
@@ -48,7 +48,7 @@ def by_numbers(now: PatientNumbers | None, before: PatientNumbers | None) -> Ver
     return Verdict.OTHERS if now.kind == before.kind else Verdict.UNKNOWN  # One patient has many case numbers.
 
 
-def by_columns(now: Read, before: Read) -> Verdict:
+def by_columns(now: RecordHashes, before: RecordHashes) -> Verdict:
     """Compare the shared columns, also without any one or two of them.
 
     The people are the same if one of these comparisons finds them, clearly more often than it would find strangers.
@@ -80,7 +80,7 @@ def _chance_of_a_match(hashes: Hashes) -> float:
     return float(np.mean(_occurrences(hashes[:: 1 + len(hashes) // _SAMPLE], hashes) > 1))
 
 
-def _records(now: Read, before: Read, shared: list[str]) -> Iterator[tuple[int, Hashes, Hashes]]:
+def _records(now: RecordHashes, before: RecordHashes, shared: list[str]) -> Iterator[tuple[int, Hashes, Hashes]]:
     """Yield how many columns are ignored, and a hash of each record of both tables without them."""
     for ignored in range(min(_IGNORED + 1, len(shared))):
         for names in combinations(shared, len(shared) - ignored):

@@ -23,14 +23,14 @@ from fabric_fl.learning.disclosure.cohort_difference import Choice, Difference, 
 from fabric_fl.learning.disclosure.cohort_match import Verdict
 from fabric_fl.learning.disclosure.history_store import Earlier, Notes
 from fabric_fl.learning.disclosure.populations import Patients
-from fabric_fl.learning.disclosure.record_hashes import Hashes, Read
+from fabric_fl.learning.disclosure.record_hashes import Hashes, RecordHashes
 from fabric_fl.learning.errors import DataError
 
 _TURNS = 50
 """How often further patients are excluded before the organisation cannot join with this table."""
 
 
-class Studies(Notes):
+class DifferencingGuard(Notes):
     """An organisation's earlier analyses, and what they leave for the next one."""
 
     _patients = Patients()
@@ -41,7 +41,7 @@ class Studies(Notes):
         studies._patients = patients
         return studies
 
-    def choose(self, study: str, read: Read, least: int) -> Choice:
+    def choose(self, study: str, read: RecordHashes, least: int) -> Choice:
         """Return the records with which an analysis differs from each earlier one in enough patients, or in none.
 
         Args:
@@ -69,7 +69,7 @@ class Studies(Notes):
             remedy=f"Use the earlier table again, or wait until {in_words(choice.least)} patients are new.",
         )
 
-    def _step(self, study: str, read: Read, least: int, draws: Hashes) -> Choice | None:
+    def _step(self, study: str, read: RecordHashes, least: int, draws: Hashes) -> Choice | None:
         """Return whom to exclude because of the newest analysis that is too similar; None if there is none."""
         for earlier in self.others(study):
             if self._patients.can_be_subtracted(read, earlier):
@@ -82,7 +82,7 @@ class Studies(Notes):
         self,
         study: str,
         task: str,
-        read: Read,
+        read: RecordHashes,
         least: int,
         table: Table | None = None,
         *,
@@ -114,7 +114,7 @@ class Studies(Notes):
         """Return the newest other analysis, except those of other populations."""
         return next((each for each in self.others(study) if not self._patients.is_other_population(each)), None)
 
-    def number(self, study: str, read: Read, least: int, tables: Mapping[str, int]) -> int:
+    def number(self, study: str, read: RecordHashes, least: int, tables: Mapping[str, int]) -> int:
         """Return the number of a table: it grows with enough patients who are new, or have new values in each column.
 
         Args:

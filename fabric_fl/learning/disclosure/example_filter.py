@@ -11,14 +11,14 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Protocol, Self
 
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.parsing.chunk import Mask
 from fabric_fl.data.schema import LEAST
 from fabric_fl.learning.datasets.convert import Array
-from fabric_fl.learning.disclosure.differencing_guard import Studies
+from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 from fabric_fl.learning.disclosure.populations import Patients, patients_of
-from fabric_fl.learning.disclosure.record_hashes import Read
-from fabric_fl.learning.trainer import Trainer, TrainingTask, offered
+from fabric_fl.learning.disclosure.record_hashes import RecordHashes
+from fabric_fl.learning.trainer import Trainer, TrainingTask, optional_member
 from fabric_fl.tabular.local_table import OwnTable
 
 logger = logging.getLogger(__name__)
@@ -48,13 +48,13 @@ class Selection:
 
     def __init__(self, task: TrainingTask, trainer: Trainer, private: Path) -> None:
         self._task, self._trainer = task, trainer
-        self._studies = Studies(private)
-        table = offered(trainer, "table")
+        self._studies = DifferencingGuard(private)
+        table = optional_member(trainer, "table")
         self._table: OwnTable | None = table if isinstance(table, OwnTable) and task.data is not None else None
-        self._terms = None if self._table is None else Terms.from_text(task.data or "")
+        self._terms = None if self._table is None else DataSpec.from_text(task.data or "")
         self._least = LEAST if self._terms is None else self._terms.schema.least
         self._name, self._told = "", ""
-        self._read: Read | None = None
+        self._read: RecordHashes | None = None
 
     def choose(self) -> bool:
         """Choose who takes part; return whether anybody is left out.
@@ -62,7 +62,7 @@ class Selection:
         Raises:
             DataError: The organisation cannot take part with these examples (FL-DATA-EARLIER).
         """
-        select = offered(self._trainer, "select")
+        select = optional_member(self._trainer, "select")
         return select is not None and bool(select(self._chosen))
 
     def begin(self) -> None:
@@ -77,10 +77,12 @@ class Selection:
     def _chosen(self, parts: Parts) -> Mask:
         keyed, patients = self._studies.keyed, Patients()
         if self._table is None or self._terms is None:
-            read = Read.of_arrays(keyed, parts)
+            read = RecordHashes.of_arrays(keyed, parts)
         else:
             schema, patients = self._terms.schema, patients_of(self._terms, self._table, self._studies)
-            read = Read.of_table(keyed, self._table.parts(schema)[0], [column.name for column in schema.columns])
+            read = RecordHashes.of_table(
+                keyed, self._table.parts(schema)[0], [column.name for column in schema.columns]
+            )
         self._studies = self._studies.about(patients)
         name, again, edition = self._name_of(0), None, 0
         while (begun := self._studies.begun(name)) is not None:  # each table with which it went on has a file

@@ -16,12 +16,12 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.analyses.participant_flow import OwnFlow
-from fabric_fl.data import Table, Terms
+from fabric_fl.data import DataSpec, Table
 from fabric_fl.data.parsing.chunk import Mask
 from fabric_fl.data.population import Population
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.disclosure.cohort_match import PatientNumbers
-from fabric_fl.learning.disclosure.record_hashes import Keyed, Read
+from fabric_fl.learning.disclosure.record_hashes import Keyed, RecordHashes
 from fabric_fl.learning.errors import DataError
 from hlf.osutil.atomic_write import PRIVATE, write_whole
 from hlf.osutil.portability import lock
@@ -45,7 +45,7 @@ class Earlier:
 
     task: str
     least: int
-    read: Read
+    read: RecordHashes
     population: Population | None = None
     numbers: PatientNumbers | None = None
     flow: OwnFlow | None = None
@@ -196,7 +196,7 @@ def _arrays(table: Table) -> dict[str, Array]:
     return {"rows": table.rows, **groups, **_by_place(table.values)}
 
 
-def _without(read: Read, forgotten: Mask) -> Read:
+def _without(read: RecordHashes, forgotten: Mask) -> RecordHashes:
     """Return what was read, with random numbers in the place of one patient's records."""
 
     def drawn() -> np.uint64:
@@ -205,7 +205,7 @@ def _without(read: Read, forgotten: Mask) -> Read:
     columns = {name: hashes.copy() for name, hashes in read.columns.items()}
     for hashes in columns.values():
         hashes[forgotten] = [drawn() for _ in range(np.count_nonzero(forgotten))]
-    return Read(columns, np.where(forgotten, drawn(), read.people))
+    return RecordHashes(columns, np.where(forgotten, drawn(), read.people))
 
 
 def _save_earlier(file: Path, earlier: Earlier) -> None:
@@ -222,12 +222,12 @@ def _save_earlier(file: Path, earlier: Earlier) -> None:
 
 
 def _save_table(file: Path, table: Table) -> None:
-    _save(file, {"terms": Terms(table.schema).to_text(), "columns": list(table.values)}, _arrays(table))
+    _save(file, {"terms": DataSpec(table.schema).to_text(), "columns": list(table.values)}, _arrays(table))
 
 
 def _table(file: Path) -> Table:
     about, arrays = _read(file)
-    schema = Terms.from_text(about["terms"]).schema
+    schema = DataSpec.from_text(about["terms"]).schema
     values = {name: arrays[str(place)] for place, name in enumerate(about["columns"])}
     return Table(schema, values, arrays["rows"], groups=arrays.get(_PEOPLE))
 
@@ -238,7 +238,7 @@ def _load(file: Path) -> Earlier:
     return Earlier(
         about["task"],
         about["least"],
-        Read(dict(zip(about["columns"], columns, strict=True)), people),
+        RecordHashes(dict(zip(about["columns"], columns, strict=True)), people),
         Population(**about["population"]) if "population" in about else None,
         PatientNumbers(about[_NUMBERS], arrays[_NUMBERS]) if _NUMBERS in about else None,
         OwnFlow.from_json(about["flow"]) if "flow" in about else None,

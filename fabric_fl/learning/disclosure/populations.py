@@ -15,14 +15,14 @@ from typing import Any, Self
 
 import numpy as np
 
-from fabric_fl.data import Schema, TableError, Terms
+from fabric_fl.data import DataSpec, Schema, TableError
 from fabric_fl.data.clarifications import SAME_PATIENTS, Question
 from fabric_fl.data.population import Population
 from fabric_fl.data.schema import LEAST
 from fabric_fl.data.words import heading
 from fabric_fl.learning.disclosure.cohort_match import PatientNumbers, Verdict, by_columns, by_numbers
 from fabric_fl.learning.disclosure.history_store import Earlier, Notes
-from fabric_fl.learning.disclosure.record_hashes import Read
+from fabric_fl.learning.disclosure.record_hashes import RecordHashes
 from fabric_fl.learning.errors import DataError
 from fabric_fl.tabular.local_table import OwnTable
 from hlf.osutil.atomic_write import PRIVATE, write_whole
@@ -108,7 +108,7 @@ class Patients:
             return False
         return earlier.population.id not in {self.population.id, *self.same_populations}
 
-    def can_be_subtracted(self, read: Read, earlier: Earlier) -> bool:
+    def can_be_subtracted(self, read: RecordHashes, earlier: Earlier) -> bool:
         """Return whether the difference of both analyses could describe people."""
         if self.is_other_population(earlier):
             return False
@@ -116,7 +116,7 @@ class Patients:
             return True
         return self.shares_properties(read, earlier)
 
-    def shares_properties(self, read: Read, earlier: Earlier) -> bool:
+    def shares_properties(self, read: RecordHashes, earlier: Earlier) -> bool:
         """Return whether both analyses have patient numbers, or more in common than one column such as `sex`."""
         if read.names and earlier.read.names:
             return True
@@ -127,11 +127,11 @@ class Patients:
         is_incidental = name != self.outcome and min(len(read.columns), len(earlier.read.columns)) > 1
         return not is_incidental or len(np.unique(read.columns[name])) >= LEAST
 
-    def are_strangers(self, read: Read, earlier: Earlier) -> bool:
+    def are_strangers(self, read: RecordHashes, earlier: Earlier) -> bool:
         """Return whether the tables show that their people are different ones, unless people have said otherwise."""
         return not self._are_both_named(earlier) and self.verdict(read, earlier) == Verdict.OTHERS
 
-    def verdict(self, read: Read, earlier: Earlier) -> Verdict:
+    def verdict(self, read: RecordHashes, earlier: Earlier) -> Verdict:
         """Return what patient numbers and shared columns show. If either finds the same people, that counts."""
         numbers = by_numbers(self.numbers or _numbers_in(read), earlier.numbers or _numbers_in(earlier.read))
         if numbers == Verdict.SAME:
@@ -143,7 +143,7 @@ class Patients:
         return self.population is not None and earlier.population is not None
 
 
-def patients_of(terms: Terms, table: OwnTable, notes: Notes) -> Patients:
+def patients_of(terms: DataSpec, table: OwnTable, notes: Notes) -> Patients:
     """Return the people of a new analysis, with the questions that the data manager still has to answer.
 
     Nothing is written. The answers are those of earlier tasks, and those in the table's reading options.
@@ -237,10 +237,10 @@ def _by_population(analyses: Iterable[Earlier]) -> dict[Population, list[Earlier
     return grouped
 
 
-def _read(table: OwnTable, schema: Schema, notes: Notes) -> Read:
+def _read(table: OwnTable, schema: Schema, notes: Notes) -> RecordHashes:
     """Return all records with all columns of the schema, also those that the analysis will not use."""
     records, _ = table.records(schema, held_out=False)
-    return Read.of_table(notes.keyed, records, [column.name for column in schema.columns])
+    return RecordHashes.of_table(notes.keyed, records, [column.name for column in schema.columns])
 
 
 def _numbers(table: OwnTable, schema: Schema, notes: Notes) -> PatientNumbers | None:
@@ -251,7 +251,7 @@ def _numbers(table: OwnTable, schema: Schema, notes: Notes) -> PatientNumbers | 
     return None if numbers is None else PatientNumbers(numbers[0], notes.keyed.patients(numbers[1]))
 
 
-def _numbers_in(read: Read) -> PatientNumbers | None:
+def _numbers_in(read: RecordHashes) -> PatientNumbers | None:
     return PatientNumbers(0, np.unique(read.people[read.people != 0])) if read.names else None
 
 

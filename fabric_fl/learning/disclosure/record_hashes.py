@@ -69,7 +69,7 @@ def _word(column: Column, value: int) -> str:
 
 
 @dataclass(frozen=True)
-class Read:
+class RecordHashes:
     """What an analysis reads of an organisation's records, as keyed hashes.
 
     Attributes:
@@ -99,9 +99,9 @@ class Read:
     def __len__(self) -> int:
         return len(self.people)
 
-    def take(self, chosen: Mask) -> Read:
+    def take(self, chosen: Mask) -> RecordHashes:
         """Return what it reads of these records."""
-        return Read({name: hashes[chosen] for name, hashes in self.columns.items()}, self.people[chosen])
+        return RecordHashes({name: hashes[chosen] for name, hashes in self.columns.items()}, self.people[chosen])
 
     def together(self, columns: Sequence[str]) -> Hashes:
         """Return one hash a record of what it says in these columns, and of whom."""
@@ -110,7 +110,7 @@ class Read:
             total += self.columns[name]
         return total
 
-    def again(self, before: Read) -> Mask | None:
+    def again(self, before: RecordHashes) -> Mask | None:
         """Return the records with which an analysis began; None if one of them is missing or has changed."""
         if self.columns.keys() != before.columns.keys():
             return None

@@ -11,7 +11,7 @@ import numpy.typing as npt
 
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError
-from fabric_fl.learning.privacy.dp_sgd import Noise, Weights, require_sgd, trained_with_noise
+from fabric_fl.learning.privacy.dp_sgd import DPSGD, Weights, require_sgd, trained_with_noise
 from fabric_fl.learning.trainer import TrainingTask
 
 _BACKENDS = ("jax", "torch")
@@ -47,7 +47,7 @@ class PrivateSteps:
         assert task.privacy is not None
         require_noise(task, backend)
         self._network, self._loss, self._task = network, loss, task
-        self._noise = Noise.of(task.privacy)
+        self._noise = DPSGD.of(task.privacy)
         self._gradients = self._by_jax() if backend == "jax" else self._by_torch()
 
     def learn(self, arrays: Sequence[Array]) -> None:
@@ -105,12 +105,12 @@ class PrivateSteps:
         ]
 
 
-def _shortened(rows: list[Array], noise: Noise) -> Weights:
+def _shortened(rows: list[Array], noise: DPSGD) -> Weights:
     """Add up gradients `[n, …]`, each shortened to the noise's `clip` over all tensors together; return them flat."""
     flat = [row.reshape(len(row), -1).astype(np.float64) for row in rows]
     with np.errstate(all="ignore"):
         squares = np.sum([(row * row).sum(axis=1) for row in flat], axis=0)
-    shares = noise.shares(squares)
+    shares = noise.clip_factors(squares)
     usable = shares[:, np.newaxis] > 0  # also where a gradient is not a number
     return [shares @ np.where(usable, row, 0.0) for row in flat]
 

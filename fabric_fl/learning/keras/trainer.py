@@ -15,7 +15,7 @@ import numpy as np
 
 from fabric_fl.aggregation import Layout, ModelBlob, Tensors
 from fabric_fl.data import ReadingOptions
-from fabric_fl.learning.base_trainer import Holding
+from fabric_fl.learning.base_trainer import BaseTrainer
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import DataError, ModelError, TrainingError
 from fabric_fl.learning.keras.dp_sgd import PrivateSteps, require_noise
@@ -42,7 +42,7 @@ OPTIMIZERS: Mapping[str, tuple[str, Mapping[str, float]]] = {
 _EVALUATED = 1024
 
 
-class KerasTrainer(Holding):
+class KerasTrainer(BaseTrainer):
     """Train and evaluate a Keras model on one organisation's data, with Keras 3.
 
     Args:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 from fabric_fl.aggregation import ModelBlob, digest, encode
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from hlf.osutil.strictyaml import Field
 
 
@@ -68,6 +68,6 @@ class ModelRequest:
 
     kind: str
     fields: Mapping[str, Field]
-    terms: Terms | None
+    terms: DataSpec | None
     trainers: int
     private: bool = False

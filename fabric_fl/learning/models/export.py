@@ -21,7 +21,7 @@ from fabric_fl.aggregation import (
     Tensors,
     server_step,
 )
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.keras.convert import opened_by_both
@@ -48,7 +48,7 @@ def to_keras(task: Task, model: ModelBlob) -> Any:
         ModelError: Keras has no layers for such a model.
     """
     network = part_of(task.model.kind, "keras")(task.model, model)
-    terms = None if task.data is None else Terms.from_text(task.data)
+    terms = None if task.data is None else DataSpec.from_text(task.data)
     if terms is None or terms.policy is not None:
         return network
     return with_named_inputs(network, terms, task.model.loss)

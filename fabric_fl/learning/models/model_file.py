@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import IO, Any, Self
 
 from fabric_fl.aggregation import BlobError, ModelBlob, decode_model, encode
-from fabric_fl.data import ReadingOptions, Terms
+from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.data.schema import Column, Number
 from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.models.prediction import like_input, predict, predict_arrays, predict_table, takes_arrays
@@ -98,16 +98,16 @@ def predicts(task: Mapping[str, Any]) -> bool:
     """Return whether a task's models make predictions for single records."""
     if not task.get("data") or not kind_of(task["model"]["kind"]).outputs:
         return False
-    return Terms.from_text(task["data"]).policy is None
+    return DataSpec.from_text(task["data"]).policy is None
 
 
 def example_record(task: Mapping[str, Any]) -> dict[str, object]:
     """Return an invented record that the task's model takes, with each number's mean and the commonest words."""
-    terms = Terms.from_text(task["data"]) if task.get("data") else None
+    terms = DataSpec.from_text(task["data"]) if task.get("data") else None
     return {} if terms is None else {column.name: _common(terms, column) for column in terms.schema.features}
 
 
-def _common(terms: Terms, column: Column) -> object:
+def _common(terms: DataSpec, column: Column) -> object:
     counts = (terms.counts or {}).get(column.name, ())
     if isinstance(column, Number):
         mean = float(terms.scaling[column.name][0])

@@ -11,13 +11,13 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.aggregation import ModelBlob
-from fabric_fl.data import ReadingOptions, TableError, Terms
+from fabric_fl.data import DataSpec, ReadingOptions, TableError
 from fabric_fl.data.reader import read_new_records, reading_as_usual
 from fabric_fl.data.schema import Category, Number, Schema
 from fabric_fl.data.table import Table
 from fabric_fl.learning.datasets.convert import Array, array_of
 from fabric_fl.learning.errors import DataError
-from fabric_fl.learning.metrics import chances
+from fabric_fl.learning.metrics import to_probabilities
 from fabric_fl.learning.numpy_trainer import probabilities
 from fabric_fl.learning.registry import imported, kind_of, part_of
 from fabric_fl.learning.trainer import TrainingTask
@@ -162,13 +162,13 @@ def like_input(data: Any, table: Table, predictions: Mapping[str, Array]) -> Any
     return type(data)(columns, index=data.index) if hasattr(data, "index") else type(data)(columns)
 
 
-def _needed(task: TrainingTask, terms: Terms) -> Collection[str]:
+def _needed(task: TrainingTask, terms: DataSpec) -> Collection[str]:
     """Return the columns without whose values the model says nothing."""
     needs = kind_of(task.kind).needs
     return imported(needs)(task) if needs else terms.needed
 
 
-def terms_of_records(task: TrainingTask) -> Terms:
+def terms_of_records(task: TrainingTask) -> DataSpec:
     """Return what the columns of a record mean.
 
     Raises:
@@ -180,10 +180,10 @@ def terms_of_records(task: TrainingTask) -> Terms:
             code="FL-DATA-TYPE",
             remedy="Evaluate its model on arrays, or export it.",
         )
-    return Terms.from_text(task.data)
+    return DataSpec.from_text(task.data)
 
 
-def _terms(task: TrainingTask) -> Terms:
+def _terms(task: TrainingTask) -> DataSpec:
     terms = terms_of_records(task)
     if terms.policy is not None:
         raise DataError(
@@ -194,27 +194,27 @@ def _terms(task: TrainingTask) -> Terms:
     return terms
 
 
-def mlp_outputs(task: TrainingTask, model: ModelBlob, terms: Terms, table: Table) -> dict[str, Array]:
+def mlp_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: Table) -> dict[str, Array]:
     """Return what a network of NumpyTrainer says of a table's records, by name."""
     return _named(terms, probabilities(task, model, terms.inputs(table)))
 
 
-def keras_outputs(task: TrainingTask, model: ModelBlob, terms: Terms, table: Table) -> dict[str, Array]:
+def keras_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: Table) -> dict[str, Array]:
     """Return what a Keras model says of a table's records, by name."""
     from fabric_fl.learning.tff.model import build_keras_model
 
     answers = np.asarray(build_keras_model(task.architecture, model)(terms.inputs(table)), np.float64)
-    return _named(terms, chances(task.loss, answers))
+    return _named(terms, to_probabilities(task.loss, answers))
 
 
-def torch_outputs(task: TrainingTask, model: ModelBlob, terms: Terms, table: Table) -> dict[str, Array]:
+def torch_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: Table) -> dict[str, Array]:
     """Return what a PyTorch module says of a table's records, by name."""
     from fabric_fl.learning.torch.model import answers_of
 
-    return _named(terms, chances(task.loss, answers_of(task, model, terms.inputs(table))))
+    return _named(terms, to_probabilities(task.loss, answers_of(task, model, terms.inputs(table))))
 
 
-def _named(terms: Terms, answers: Array) -> dict[str, Array]:
+def _named(terms: DataSpec, answers: Array) -> dict[str, Array]:
     """Return a network's answers `[n, …]` by name: probabilities of classes, or the target in the schema's unit."""
     target = terms.schema.column(terms.schema.target)
     if isinstance(target, Number):

@@ -38,7 +38,7 @@ _BITS = 53  # of a float64's precision
 
 
 @dataclass(frozen=True)
-class Noise:
+class DPSGD:
     """What a task asks of the steps of training.
 
     Attributes:
@@ -56,14 +56,14 @@ class Noise:
         clip = float(spec.clip)
         return cls(float(spec.noise) * clip, clip, spec.batches)
 
-    def draw(self, records: int, random: Random = os.urandom) -> npt.NDArray[np.int64]:
+    def poisson_sample(self, records: int, random: Random = os.urandom) -> npt.NDArray[np.int64]:
         """Return the places of the records that are in the next step."""
         if self.batches == 1:
             return np.arange(records)
         numbers = np.frombuffer(random(8 * records), "<u8")
         return np.flatnonzero(numbers < np.uint64(2**64 // self.batches))
 
-    def shares(self, squares: Float64) -> Float64:
+    def clip_factors(self, squares: Float64) -> Float64:
         """Return the factors that shorten gradients with these squared lengths to the allowed length."""
         lengths = np.sqrt(squares)
         shares = np.divide(self.clip, lengths, out=np.ones(len(lengths)), where=lengths > self.clip)
@@ -93,7 +93,7 @@ def require_sgd(optimizer: str) -> None:
 def trained_with_noise(
     weights: Weights,
     records: int,
-    noise: Noise,
+    noise: DPSGD,
     *,
     epochs: int,
     rate: float,
@@ -112,7 +112,7 @@ def trained_with_noise(
         clipped: Called with weights and places of records, in parts; returns the sum of their shortened gradients.
     """
     for _ in range(epochs * noise.batches):
-        drawn = noise.draw(records)
+        drawn = noise.poisson_sample(records)
         parts = [drawn[start : start + at_once] for start in range(0, len(drawn), at_once)]
         step = noise.step(clipped(weights, parts), records)
         weights = [array - rate * direction for array, direction in zip(weights, step, strict=True)]

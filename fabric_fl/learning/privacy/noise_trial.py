@@ -12,11 +12,11 @@ from decimal import Decimal
 import numpy as np
 
 from fabric_fl.aggregation import ModelBlob
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import DataError, TrainingError
 from fabric_fl.learning.metrics import Answers
-from fabric_fl.learning.trainer import Trainer, TrainingTask, offered
+from fabric_fl.learning.trainer import Trainer, TrainingTask, optional_member
 from fabric_fl.learning.trainer_checks import held_out
 from fabric_fl.tabular.benefit.local_baseline import train_alone
 
@@ -25,7 +25,7 @@ _TIMES = 3
 
 
 @dataclass(frozen=True)
-class Worth:
+class BaselineComparison:
     """A model beside the simplest guess, which says the same of every record.
 
     Attributes:
@@ -47,7 +47,7 @@ class Worth:
         return f"on {self.records} held-out records its loss is {self.loss:.3g}, and that of the guess {self.guess:.3g}"
 
 
-def worth_of(trainer: Trainer, task: TrainingTask, model: ModelBlob) -> Worth | None:
+def worth_of(trainer: Trainer, task: TrainingTask, model: ModelBlob) -> BaselineComparison | None:
     """Return what a model is worth on the trainer's held-out records; None where that cannot be told.
 
     Args:
@@ -55,8 +55,8 @@ def worth_of(trainer: Trainer, task: TrainingTask, model: ModelBlob) -> Worth | 
         task: What it has to know of the task.
         model: Any model of the task.
     """
-    answers = offered(trainer, "holdout_answers")
-    if answers is None or (task.data is not None and Terms.from_text(task.data).policy is not None):
+    answers = optional_member(trainer, "holdout_answers")
+    if answers is None or (task.data is not None and DataSpec.from_text(task.data).policy is not None):
         return None
     try:
         said, labels = held_out(trainer, answers(task, model))
@@ -64,19 +64,19 @@ def worth_of(trainer: Trainer, task: TrainingTask, model: ModelBlob) -> Worth | 
     except DataError:  # there is no holdout
         return None
     if task.loss == "mean_squared_error":
-        return Worth(len(labels), loss, float(np.asarray(labels, np.float64).var(axis=0).mean()))
+        return BaselineComparison(len(labels), loss, float(np.asarray(labels, np.float64).var(axis=0).mean()))
     if "crossentropy" not in task.loss:
         return None
     judged = Answers(task.loss, said, labels)
     if judged.true.ndim > 1:  # several labels an example
         return None
     counts = np.unique(judged.true, return_counts=True)[1]
-    return Worth(len(labels), loss, _entropy(counts / counts.sum()))
+    return BaselineComparison(len(labels), loss, _entropy(counts / counts.sum()))
 
 
 def rehearse_noise(
     trainer: Trainer, task: TrainingTask, name: str, msp_id: str, initial: ModelBlob, *, rounds: int, organisations: int
-) -> Worth | None:
+) -> BaselineComparison | None:
     """Return what came of the last rehearsal, of a few if none was better than a guess; None where that cannot be told.
 
     Args:

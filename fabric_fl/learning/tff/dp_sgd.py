@@ -21,7 +21,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.learning.datasets.convert import Array
-from fabric_fl.learning.privacy.dp_sgd import Noise, Weights, require_sgd, trained_with_noise
+from fabric_fl.learning.privacy.dp_sgd import DPSGD, Weights, require_sgd, trained_with_noise
 from fabric_fl.learning.tff.client_update import ClientUpdate
 from fabric_fl.learning.tff.in_process import Client
 from fabric_fl.learning.tff.io_spec import Interface, Streamed
@@ -55,7 +55,7 @@ class PrivateWork:
     def __init__(self, task: TrainingTask, keras_model: Any, interface: Interface, *, weighted: bool) -> None:
         assert task.privacy is not None
         require_sgd(task.optimizer)
-        self._noise = Noise.of(task.privacy)
+        self._noise = DPSGD.of(task.privacy)
         self._epochs = task.epochs
         self._at_once = task.batch_size
         self._rate = float(task.learning_rate)

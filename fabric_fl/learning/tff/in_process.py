@@ -35,7 +35,7 @@ class Client(NamedTuple):
     batches: Sequence[np.ndarray[Any, np.dtype[np.int64]]]
 
 
-class Work(Protocol):
+class ClientRunner(Protocol):
     """Train clients, each from the same weights."""
 
     def compile(self) -> None:

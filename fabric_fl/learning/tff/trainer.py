@@ -13,7 +13,7 @@ import numpy as np
 
 from fabric_fl.aggregation import Layout, ModelBlob, Tensors
 from fabric_fl.data import ReadingOptions
-from fabric_fl.learning.base_trainer import Holding
+from fabric_fl.learning.base_trainer import BaseTrainer
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import Examples
 from fabric_fl.learning.errors import DataError, TrainingError
@@ -24,7 +24,7 @@ from fabric_fl.learning.tff import executor_process as tff_service
 from fabric_fl.learning.tff.clients import Clients, about, client_seed
 from fabric_fl.learning.tff.dp_sgd import PrivateWork
 from fabric_fl.learning.tff.executor import Executor
-from fabric_fl.learning.tff.in_process import Client, InProcess, Work
+from fabric_fl.learning.tff.in_process import Client, ClientRunner, InProcess
 from fabric_fl.learning.tff.io_spec import Interface, Streamed, mask_of
 from fabric_fl.learning.tff.model import KIND, build_keras_model
 from fabric_fl.learning.tff.runtime import require_installed, tensorflow
@@ -45,14 +45,14 @@ class _Prepared:
 
     interface: Interface
     scoring: InProcess
-    work: Work
+    work: ClientRunner
     clients: _Tensors
     data: Clients
     is_streamed: bool
     is_stateful: bool
 
 
-class TFFTrainer(Holding):
+class TFFTrainer(BaseTrainer):
     """Train and evaluate a Keras model on one organisation's data.
 
     Several local clients train separately; the organisation's update is their mean weighted by examples, as
@@ -217,7 +217,7 @@ class TFFTrainer(Holding):
         # TFF's own model loses masks on the way to the loss, and would learn the padding.
         has_mask = mask_of(keras_model.outputs[0]) is not None
         stays_here = in_process.draws or streamed or has_mask or stateless or task.algorithm == SCAFFOLD
-        work: Work = in_process
+        work: ClientRunner = in_process
         if task.privacy is not None:
             work = PrivateWork(task, keras_model, interface, weighted=weighted)
         elif self._path == "executor" and not stays_here:

@@ -8,7 +8,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.learning.errors import ModelError
-from fabric_fl.learning.privacy.dp_sgd import Noise, Weights, require_sgd, trained_with_noise
+from fabric_fl.learning.privacy.dp_sgd import DPSGD, Weights, require_sgd, trained_with_noise
 from fabric_fl.learning.torch.data import TorchData, moved
 from fabric_fl.learning.torch.losses import LOSSES
 from fabric_fl.learning.torch.model import TaskModule, outputs_of
@@ -36,7 +36,7 @@ def learn_with_noise(task: TrainingTask, module: TaskModule, data: TorchData, de
     assert task.privacy is not None
     require_without_statistics(task, module)
     module.net.eval()  # nothing in it is drawn, or depends on other examples
-    noise, parameters = Noise.of(task.privacy), [part for _, part in module.parts()]
+    noise, parameters = DPSGD.of(task.privacy), [part for _, part in module.parts()]
 
     def clipped(weights: Weights, parts: list[npt.NDArray[np.int64]]) -> Weights:
         _put(parameters, weights)
@@ -58,7 +58,7 @@ def learn_with_noise(task: TrainingTask, module: TaskModule, data: TorchData, de
     _put(parameters, trained)
 
 
-def clipped_gradients(module: TaskModule, loss: str, batch: Any, noise: Noise) -> Weights:
+def clipped_gradients(module: TaskModule, loss: str, batch: Any, noise: DPSGD) -> Weights:
     """Add up the gradients of single examples, each shortened to the noise's `clip` over all tensors together."""
     torch = pytorch()
     features, labels = batch
@@ -74,7 +74,7 @@ def clipped_gradients(module: TaskModule, loss: str, batch: Any, noise: Noise) -
     of_examples = torch.func.vmap(torch.func.grad(of_one), in_dims=(None, 0, 0))(learnt, features, targets)
     rows = [of_examples[name].flatten(1).to("cpu").double() for name in learnt]
     squares = sum(row.square().sum(dim=1) for row in rows)
-    shares = torch.from_numpy(noise.shares(squares.numpy()))
+    shares = torch.from_numpy(noise.clip_factors(squares.numpy()))
     gradients: Weights = []
     for name, row in zip(learnt, rows, strict=True):
         usable = torch.where(shares[:, None] > 0, row, 0.0)  # also where a gradient is not a number

@@ -16,7 +16,7 @@ import numpy as np
 
 from fabric_fl.aggregation import Layout, ModelBlob, Tensors
 from fabric_fl.data import ReadingOptions
-from fabric_fl.learning.base_trainer import Holding
+from fabric_fl.learning.base_trainer import BaseTrainer
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import class_weights, require_number
 from fabric_fl.learning.errors import DataError, ModelError, OptionError, TrainerError, TrainingError
@@ -47,7 +47,7 @@ OPTIMIZERS: Mapping[str, tuple[str, Mapping[str, float]]] = {
 """PyTorch's classes by their names in tasks, with TensorFlow Federated's defaults for what no task can set."""
 
 
-class TorchTrainer(Holding):
+class TorchTrainer(BaseTrainer):
     """Train and evaluate a PyTorch module on one organisation's data.
 
     Args:

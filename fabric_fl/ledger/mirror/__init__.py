@@ -7,7 +7,7 @@ The file may be deleted at any moment: it is made again from the ledger.
 
 from fabric_fl.ledger.mirror.blocks import Call, CopiedBlock, read_block
 from fabric_fl.ledger.mirror.contract import MirrorContract, mirrored_ledger
-from fabric_fl.ledger.mirror.database import Mirror, Reading
+from fabric_fl.ledger.mirror.database import Mirror, Reading, Snapshot
 from fabric_fl.ledger.mirror.follower import Follower, Following
 
 __all__ = [
@@ -18,6 +18,7 @@ __all__ = [
     "Mirror",
     "MirrorContract",
     "Reading",
+    "Snapshot",
     "mirrored_ledger",
     "read_block",
 ]

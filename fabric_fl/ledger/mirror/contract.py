@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from fabric_fl.ledger import FLLedger, LedgerRefused
-from fabric_fl.ledger.mirror.database import Mirror, Reading
+from fabric_fl.ledger.mirror.database import Mirror, Snapshot
 from fabric_fl.ledger.mirror.records import decoded
 from fabric_fl.ledger.status import ScoreBoard
 from fl_chaincode import dispatch
@@ -22,7 +22,7 @@ class MirrorState:
     What a rule writes goes nowhere: nothing is decided here.
     """
 
-    def __init__(self, reading: Reading) -> None:
+    def __init__(self, reading: Snapshot) -> None:
         self._reading = reading
 
     def get(self, key: str) -> bytes | None:
@@ -68,7 +68,7 @@ class MirrorContract:
         caller: Who asks.
     """
 
-    def __init__(self, mirror: Mirror | Reading, caller: Caller) -> None:
+    def __init__(self, mirror: Mirror | Snapshot, caller: Caller) -> None:
         self._mirror = mirror
         self._caller = caller
 
@@ -78,7 +78,7 @@ class MirrorContract:
         Raises:
             LedgerRefused: It refuses.
         """
-        if isinstance(self._mirror, Reading):
+        if isinstance(self._mirror, Snapshot):
             return self._dispatch(self._mirror, name, args)
         with self._mirror.reading() as reading:
             return self._dispatch(reading, name, args)
@@ -86,7 +86,7 @@ class MirrorContract:
     def submit(self, name: str, /, *args: str) -> bytes:
         raise LedgerRefused("FL-FUNCTION-UNKNOWN", f"{name} cannot be submitted to a copy of the ledger")
 
-    def _dispatch(self, reading: Reading, name: str, args: Sequence[str]) -> bytes:
+    def _dispatch(self, reading: Snapshot, name: str, args: Sequence[str]) -> bytes:
         try:
             try:
                 return dispatch(MirrorState(reading), self._caller, name, args).payload
@@ -101,7 +101,7 @@ class MirrorContract:
 class _LedgerAtOneMoment(FLLedger):
     """The ledger over one moment of the copy. It gives the contract's answers, and the most frequent ones faster."""
 
-    def __init__(self, reading: Reading, caller: Caller) -> None:
+    def __init__(self, reading: Snapshot, caller: Caller) -> None:
         super().__init__(MirrorContract(reading, caller), patience=0)
         self._reading = reading
 
@@ -127,7 +127,7 @@ class _LedgerAtOneMoment(FLLedger):
         return self._reading.scores[task]
 
 
-def mirrored_ledger(mirror: Mirror | Reading, caller: Caller | None = None) -> FLLedger:
+def mirrored_ledger(mirror: Mirror | Snapshot, caller: Caller | None = None) -> FLLedger:
     """Return the ledger over the copy, with the same interface as over a network.
 
     Args:
@@ -135,6 +135,6 @@ def mirrored_ledger(mirror: Mirror | Reading, caller: Caller | None = None) -> F
         caller: Who asks; only needed for answers that depend on it, such as `status` and `todo`.
     """
     caller = caller or Caller("")
-    if isinstance(mirror, Reading):
+    if isinstance(mirror, Snapshot):
         return _LedgerAtOneMoment(mirror, caller)
     return FLLedger(MirrorContract(mirror, caller), patience=0)

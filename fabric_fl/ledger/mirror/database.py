@@ -35,7 +35,7 @@ MEDIAN = ""
 """Stands for an organisation where a metric is the median of all that opened one."""
 
 
-class Reading:
+class Snapshot:
     """One moment of the copy: all that is read through it fits together."""
 
     def __init__(self, connection: sqlite3.Connection) -> None:
@@ -108,7 +108,7 @@ class Mirror:
             _rebuild(connection)
 
     @contextlib.contextmanager
-    def reading(self) -> Iterator[Reading]:
+    def reading(self) -> Iterator[Snapshot]:
         """Lend one moment of the copy.
 
         Raises:
@@ -118,7 +118,7 @@ class Mirror:
         connection = sqlite3.connect(uri, uri=True, isolation_level=None, timeout=10, check_same_thread=False)
         try:
             connection.execute("BEGIN")
-            yield Reading(connection)
+            yield Snapshot(connection)
         finally:
             connection.close()
 
@@ -209,3 +209,7 @@ def _index_metrics(connection: sqlite3.Connection, record: dict[str, Any]) -> No
         "INSERT OR REPLACE INTO metric VALUES (?, ?, ?, ?, ?)",
         [(record["task"], name, whose, record["round"], value) for name, value in record["metrics"].items()],
     )
+
+
+Reading = Snapshot
+"""The earlier name, which released programs use."""

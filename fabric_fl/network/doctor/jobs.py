@@ -44,7 +44,7 @@ def problems_of(ledger: FLLedger, msp_id: str, folder: Path, private: Path) -> I
         private: Its private folder. A job that has never run from this folder is not reported.
     """
     from fabric_fl._command_text import command_line
-    from fabric_fl.jobs.exit_status import said
+    from fabric_fl.jobs.exit_status import read_exit_status
     from fabric_fl.jobs.lock import runs
     from fabric_fl.ledger.waiting import declined, stopped, who_left
     from fabric_fl.tasks.taskgroup import follows_result, name_of
@@ -63,7 +63,7 @@ def problems_of(ledger: FLLedger, msp_id: str, folder: Path, private: Path) -> I
             yield Finding(f"{name} {stop}", f"{todo} shows how its creator can continue or cancel it.")
         elif runs(private, task.id) is False and msp_id not in declined(ledger, status):
             problem = f"the job of {msp_id} has ended, but {name} is still running"
-            last = said(private, task.id)
+            last = read_exit_status(private, task.id)
             if last is not None and last.code:
                 problem += f". It ended on {last.at} UTC with {last.code}: {last.message}"
             remedy = f"Start the job again: it continues where it stopped. {todo} shows the command."

@@ -22,7 +22,7 @@ from fabric_protos.common import common_pb2, configtx_pb2
 
 from fabric_fl.network.errors import ExchangeError
 from fabric_fl.network.fabric.configupdate import config_of
-from fabric_fl.network.fabric.enrolment import whole
+from fabric_fl.network.fabric.enrolment import write_dir_atomically
 from fabric_fl.network.fabric.genesis import make_genesis
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.tools import Tools
@@ -193,7 +193,9 @@ def keep(part: Mapping[str, Any], topology: Topology, layout: Layout, *, is_curr
         make_private(path.parent)
         path.write_text(text)
     pem = part["root"].encode()
-    whole(layout.msp(owner.organisation), lambda to: write_msp_dir(to, ca_certs=[pem], tls_ca_certs=[pem]))
+    write_dir_atomically(
+        layout.msp(owner.organisation), lambda to: write_msp_dir(to, ca_certs=[pem], tls_ca_certs=[pem])
+    )
 
 
 def _certificate(text: str, whose: str) -> x509.Certificate:

@@ -116,7 +116,9 @@ def enrol_all(authority: Authority, wanted: list[Enrolment], layout: Layout) -> 
         CAUnavailable: It does not answer.
     """
     root = layout.ca_certificate(authority.name).read_bytes()
-    whole(layout.msp(authority.organisation), lambda path: write_msp_dir(path, ca_certs=[root], tls_ca_certs=[root]))
+    write_dir_atomically(
+        layout.msp(authority.organisation), lambda path: write_msp_dir(path, ca_certs=[root], tls_ca_certs=[root])
+    )
     missing = [enrolment for enrolment in wanted if not enrolment.is_done()]
     if not missing:
         return
@@ -146,7 +148,7 @@ def _register(client: CAClient, registrar: SigningIdentity, enrolment: Enrolment
 
 
 def _write_msp(path: Path, root: bytes, signer: SigningIdentity) -> None:
-    whole(path, lambda to: write_msp_dir(to, ca_certs=[root], tls_ca_certs=[root], signer=signer))
+    write_dir_atomically(path, lambda to: write_msp_dir(to, ca_certs=[root], tls_ca_certs=[root], signer=signer))
 
 
 def _write_tls(path: Path, root: bytes, signer: SigningIdentity) -> None:
@@ -159,10 +161,10 @@ def _write_tls(path: Path, root: bytes, signer: SigningIdentity) -> None:
         (to / "server.crt").write_bytes(signer.identity.certificate_pem)
         (to / "ca.crt").write_bytes(root)
 
-    whole(path, write)
+    write_dir_atomically(path, write)
 
 
-def whole(path: Path, write: Callable[[Path], object]) -> None:
+def write_dir_atomically(path: Path, write: Callable[[Path], object]) -> None:
     """Write a directory whole: beside its place first, then moved there. Does nothing if it exists."""
     if path.exists():
         return

@@ -18,11 +18,11 @@ import numpy as np
 
 from fabric_fl.aggregation import ModelBlob
 from fabric_fl.analyses.stats.paired_test import Differences
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.parsing.chunk import Mask
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.trainer import Trainer, TrainingTask
-from fabric_fl.tabular.benefit.holdout_predictions import HALF, Float64, Judged
+from fabric_fl.tabular.benefit.holdout_predictions import HALF, Float64, HoldoutPredictions
 from fabric_fl.tabular.benefit.local_baseline import Ridge
 from hlf.osutil.atomic_write import PRIVATE, write_whole
 
@@ -131,13 +131,15 @@ def compare(
     Raises:
         DataError: There is no holdout, or the trainer does not tell what a model says of it (FL-DATA-HOLDOUT).
     """
-    return compared(Judged.of(trainer, task, common, own), task, name, number, private)
+    return compared(HoldoutPredictions.of(trainer, task, common, own), task, name, number, private)
 
 
-def compared(judged: Judged, task: TrainingTask, name: str, number: int, private: Path | None = None) -> Comparison:
+def compared(
+    judged: HoldoutPredictions, task: TrainingTask, name: str, number: int, private: Path | None = None
+) -> Comparison:
     """Return which of two models is nearer to the truth; the arguments are those of `compare`."""
     sums = judged.differences()
-    terms = None if task.data is None else Terms.from_text(task.data)
+    terms = None if task.data is None else DataSpec.from_text(task.data)
     tried = 1 if private is None else _tried(private, judged, terms, name)
     told = sums.sentence("your own model's", judged.who)
     told = f"Your {sums.people:,.0f} held-out {judged.who}: {told}"
@@ -170,7 +172,7 @@ def _share(part: float, sums: Differences) -> float | None:
     return part / sums.own if sums.own and math.isfinite(part) else None
 
 
-def _scored(judged: Judged, terms: Terms | None) -> tuple[list[Scored], tuple[Mask, Mask]]:
+def _scored(judged: HoldoutPredictions, terms: DataSpec | None) -> tuple[list[Scored], tuple[Mask, Mask]]:
     """Return what each model is worth by itself, and in which records each of the first two is right, or nearer."""
     said = (judged.common, judged.own, judged.guess)
     if judged.classes:
@@ -187,7 +189,7 @@ def _scored(judged: Judged, terms: Terms | None) -> tuple[list[Scored], tuple[Ma
     ], nearer
 
 
-def _ranked(judged: Judged, said: Float64) -> float | None:
+def _ranked(judged: HoldoutPredictions, said: Float64) -> float | None:
     """Return in which share of all pairs of one yes and one no the yes is found likelier; None where there are none."""
     if judged.truth.shape[1] > 2 or (judged.truth.shape[1] == 2 and not judged.one_class):
         return None
@@ -195,7 +197,7 @@ def _ranked(judged: Judged, said: Float64) -> float | None:
     return None if yes.all() or not yes.any() else measure("binary_crossentropy", said[:, -1:], yes, ("auc",))["auc"]
 
 
-def _usual(judged: Judged, terms: Terms | None) -> str:
+def _usual(judged: HoldoutPredictions, terms: DataSpec | None) -> str:
     """Return the answer of the simplest guess as people write it."""
     if not judged.classes:
         return "the average"
@@ -208,7 +210,7 @@ def _usual(judged: Judged, terms: Terms | None) -> str:
     return f"“{terms.schema.column(terms.schema.target).answers[chosen[0]]}”"
 
 
-def _tried(private: Path, judged: Judged, terms: Terms | None, task: str) -> int:
+def _tried(private: Path, judged: HoldoutPredictions, terms: DataSpec | None, task: str) -> int:
     """Return the how many-th model these records judge, and remember it."""
     truth = judged.truth
     if terms is not None and not judged.classes:  # each task has a scale of its own

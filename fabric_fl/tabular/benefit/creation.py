@@ -38,7 +38,7 @@ def judging_task(ledger: FLLedger, store: BlobStore, task: Task) -> Task | None:
     return created_once(ledger, store, worth_spec(task, number), initial_model(), _AGREED)
 
 
-def left_out(ledger: FLLedger, task: Task) -> str:
+def why_no_benefit(ledger: FLLedger, task: Task) -> str:
     """Return in a sentence why nobody may add up what a task's models are worth; "" where everybody may.
 
     The same organisations hold out the same records for each task. So two such sums, of five organisations and of three

@@ -11,13 +11,13 @@ import numpy.typing as npt
 
 from fabric_fl.aggregation import ModelBlob
 from fabric_fl.analyses.stats.paired_test import Differences
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.parsing.chunk import Mask
 from fabric_fl.data.subject_ids import rank
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import DataError
-from fabric_fl.learning.metrics import chances, truth_of
-from fabric_fl.learning.trainer import Trainer, TrainingTask, offered
+from fabric_fl.learning.metrics import to_probabilities, truth_of
+from fabric_fl.learning.trainer import Trainer, TrainingTask, optional_member
 from fabric_fl.learning.trainer_checks import held_out
 from fabric_fl.tabular.benefit.local_baseline import Ridge
 from fabric_fl.tabular.local_table import OwnTable
@@ -30,7 +30,7 @@ _CALLED: Mapping[int | None, str] = {0: "patients", 1: "machines", 3: "machines"
 
 
 @dataclass(frozen=True)
-class Judged:
+class HoldoutPredictions:
     """What both models say of the held-out records, `[records, outputs]`: chances where there are classes.
 
     Attributes:
@@ -58,7 +58,7 @@ class Judged:
         Raises:
             DataError: There is no holdout, or the trainer does not tell what a model says of it (FL-DATA-HOLDOUT).
         """
-        answers = offered(trainer, "holdout_answers")
+        answers = optional_member(trainer, "holdout_answers")
         if answers is None:
             raise DataError(
                 f"{type(trainer).__name__} does not return predictions for its holdout",
@@ -69,17 +69,17 @@ class Judged:
 
         def said(model: ModelBlob) -> tuple[Float64, Array]:
             told, labels = held_out(trainer, answers(task, model))
-            return np.asarray(chances(task.loss, told), np.float64).reshape(len(labels), -1), labels
+            return np.asarray(to_probabilities(task.loss, told), np.float64).reshape(len(labels), -1), labels
 
         by_common, labels = said(common)
         outputs = by_common.shape[1]
         truth = truth_of(task.loss, labels, outputs)
         learnt, people, who = truth, np.arange(len(labels)), "records"
-        table = offered(trainer, "table")
+        table = optional_member(trainer, "table")
         if type(table) is OwnTable and task.data is not None:  # devices keep theirs
             examples, kept = table.examples(task.data)
             learnt = truth_of(task.loss, np.asarray(examples.y[:]), outputs)
-            held = table.parts(Terms.from_text(task.data).schema)[1]
+            held = table.parts(DataSpec.from_text(task.data).schema)[1]
             if held is not None and held.schema.group is not None and len(held) == len(labels):
                 people, who = held.by_group(), _CALLED.get(rank(held.schema.group.name), "groups")
         if isinstance(own, Ridge):
@@ -93,7 +93,7 @@ class Judged:
     def __len__(self) -> int:
         return len(self.truth)
 
-    def take(self, chosen: Mask) -> Judged:
+    def take(self, chosen: Mask) -> HoldoutPredictions:
         """Return what they say of these records."""
         _, people = np.unique(self.people[chosen], return_inverse=True)
         parts = {name: getattr(self, name)[chosen] for name in ("truth", "common", "own", "guess")}

@@ -16,14 +16,14 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, Tensors
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import Examples
 from fabric_fl.learning.errors import LearningError
 from fabric_fl.learning.metrics import squared_errors, truth_of
 from fabric_fl.learning.registry import make_trainer
-from fabric_fl.learning.trainer import Trainer, TrainingTask, offered, training_seed
-from fabric_fl.learning.trainer_checks import held_out, trained
+from fabric_fl.learning.trainer import Trainer, TrainingTask, optional_member, training_seed
+from fabric_fl.learning.trainer_checks import held_out, train_and_validate
 from fabric_fl.tabular.local_table import OwnTable
 
 logger = logging.getLogger(__name__)
@@ -39,7 +39,7 @@ _TINY = 1e-9  # so that columns that follow from others do no harm
 def trainer_alone(kind: str, data: Any, holdout: Any) -> Trainer:
     """Make a trainer whose models stay with its organisation. The arguments are those of `make_trainer`."""
     trainer = make_trainer(kind, data, holdout)
-    if (stay_in_process := offered(trainer, "stay_in_process")) is not None:
+    if (stay_in_process := optional_member(trainer, "stay_in_process")) is not None:
         stay_in_process()
     return trainer
 
@@ -59,7 +59,7 @@ def train_alone(
     """
     model = initial
     for number in range(1, times + 1):
-        delta = trained(trainer, task.for_round(number), model, training_seed(name, number, msp_id)).delta
+        delta = train_and_validate(trainer, task.for_round(number), model, training_seed(name, number, msp_id)).delta
         weights = {
             tensor: (np.asarray(array, np.float64) - np.asarray(delta[tensor], np.float64)).astype(np.float32)
             for tensor, array in model.tensors.items()
@@ -127,11 +127,11 @@ def best_alone(
 def _better_ridge(
     trainer: Trainer, task: TrainingTask, name: str, msp_id: str, initial: ModelBlob, times: int
 ) -> Ridge | None:
-    table = offered(trainer, "table")
+    table = optional_member(trainer, "table")
     if type(table) is not OwnTable or task.data is None:  # devices keep theirs
         return None
     examples, _ = table.examples(task.data)
-    people = table.parts(Terms.from_text(task.data).schema)[0].by_group()  # all records of a patient on one side
+    people = table.parts(DataSpec.from_text(task.data).schema)[0].by_group()  # all records of a patient on one side
     folds = np.random.default_rng(0).permutation(int(people.max()) + 1)[people] % _FOLDS
     folds[_MOST:] = _FOLDS
     network = ridge = 0.0
@@ -141,7 +141,7 @@ def _better_ridge(
             other = trainer_alone(task.kind, (rest.x, rest.y), (left.x, left.y))
             try:
                 model = train_alone(other, task, name, msp_id, initial, times)
-                said, labels = held_out(other, offered(other, "holdout_answers")(task, model))
+                said, labels = held_out(other, optional_member(other, "holdout_answers")(task, model))
             finally:
                 other.close()
             outputs = said.reshape(len(labels), -1).shape[1]

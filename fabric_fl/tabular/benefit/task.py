@@ -21,16 +21,16 @@ from fabric_fl.analyses import encoding
 from fabric_fl.analyses.jobs.model_kind import committed_numbers
 from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.stats.paired_test import Differences
-from fabric_fl.data import Table, Terms
-from fabric_fl.learning.disclosure.differencing_guard import Studies
+from fabric_fl.data import DataSpec, Table
+from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 from fabric_fl.learning.disclosure.populations import Patients
-from fabric_fl.learning.disclosure.record_hashes import Read
+from fabric_fl.learning.disclosure.record_hashes import RecordHashes
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.models.description import ModelDescription
 from fabric_fl.learning.privacy.keys import secret_bytes
 from fabric_fl.learning.registry import KINDS, kind_of
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult
-from fabric_fl.tabular.benefit.holdout_predictions import Judged
+from fabric_fl.tabular.benefit.holdout_predictions import HoldoutPredictions
 from fabric_fl.tasks.taskgroup import BENEFIT, benefit_id, question_name
 from fl_chaincode.records import Task
 from hlf.osutil.atomic_write import PRIVATE, write_whole
@@ -94,7 +94,7 @@ def judged_number(joint: Task) -> int:
     return int(json.loads(joint.model.architecture)["model"])
 
 
-def prepare(private: Path, joint: Task, judged: Judged | None, held: Table | None) -> str:
+def prepare(private: Path, joint: Task, judged: HoldoutPredictions | None, held: Table | None) -> str:
     """Write down what an organisation adds, before any of it leaves the house; return what it should know.
 
     Args:
@@ -109,10 +109,10 @@ def prepare(private: Path, joint: Task, judged: Judged | None, held: Table | Non
     told, brought = "", Differences(*[0.0] * _COUNT)
     if judged is not None and held is not None:
         least = held.schema.least
-        population = Terms.from_text(joint.data or "").population
-        studies = Studies(private).about(Patients.as_answered(population, private, held.schema.target))
+        population = DataSpec.from_text(joint.data or "").population
+        studies = DifferencingGuard(private).about(Patients.as_answered(population, private, held.schema.target))
         name = "\n".join((joint.id, joint.model.architecture, joint.data or ""))
-        read = Read.of_table(studies.keyed, held, [column.name for column in held.schema.columns])
+        read = RecordHashes.of_table(studies.keyed, held, [column.name for column in held.schema.columns])
         try:
             with studies.locked():
                 choice = studies.choose(name, read, least)

@@ -17,7 +17,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.aggregation import ModelBlob, Tensors
-from fabric_fl.data import Schema, Table, TableError, Terms
+from fabric_fl.data import DataSpec, Schema, Table, TableError
 from fabric_fl.data.counts import require_enough
 from fabric_fl.data.policy import Policy
 from fabric_fl.learning.datasets.convert import Array
@@ -155,7 +155,7 @@ class ActionTable(OwnTable):
         Raises:
             DataError: It says what does not fit.
         """
-        terms = Terms.from_text(data)
+        terms = DataSpec.from_text(data)
         if terms.policy is None:
             raise DataError(_TABLES[0], code="FL-DATA-TYPE", remedy=_TABLES[1])
         try:

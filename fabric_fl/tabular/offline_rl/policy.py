@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.aggregation import ModelBlob
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.policy import Policy
 from fabric_fl.learning.datasets.convert import Array, array_of
 from fabric_fl.learning.errors import DataError, ModelError
@@ -18,7 +18,7 @@ from fabric_fl.learning.trainer import TrainingTask, require_kind
 from fabric_fl.tabular.offline_rl.transitions import Log
 
 
-def terms_of(task: TrainingTask) -> tuple[Terms, Policy]:
+def terms_of(task: TrainingTask) -> tuple[DataSpec, Policy]:
     """Return what a task says of its rule, with how often each action was taken.
 
     Raises:
@@ -35,9 +35,9 @@ def terms_of(task: TrainingTask) -> tuple[Terms, Policy]:
 
 
 @lru_cache(maxsize=8)
-def _read(data: str) -> Terms:
+def _read(data: str) -> DataSpec:
     """Read the text that a task keeps; every round asks for the same one."""
-    return Terms.from_text(data)
+    return DataSpec.from_text(data)
 
 
 def values(task: TrainingTask, model: ModelBlob, states: Array) -> Array:

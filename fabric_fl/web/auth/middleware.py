@@ -75,7 +75,7 @@ class Rules:
         return name in self.hosts or (bool(label) and f"*.{domain}" in self.hosts)
 
 
-class Door:
+class SecurityMiddleware:
     """Middleware that refuses what must not come in, and says to browsers what they must not do.
 
     It leaves in the scope's state `person`, or None; the text of the `session`; `form_token` for the forms of a page;

@@ -50,7 +50,7 @@ def works_at(origin: str) -> bool:
     return False
 
 
-def made(answer: str, origin: str, challenge: bytes) -> Passkey:
+def verify_registration(answer: str, origin: str, challenge: bytes) -> Passkey:
     """Return the passkey that a device has just made.
 
     Args:

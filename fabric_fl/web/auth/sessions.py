@@ -26,7 +26,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.web.auth import passkeys
 from fabric_fl.web.auth.login_client import LoginError, signed_bytes
 from fabric_fl.web.state import CopyMissing
-from fabric_fl.workspace.users import CERTIFICATE, READER, Actor, Colleague, House, PeopleError, roles_of
+from fabric_fl.workspace.users import CERTIFICATE, READER, Actor, Colleague, PeopleError, UserStore, roles_of
 from fl_chaincode.caller import Caller
 from hlf.identity import InvalidIdentity
 from hlf.msp import Identity, MSPManager
@@ -78,7 +78,7 @@ class People:
     """
 
     def __init__(
-        self, organisation: str, key: Path, msps: Callable[[], MSPManager], house: House | None = None
+        self, organisation: str, key: Path, msps: Callable[[], MSPManager], house: UserStore | None = None
     ) -> None:
         self.organisation = organisation
         self._house = house
@@ -91,8 +91,8 @@ class People:
         self._approvals = URLSafeTimedSerializer(secret, salt="approval")
         # with a key of this process's own, so that no challenge is good for two of them
         self._challenges = URLSafeTimedSerializer(secrets.token_bytes(_KEY_BYTES), salt="challenge")
-        self._answered = Brief()
-        self._tickets = Brief()
+        self._answered = ExpiringStore()
+        self._tickets = ExpiringStore()
 
     def challenge(self) -> str:
         """Return what is to be signed; it costs no memory until somebody has."""
@@ -129,7 +129,7 @@ class People:
         """
         challenge = passkeys.challenge_of(answer)
         self._require_fresh(challenge)
-        passkey = passkeys.made(answer, origin, challenge.encode())
+        passkey = passkeys.verify_registration(answer, origin, challenge.encode())
         colleague = self.house.accept(word, passkey)
         self._use_up(challenge)
         return self._colleague_session(colleague, colleague.passkeys[0].id)
@@ -179,7 +179,7 @@ class People:
         raise passkeys.PasskeyError(f"this is not a passkey of {who.name}")
 
     @property
-    def house(self) -> House:
+    def house(self) -> UserStore:
         """Return the colleagues who are let in.
 
         Raises:
@@ -301,7 +301,7 @@ class People:
             raise LoginError("the certificate has expired", remedy="`fabric-fl enroll ENROLLMENT_ID` gets a new one.")
 
 
-class Brief:
+class ExpiringStore:
     """Texts that are kept for some seconds. Only somebody who has logged in can add one."""
 
     def __init__(self) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.labels import spoken
 from fabric_fl.data.schema import CELLS, Category, Column, Number
 from fabric_fl.tasks.taskgroup import has_rounded_counts
@@ -45,7 +45,7 @@ class CountedColumn:
     high: str = ""
 
 
-def counted_columns(terms: Terms) -> tuple[CountedColumn, ...]:
+def counted_columns(terms: DataSpec) -> tuple[CountedColumn, ...]:
     """Return the columns: first what is predicted, then the others as the schema has them."""
     if terms.policy is not None:
         return tuple(_column(terms, column) for column in terms.schema.columns)
@@ -53,7 +53,7 @@ def counted_columns(terms: Terms) -> tuple[CountedColumn, ...]:
     return tuple(_column(terms, column) for column in (target, *terms.schema.features))
 
 
-def question(terms: Terms) -> str:
+def question(terms: DataSpec) -> str:
     """Return what a task's models answer, from which columns."""
     if terms.plan is not None:
         return terms.plan.question
@@ -67,7 +67,7 @@ def question(terms: Terms) -> str:
     return f"Predicts {target} from {', '.join(names)}{' and ' if names else ''}{last}."
 
 
-def _column(terms: Terms, column: Column) -> CountedColumn:
+def _column(terms: DataSpec, column: Column) -> CountedColumn:
     counts = terms.counts[column.name] if terms.counts is not None else ()
     target = column.name == terms.schema.target and terms.policy is None
     told = bool(counts) and terms.policy is None  # a log says of each step what was done
@@ -88,7 +88,7 @@ def _column(terms: Terms, column: Column) -> CountedColumn:
     return CountedColumn(column.name, target, about, "", missing, False, _levels(names, counts[1:], fewest(terms)))
 
 
-def fewest(terms: Terms) -> int:
+def fewest(terms: DataSpec) -> int:
     """Return of how many records the smallest count is that people read."""
     return terms.schema.least * (1 + has_rounded_counts(terms.counted))
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import Any
 
-from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.ledger.waiting import declined, missing
 from fabric_fl.tasks.taskgroup import Question, follows_result, name_of
 from fabric_fl.web.queries.records import find_record
@@ -34,13 +34,13 @@ class BeingCounted:
     has_ended: bool = False
 
 
-def counts_for(reading: Reading, task: str) -> str | None:
+def counts_for(reading: Snapshot, task: str) -> str | None:
     """Return the name of the question whose initial counts this task collects; None for any other task."""
     record = find_record(reading, Task, task)
     return None if record is None or follows_result(record) or name_of(record) == task else name_of(record)
 
 
-def as_people_see(reading: Reading, lines: Iterable[TaskLine]) -> tuple[TaskLine, ...]:
+def as_people_see(reading: Snapshot, lines: Iterable[TaskLine]) -> tuple[TaskLine, ...]:
     """Return one line for each question, with its name and state."""
     ledger = mirrored_ledger(reading)
     questions = ((line, Question.of(ledger, line.id)) for line in lines)
@@ -51,7 +51,7 @@ def as_people_see(reading: Reading, lines: Iterable[TaskLine]) -> tuple[TaskLine
     )
 
 
-def being_counted(reading: Reading, caller: Caller, task: str) -> BeingCounted | None:
+def being_counted(reading: Snapshot, caller: Caller, task: str) -> BeingCounted | None:
     """Return how far a question's initial counts are; None if it has none, or its own task exists."""
     ledger = mirrored_ledger(reading, caller)
     question = Question(ledger, task)

@@ -6,7 +6,7 @@ import json
 from dataclasses import dataclass
 from typing import Any
 
-from fabric_fl.ledger.mirror import Reading
+from fabric_fl.ledger.mirror import Snapshot
 from fabric_fl.web.queries.records import find_record, records_under, under
 from fl_chaincode.codec import Record
 from fl_chaincode.records import Entry, Escrow, Issue, Lock, Offer, Order, Participant, PriceList, Supply
@@ -35,7 +35,7 @@ class Market:
     offers: tuple[dict[str, Any], ...]
 
 
-def market(reading: Reading) -> Market:
+def market(reading: Snapshot) -> Market:
     """Return who holds what, and what is traded."""
     balances = {participant.msp_id: 0 for participant in records_under(reading, Participant)}
     balances |= dict(
@@ -57,12 +57,12 @@ def market(reading: Reading) -> Market:
     )
 
 
-def _sum(reading: Reading, kind: type[Record]) -> int:
+def _sum(reading: Snapshot, kind: type[Record]) -> int:
     query = "SELECT coalesce(sum(json_extract(value, '$.amount')), 0) FROM record WHERE key >= ? AND key < ?"
     return int(reading.rows(query, *span(kind))[0][0])
 
 
-def _open_first(reading: Reading, kind: type[Record], states: tuple[str, str]) -> tuple[dict[str, Any], ...]:
+def _open_first(reading: Snapshot, kind: type[Record], states: tuple[str, str]) -> tuple[dict[str, Any], ...]:
     rows = reading.rows(
         "SELECT value FROM record WHERE key >= ? AND key < ?"
         " ORDER BY json_extract(value, '$.status') NOT IN (?, ?), key LIMIT ?",

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from fabric_fl.ledger.display_names import distinct
-from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.web.queries.records import find_record, needed_record, records_under, under
 from fl_chaincode.records import Consortium, Declaration, Motion, Participant, Task
 
@@ -50,12 +50,12 @@ class MemberList:
     motions: tuple[dict[str, Any], ...]
 
 
-def names(reading: Reading) -> dict[str, str]:
+def names(reading: Snapshot) -> dict[str, str]:
     """Return what each organisation is called: its registered name, with its MSP id where two share one."""
     return distinct({record.msp_id: record.name for record in records_under(reading, Participant)})
 
 
-def members(reading: Reading) -> MemberList:
+def members(reading: Snapshot) -> MemberList:
     """Return who takes part."""
     voting = voters(reading)
     declared: dict[str, list[dict[str, Any]]] = {}
@@ -74,7 +74,7 @@ def members(reading: Reading) -> MemberList:
     )
 
 
-def member(reading: Reading, msp_id: str) -> Member:
+def member(reading: Snapshot, msp_id: str) -> Member:
     """Return all about one organisation.
 
     Raises:
@@ -89,7 +89,7 @@ def member(reading: Reading, msp_id: str) -> Member:
     return _member(record, voting, tuple(under(reading, Declaration, msp_id)), tasks)
 
 
-def voters(reading: Reading) -> tuple[str, ...]:
+def voters(reading: Snapshot) -> tuple[str, ...]:
     """Return who votes in the consortium."""
     consortium = find_record(reading, Consortium)
     return consortium.organisations if consortium else ()

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from fabric_fl.learning.registry import kind_of
-from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.ledger.mirror.records import typed
 from fabric_fl.reporting import best_model
 from fabric_fl.reporting.model_quality import Outcome, outcome
@@ -31,7 +31,7 @@ class TaskOutcome:
     worse: tuple[str, ...]
 
 
-def task_outcome(reading: Reading, task: dict[str, Any]) -> TaskOutcome | None:
+def task_outcome(reading: Snapshot, task: dict[str, Any]) -> TaskOutcome | None:
     """Return how good the models of a task are, whose record is given; None before the first, and of a study."""
     spec = typed(Task, task)
     if kind_of(spec.model.kind).answers:
@@ -48,17 +48,17 @@ def task_outcome(reading: Reading, task: dict[str, Any]) -> TaskOutcome | None:
     return TaskOutcome(result, number, newest - number, worse)
 
 
-def number_to_use(reading: Reading, task: dict[str, Any]) -> int:
+def number_to_use(reading: Snapshot, task: dict[str, Any]) -> int:
     """Return the number of the model that people should use, as `reporting.best_model.number_to_use` does."""
     return best_model.number_to_use(mirrored_ledger(reading), task["id"])
 
 
-def medians(reading: Reading, task: str) -> dict[int, dict[str, int]]:
+def medians(reading: Snapshot, task: str) -> dict[int, dict[str, int]]:
     """Return a task's metrics in millionths, by round: the medians of what the validators measured."""
     rounds = mirrored_ledger(reading).scores(task).rounds
     return {each.round: dict(each.settlement.metrics) for each in rounds if each.settlement and each.settlement.metrics}
 
 
-def _losses(reading: Reading, task: str, round_: int) -> dict[str, int]:
+def _losses(reading: Snapshot, task: str, round_: int) -> dict[str, int]:
     openings = records_under(reading, Opening, task, round_)
     return {opening.organisation: opening.metrics["loss"] for opening in openings if "loss" in opening.metrics}

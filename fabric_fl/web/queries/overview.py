@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from fabric_fl.ledger.mirror import Following, Reading, mirrored_ledger
+from fabric_fl.ledger.mirror import Following, Snapshot, mirrored_ledger
 from fabric_fl.ledger.waiting import Wait, declined, waits_or_stop
 from fabric_fl.web.queries.tasks import running
 from fabric_fl.web.queries.todo import Duty, duties
@@ -62,7 +62,7 @@ class Overview:
     duties: tuple[Duty, ...]
 
 
-def overview(reading: Reading, caller: Caller, following: Following, findings: Sequence[Finding] = ()) -> Overview:
+def overview(reading: Snapshot, caller: Caller, following: Following, findings: Sequence[Finding] = ()) -> Overview:
     """Return what there is to know at a glance."""
     ledger = mirrored_ledger(reading, caller)
     tasks = []

@@ -7,12 +7,12 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.ledger.status import Contribution, ScoreBoard
 from fabric_fl.reporting.contributions import Contributions, contributions
 from fabric_fl.reporting.pay import pay_rounds
 from fabric_fl.reporting.pay_sentences import explain
-from fabric_fl.reporting.round_scores import Worth, worth
+from fabric_fl.reporting.round_scores import RoundScore, worth
 from fabric_fl.web.queries.records import find_record, needed
 from fl_chaincode.caller import Caller
 from fl_chaincode.records import Escrow, Settlement, Task
@@ -50,7 +50,7 @@ class PaidRound:
     """What a round paid, as it stands on the ledger, and what the work of each was worth."""
 
     number: int
-    worth: dict[str, Worth]
+    worth: dict[str, RoundScore]
     settlement: dict[str, Any]
 
 
@@ -125,8 +125,8 @@ def _span(rounds: Sequence[PaidRound]) -> PaidSpan:
         SpanPart(
             msp_id,
             ends(round_.settlement["payments"].get(msp_id, 0) for round_ in rounds) or (0, 0),
-            ends(round_.worth.get(msp_id, Worth()).mark for round_ in rounds),
-            ends(round_.worth.get(msp_id, Worth()).grade for round_ in rounds),
+            ends(round_.worth.get(msp_id, RoundScore()).mark for round_ in rounds),
+            ends(round_.worth.get(msp_id, RoundScore()).grade for round_ in rounds),
         )
         for msp_id in everybody
     )
@@ -134,7 +134,7 @@ def _span(rounds: Sequence[PaidRound]) -> PaidSpan:
     return PaidSpan(rounds[-1].number, rounds[0].number, newest["share"], parts, tuple(newest["scorers"]))
 
 
-def explained(reading: Reading, caller: Caller, task: str, msp_id: str) -> tuple[str, ...] | None:
+def explained(reading: Snapshot, caller: Caller, task: str, msp_id: str) -> tuple[str, ...] | None:
     """Return the calculation of an organisation's pay in sentences; None where they would fill a book.
 
     Raises:
@@ -148,7 +148,7 @@ def explained(reading: Reading, caller: Caller, task: str, msp_id: str) -> tuple
     return tuple(explain(record, msp_id, tuple(pay_rounds(ledger, record, msp_id))))
 
 
-def recent_contributions(reading: Reading, task: str) -> Contributions:
+def recent_contributions(reading: Snapshot, task: str) -> Contributions:
     """Return the contributions in a task's newest rounds. Its payments cover only those; `pay` has the totals.
 
     Raises:
@@ -158,13 +158,13 @@ def recent_contributions(reading: Reading, task: str) -> Contributions:
     return contributions(Task.from_json(needed(reading, Task, task)), [*map(Settlement.from_json, settled)])
 
 
-def unpaid(reading: Reading, task: str) -> int:
+def unpaid(reading: Snapshot, task: str) -> int:
     """Return what is left of a task's budget."""
     escrow = find_record(reading, Escrow, task)
     return escrow.amount if escrow else 0
 
 
-def pay(reading: Reading, task: str, before: int | None = None, limit: int = PAGE) -> Pay:
+def pay(reading: Snapshot, task: str, before: int | None = None, limit: int = PAGE) -> Pay:
     """Return who earned what, and the newest rounds that were paid, or the newest before one of them.
 
     Raises:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import Sentence, all_of
-from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.ledger.waiting import Standstill, declined, missing, waits_or_stop
 from fabric_fl.reporting.model_quality import terms_of
 from fabric_fl.reporting.retraction import Validity
@@ -71,7 +71,7 @@ class QuestionLine:
     answered_ms: int | None
 
 
-def questions(reading: Reading) -> Iterator[Question]:
+def questions(reading: Snapshot) -> Iterator[Question]:
     """Yield all questions, the one that was asked last first."""
     ledger = mirrored_ledger(reading)
     query = "SELECT task FROM call WHERE function = 'tasks:Create' ORDER BY block DESC, position DESC"
@@ -81,7 +81,7 @@ def questions(reading: Reading) -> Iterator[Question]:
             yield question
 
 
-def question_line(reading: Reading, ledger: FLLedger, question: Question, validity: Validity) -> QuestionLine:
+def question_line(reading: Snapshot, ledger: FLLedger, question: Question, validity: Validity) -> QuestionLine:
     """Return what every page says about a question.
 
     Raises:
@@ -103,7 +103,7 @@ def question_line(reading: Reading, ledger: FLLedger, question: Question, validi
     )
 
 
-def times_of(reading: Reading, task: str) -> tuple[int | None, int | None]:
+def times_of(reading: Snapshot, task: str) -> tuple[int | None, int | None]:
     """Return when a task was created and when its newest model was committed, in milliseconds since 1970."""
     ended = reading.rows(
         "SELECT time_ms FROM call WHERE task = ? AND function = 'rounds:Commit' ORDER BY round DESC LIMIT 1", task

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, TypeVar
 
 from fabric_fl.ledger import LedgerRefused
-from fabric_fl.ledger.mirror import Reading
+from fabric_fl.ledger.mirror import Snapshot
 from fabric_fl.ledger.mirror.records import decoded
 from fl_chaincode.codec import Record
 from fl_chaincode.state import span
@@ -18,13 +18,13 @@ from fl_chaincode.state import span
 R = TypeVar("R", bound=Record)
 
 
-def find_record(reading: Reading, kind: type[R], *key: str | int) -> R | None:
+def find_record(reading: Snapshot, kind: type[R], *key: str | int) -> R | None:
     """Return one record, or None."""
     value = reading.get(kind.key_of(*key))
     return None if value is None else decoded(kind, value)
 
 
-def needed_record(reading: Reading, kind: type[R], *key: str | int) -> R:
+def needed_record(reading: Snapshot, kind: type[R], *key: str | int) -> R:
     """Return one record.
 
     Raises:
@@ -36,18 +36,18 @@ def needed_record(reading: Reading, kind: type[R], *key: str | int) -> R:
     return record
 
 
-def records_under(reading: Reading, kind: type[R], *beginning: str | int) -> Iterator[R]:
+def records_under(reading: Snapshot, kind: type[R], *beginning: str | int) -> Iterator[R]:
     """Yield the records whose keys begin with these parts, in the order of their keys."""
     return (decoded(kind, value) for _, value in reading.scan(*span(kind, *beginning)))
 
 
-def find(reading: Reading, kind: type[Record], *key: str | int) -> dict[str, Any] | None:
+def find(reading: Snapshot, kind: type[Record], *key: str | int) -> dict[str, Any] | None:
     """Return the JSON of one record, or None."""
     value = reading.get(kind.key_of(*key))
     return None if value is None else dict(json.loads(value))
 
 
-def needed(reading: Reading, kind: type[Record], *key: str | int) -> dict[str, Any]:
+def needed(reading: Snapshot, kind: type[Record], *key: str | int) -> dict[str, Any]:
     """Return the JSON of one record.
 
     Raises:
@@ -63,7 +63,7 @@ def _unknown(kind: type[Record], key: Iterable[str | int]) -> LedgerRefused:
     return LedgerRefused("FL-RECORD-UNKNOWN", f"there is no {kind.PREFIX} {' '.join(map(str, key))}")
 
 
-def under(reading: Reading, kind: type[Record], *beginning: str | int) -> Iterator[dict[str, Any]]:
+def under(reading: Snapshot, kind: type[Record], *beginning: str | int) -> Iterator[dict[str, Any]]:
     """Yield the JSON of the records whose keys begin with these parts, in the order of their keys."""
     for _, value in reading.scan(*span(kind, *beginning)):
         yield json.loads(value)

@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
-from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.ledger.mirror.records import typed
 from fabric_fl.ledger.refusals import refusals
-from fabric_fl.reporting.round_scores import Worth, worth
+from fabric_fl.reporting.round_scores import RoundScore, worth
 from fabric_fl.web.queries.records import find, find_record, needed, records_under, under
 from fl_chaincode.records import (
     COMMITTED,
@@ -124,20 +124,20 @@ class RoundReport:
     refusals: tuple[str, ...] = ()
 
 
-def round_lines(reading: Reading, task: str, before: int | None = None, limit: int = PAGE) -> tuple[RoundLine, ...]:
+def round_lines(reading: Snapshot, task: str, before: int | None = None, limit: int = PAGE) -> tuple[RoundLine, ...]:
     """Return a task's newest rounds, or the newest before one of them."""
     start, end = span(Round, task)
     lines = reading.newest(start, Round.key_of(task, before) if before else end, limit)
     return tuple(_line(reading, task, _as_it_stands(reading, line)) for line in lines)
 
 
-def _as_it_stands(reading: Reading, record: dict[str, Any]) -> Round:
+def _as_it_stands(reading: Snapshot, record: dict[str, Any]) -> Round:
     """Return a round as the contract reports it: a record that says open is sealed once all updates are in."""
     round_ = typed(Round, record)
     return mirrored_ledger(reading).status(round_.task).round if round_.status == OPEN else round_
 
 
-def round_report(reading: Reading, task: str, number: int) -> RoundReport:
+def round_report(reading: Snapshot, task: str, number: int) -> RoundReport:
     """Return all about a round.
 
     Raises:
@@ -184,7 +184,7 @@ def round_report(reading: Reading, task: str, number: int) -> RoundReport:
 
 
 def _parts(
-    reading: Reading,
+    reading: Snapshot,
     specification: Task,
     round_: Round,
     model: Model | None,
@@ -207,7 +207,7 @@ def _parts(
             outcome=_outcome(participant, round_, model),
             result=attestation.result if attestation else None,
             agrees=attestation.result == model.result if model and attestation else None,
-            score=worths.get(participant, Worth()).mark,
+            score=worths.get(participant, RoundScore()).mark,
             paid=settlement.payments.get(participant, 0) if settlement else None,
         )
 
@@ -227,7 +227,7 @@ def _outcome(msp_id: str, round_: Round, model: Model | None) -> str:
     return "missed" if msp_id in round_.missed else ""
 
 
-def _line(reading: Reading, task: str, round_: Round) -> RoundLine:
+def _line(reading: Snapshot, task: str, round_: Round) -> RoundLine:
     number = round_.number
     model = find_record(reading, Model, task, round_.j) if round_.status == COMMITTED else None
     settlement = find_record(reading, Settlement, task, number)
@@ -251,7 +251,7 @@ def _line(reading: Reading, task: str, round_: Round) -> RoundLine:
     )
 
 
-def _checks(reading: Reading, round_: Round, model: Model) -> dict[str, bool | None]:
+def _checks(reading: Snapshot, round_: Round, model: Model) -> dict[str, bool | None]:
     results = {
         attestation["organisation"]: attestation["result"] == model.result
         for attestation in under(reading, Attestation, round_.task, round_.number)

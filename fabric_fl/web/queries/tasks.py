@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from fabric_fl.learning.registry import kind_of
-from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.ledger.mirror.database import MEDIAN
 from fabric_fl.ledger.waiting import Wait, declined, waits_or_stop
 from fabric_fl.tasks.taskgroup import Question
@@ -97,7 +97,7 @@ class TaskReport:
     declined: tuple[str, ...] = ()
 
 
-def task_list(reading: Reading, before: int | None = None, limit: int = PAGE) -> TaskList:
+def task_list(reading: Snapshot, before: int | None = None, limit: int = PAGE) -> TaskList:
     """Return the tasks that were created last, or last before a block."""
     created = reading.rows(
         "SELECT block, task, time_ms FROM call WHERE function = 'tasks:Create' AND block < ?"
@@ -111,13 +111,13 @@ def task_list(reading: Reading, before: int | None = None, limit: int = PAGE) ->
     return TaskList(lines, shown[-1][0] if len(created) > len(shown) else None)
 
 
-def has_ended(reading: Reading, task: str) -> bool:
+def has_ended(reading: Snapshot, task: str) -> bool:
     """Return whether a question needs no more data: all of its tasks have ended, and none is still to be created."""
     return Question(mirrored_ledger(reading), task).has_ended
 
 
 def task_report(
-    reading: Reading, caller: Caller, task: str, before: int | None = None, limit: int = ROUNDS
+    reading: Snapshot, caller: Caller, task: str, before: int | None = None, limit: int = ROUNDS
 ) -> TaskReport:
     """Return how a task is doing, with its newest rounds, or the newest before one of them.
 
@@ -143,7 +143,7 @@ def task_report(
     )
 
 
-def curves(reading: Reading, task: str) -> tuple[Curve, ...]:
+def curves(reading: Snapshot, task: str) -> tuple[Curve, ...]:
     """Return each metric over the rounds: the median, then the organisations' own, of those who shared most."""
     found_ = reading.rows(
         "SELECT name, msp_id, count(*), max(round) FROM metric WHERE task = ? GROUP BY name, msp_id"
@@ -162,7 +162,7 @@ def curves(reading: Reading, task: str) -> tuple[Curve, ...]:
     )
 
 
-def _points(reading: Reading, task: str, name: str, msp_id: str, count: int) -> tuple[tuple[int, int], ...]:
+def _points(reading: Snapshot, task: str, name: str, msp_id: str, count: int) -> tuple[tuple[int, int], ...]:
     every = -(-count // _POINTS)
     rows = reading.rows(
         "SELECT round, value FROM metric WHERE task = ? AND name = ? AND msp_id = ? ORDER BY round", task, name, msp_id
@@ -171,7 +171,7 @@ def _points(reading: Reading, task: str, name: str, msp_id: str, count: int) -> 
     return tuple((round_, value) for round_, value in rows[::-1][::every][::-1])
 
 
-def _line(reading: Reading, task: str, created_ms: int) -> TaskLine:
+def _line(reading: Snapshot, task: str, created_ms: int) -> TaskLine:
     spec, head = needed_record(reading, Task, task), needed_record(reading, Head, task)
     newest = reading.rows("SELECT max(round) FROM metric WHERE task = ? AND msp_id = ?", task, MEDIAN)[0][0]
     settlement = find_record(reading, Settlement, task, newest) if newest else None
@@ -187,7 +187,7 @@ def _line(reading: Reading, task: str, created_ms: int) -> TaskLine:
     )
 
 
-def running(reading: Reading, limit: int) -> list[str]:
+def running(reading: Snapshot, limit: int) -> list[str]:
     """Return the tasks that are not over, the newest first."""
     rows = reading.rows(
         "SELECT call.task FROM call JOIN record ON record.key = ? || '/' || call.task"
@@ -198,7 +198,7 @@ def running(reading: Reading, limit: int) -> list[str]:
     return [task for (task,) in rows]
 
 
-def _seconds_left(reading: Reading, task: str, models: int) -> float | None:
+def _seconds_left(reading: Snapshot, task: str, models: int) -> float | None:
     times: list[int] = [
         time_ms
         for (time_ms,) in reading.rows(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 from fabric_fl._command_text import command_line
-from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.reporting.actions import Duty, duty_of, invited
 from fabric_fl.reporting.nextstep import Step, next_steps
 from fabric_fl.reporting.withdrawal_text import who_left
@@ -16,7 +16,7 @@ from fl_chaincode.records import Decline, Task
 __all__ = ["Duty", "Step", "command_line", "duties", "steps"]
 
 
-def steps(reading: Reading, caller: Caller) -> tuple[Step, ...]:
+def steps(reading: Snapshot, caller: Caller) -> tuple[Step, ...]:
     """Return what is to be done next, by whom, why and with which command: see `coordinator.nextstep`."""
 
     def quiet_s(task: str) -> float | None:
@@ -29,7 +29,7 @@ def steps(reading: Reading, caller: Caller) -> tuple[Step, ...]:
     return next_steps(mirrored_ledger(reading, caller), caller.msp_id, quiet_s=quiet_s)
 
 
-def duties(reading: Reading, caller: Caller) -> tuple[Duty, ...]:
+def duties(reading: Snapshot, caller: Caller) -> tuple[Duty, ...]:
     """Return what the caller's organisation is to do: first what a person decides."""
     ledger, me = mirrored_ledger(reading, caller), caller.msp_id
     declined = {(decline.task, decline.participant) for decline in ledger.records(Decline)}

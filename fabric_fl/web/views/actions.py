@@ -27,7 +27,7 @@ from fabric_fl.web.backend import Members, Organisation
 from fabric_fl.web.state import Service
 from fabric_fl.workspace import actions
 from fabric_fl.workspace.actions import Done
-from fabric_fl.workspace.users import ADMINISTRATOR, APPROVER, ASKER, DATA_MANAGER, House
+from fabric_fl.workspace.users import ADMINISTRATOR, APPROVER, ASKER, DATA_MANAGER, UserStore
 from fl_chaincode.records import Motion, Participant, Task
 
 _PART = "part"
@@ -293,7 +293,7 @@ class Buttons:
         house: Writes down who has decided what.
     """
 
-    def __init__(self, service: Service, organisation: Organisation, outcomes: Outcomes, house: House) -> None:
+    def __init__(self, service: Service, organisation: Organisation, outcomes: Outcomes, house: UserStore) -> None:
         self._service = service
         self._organisation = organisation
         self._outcomes = outcomes

@@ -17,7 +17,7 @@ from starlette.responses import FileResponse, RedirectResponse, Response
 from starlette.routing import Route
 
 from fabric_fl.errors import FabricFLError
-from fabric_fl.ledger.mirror import Reading
+from fabric_fl.ledger.mirror import Snapshot
 from fabric_fl.web.auth.middleware import posted
 from fabric_fl.web.backend import Organisation, Recomputed
 from fabric_fl.web.frame import Pages, person
@@ -124,7 +124,7 @@ def proof_routes(service: Service, pages: Pages, organisation: Organisation) -> 
     recomputations = Recomputations(organisation, service.news.tell, lambda: service.news.tell(at_once=True))
     exporting = threading.Lock()
 
-    def answer(reading: Reading, request: Request) -> Page:
+    def answer(reading: Snapshot, request: Request) -> Page:
         task = request.path_params["task"]
         state = needed_record(reading, Head, task).status
         return ProofPage(task=task, state=state, it=recomputations.of(task))

@@ -20,7 +20,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.learning import TrainingTask
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import capitalised, named
-from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.reporting.best_model import number_to_use
 from fabric_fl.reporting.retraction import warnings_about
 from fabric_fl.web.backend import Organisation
@@ -124,11 +124,11 @@ class CalculatorPage(StillPage):
 def calculator_routes(service: Service, pages: Pages, organisation: Organisation) -> list[Route]:
     """Return the page with a task's calculator, and the file."""
 
-    def made(reading: Reading, name: str) -> Ward:
+    def made(reading: Snapshot, name: str) -> Ward:
         ledger = mirrored_ledger(reading)
         return ward_of(ledger, organisation, ledger.task(name))
 
-    def answer(reading: Reading, request: Request) -> Page:
+    def answer(reading: Snapshot, request: Request) -> Page:
         name = request.path_params["task"]
         try:
             calculator = made(reading, name)

@@ -26,7 +26,7 @@ from fabric_fl.ledger.status import Contribution
 from fabric_fl.reporting.best_model import BestModel, best_model
 from fabric_fl.reporting.model_quality import Outcome, guesses, outcome, terms_of
 from fabric_fl.reporting.retraction import warnings_about
-from fabric_fl.tabular.benefit.creation import left_out
+from fabric_fl.tabular.benefit.creation import why_no_benefit
 from fabric_fl.tasks.taskgroup import Question, curves_id
 from fabric_fl.web.charts.analysis_charts import Pictures, pictures
 from fabric_fl.web.charts.line_charts import Plot, plots
@@ -204,7 +204,7 @@ def closing_report(
         names=names,
         table=table,
         own=own,
-        worth=benefit.title if benefit else left_out(ledger, record),
+        worth=benefit.title if benefit else why_no_benefit(ledger, record),
         began=_day(began_ms),
         ended=_day(ended_ms),
         revoked=tuple(named(warning, names, ids=False) for warning in warnings_about(ledger, task)),

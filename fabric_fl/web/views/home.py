@@ -10,7 +10,7 @@ from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 
 from fabric_fl.analyses.text.headline import Headline
-from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.reporting.model_quality import terms_of
 from fabric_fl.reporting.nextstep import Step
 from fabric_fl.reporting.retraction import Validities
@@ -31,7 +31,7 @@ from fabric_fl.workspace.approvals import Approvals, Decision
 from fabric_fl.workspace.drafts import Draft, Drafts
 from fabric_fl.workspace.folder import Desk
 from fabric_fl.workspace.job_supervisor import Parts
-from fabric_fl.workspace.users import ADMINISTRATOR, APPROVER, ASKER, Actor, House
+from fabric_fl.workspace.users import ADMINISTRATOR, APPROVER, ASKER, Actor, UserStore
 from fl_chaincode.records import RUNNING, Head, Participant, Task
 
 _LOOKED_AT = 12
@@ -107,7 +107,7 @@ def home_route(
         who, roles = person(request), held(request)
         approver = desk if APPROVER in roles else None
         is_administered = desk is not None and ADMINISTRATOR in roles and (desk.profile / "participant.json").exists()
-        can_start = desk is not None and is_administered and House(desk).is_new
+        can_start = desk is not None and is_administered and UserStore(desk).is_new
         with service.reading() as reading:
             if is_administered and organisation.signs and _is_beginning(reading, me, has_people=not can_start):
                 return RedirectResponse("/start", 303)
@@ -128,7 +128,7 @@ def home_route(
                 refusals=[] if desk is None or who is None else _refusals(desk, reading, it, who.actor),
                 running=[(task, _question(reading, task.id)) for task in it.tasks if _asks(reading, task.id)][:3],
                 newest=_newest(reading, pages),
-                notices=House(approver).notices() if approver else [],
+                notices=UserStore(approver).notices() if approver else [],
                 ending=Approvals(approver).ending_proposed_by() if approver else None,
             )
         return pages.show(request, page)
@@ -136,7 +136,7 @@ def home_route(
     return Route("/", show)
 
 
-def _is_beginning(reading: Reading, me: str, *, has_people: bool) -> bool:
+def _is_beginning(reading: Snapshot, me: str, *, has_people: bool) -> bool:
     """Return whether an organisation has no name yet, or has neither people nor a part in any task."""
     if find_record(reading, Participant, me) is None:
         return True
@@ -148,12 +148,12 @@ def _open(desk: Desk, who: Actor) -> list[Draft]:
     return [draft for draft in Drafts(desk).all() if draft.owner.is_same(who) and not draft.task][:3]
 
 
-def _waiting(desk: Desk, reading: Reading) -> list[approvals.Asked]:
+def _waiting(desk: Desk, reading: Snapshot) -> list[approvals.Asked]:
     """Return the requests for approval whose question is still open."""
     return [asked for asked in Approvals(desk).waiting() if not queries.has_ended(reading, asked.task)]
 
 
-def _refusals(desk: Desk, reading: Reading, it: queries.Overview, who: Actor) -> list[Decision]:
+def _refusals(desk: Desk, reading: Snapshot, it: queries.Overview, who: Actor) -> list[Decision]:
     """Return what others of the house have refused of what somebody asked, as long as the question is open."""
     running = {queries.counts_for(reading, task.id) or task.id for task in it.tasks}
     decided = Approvals(desk)
@@ -162,19 +162,19 @@ def _refusals(desk: Desk, reading: Reading, it: queries.Overview, who: Actor) ->
     return [no for no in latest if no.asked.involves(who) and no.who != who.name]
 
 
-def _asks(reading: Reading, task: str) -> bool:
+def _asks(reading: Snapshot, task: str) -> bool:
     """Return whether a task answers a question, and does not follow the one that does."""
     return not follows_result(needed_record(reading, Task, task))
 
 
-def _question(reading: Reading, task: str) -> str:
+def _question(reading: Snapshot, task: str) -> str:
     """Return what a task asks, also while its data is counted; its name where nobody wrote it down."""
     question = Question.of(mirrored_ledger(reading), task)
     terms = terms_of(question.current.data) if question.exists else None
     return question.name if terms is None or terms.plan is None else terms.plan.question
 
 
-def _newest(reading: Reading, pages: Pages) -> Asked | None:
+def _newest(reading: Snapshot, pages: Pages) -> Asked | None:
     """Return the newest question that has a valid result."""
     ledger = mirrored_ledger(reading)
     validities = Validities(ledger)

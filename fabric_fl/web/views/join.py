@@ -16,7 +16,7 @@ from starlette.routing import Route
 from fabric_fl.analyses.jobs.external_validation import can_be_checked
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.models.model_file import SavedModel
-from fabric_fl.ledger.mirror import Reading
+from fabric_fl.ledger.mirror import Snapshot
 from fabric_fl.web.auth.middleware import ANSWERS, Rules
 from fabric_fl.web.auth.roles import for_role
 from fabric_fl.web.backend import MemberQuestion, Organisation
@@ -63,7 +63,7 @@ async def _sent(request: Request) -> dict[str, str]:
 def join_routes(service: Service, pages: Pages, organisation: Organisation, rules: Rules) -> list[Route]:
     """Return the pages on which a member invites, and reads who asks to join."""
 
-    def form(reading: Reading, _request: Request) -> Page:
+    def form(reading: Snapshot, _request: Request) -> Page:
         tasks = [task for task in under(reading, Task) if can_be_checked(task) and number_to_use(reading, task)]
         own = find_record(reading, Participant, service.caller.msp_id)
         return InvitePage(models=tuple(task["id"] for task in tasks), contact=(own and own.contact) or "")
@@ -74,7 +74,7 @@ def join_routes(service: Service, pages: Pages, organisation: Organisation, rule
             task, number = Task.from_json(record), number_to_use(reading, record)
         return SavedModel(task, number, organisation.model(task, number)).to_bytes()
 
-    def asks(_reading: Reading, request: Request) -> Page:
+    def asks(_reading: Snapshot, request: Request) -> Page:
         return JoinRequestPage(it=members_of(organisation, signs=False).question(request.path_params["who"]))
 
     async def invite(request: Request) -> Response:

@@ -9,9 +9,9 @@ from starlette.requests import Request
 from starlette.routing import Route
 
 from fabric_fl.errors import FabricFLError
-from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.reporting.budgets import Payment, likelier, meaning, statement
-from fabric_fl.reporting.disclosure_log import CALLS, Departed, Span, departed
+from fabric_fl.reporting.disclosure_log import CALLS, Disclosure, Span, departed
 from fabric_fl.web.auth.roles import for_role, held
 from fabric_fl.web.backend import Organisation
 from fabric_fl.web.frame import Pages
@@ -54,7 +54,7 @@ class OurDataPage(Page):
     """What the organisation has declared."""
     purposes: Sequence[str]
     """The purposes of the tasks in which it trains."""
-    departed: tuple[Departed, ...]
+    departed: tuple[Disclosure, ...]
     """What has left the organisation."""
     budgets: Sequence[tuple[Budget, tuple[Payment, ...], str]]
     """Each privacy budget, what was spent of it, and what it means."""
@@ -93,7 +93,7 @@ def data_routes(
         is_private = number in drafted() and ADMINISTRATOR not in given.person.may
         return files.of(given.person.actor, number) if is_private else files.find(number)
 
-    def answer(reading: Reading, request: Request) -> Page:
+    def answer(reading: Snapshot, request: Request) -> Page:
         ledger = mirrored_ledger(reading, service.caller)
         sent = _sent(reading, me)
         first: dict[str, int] = {}
@@ -155,7 +155,7 @@ def data_routes(
     return routes
 
 
-def _sent(reading: Reading, me: str) -> Mapping[tuple[str, str], Span]:
+def _sent(reading: Snapshot, me: str) -> Mapping[tuple[str, str], Span]:
     """Return when the organisation first and last called what tells of it, by task and function."""
     query = "SELECT task, function, min(time_ms), max(time_ms) FROM call WHERE msp_id = ? GROUP BY task, function"
     telling = {function for functions in CALLS.values() for function in functions}

@@ -13,7 +13,7 @@ from starlette.routing import Route
 from fabric_fl._command_text import command_line
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.display_names import distinct
-from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.reporting.actions import Button, vote
 from fabric_fl.reporting.motions import orderers_first, question, standing
 from fabric_fl.reporting.withdrawal_text import after_withdrawal
@@ -113,7 +113,7 @@ class LeavePage(Page):
     """The command that does the same."""
 
 
-def newcomers(reading: Reading, organisation: Organisation) -> Newcomers:
+def newcomers(reading: Snapshot, organisation: Organisation) -> Newcomers:
     """Return who asks to join. If the ledger cannot be reached, open votes name them by their MSP IDs only."""
     motions, members = [*records_under(reading, Motion)], organisation.members
     voted = [each.request_id for each in motions if each.kind == ADMIT and each.votes and not each.carried]
@@ -128,7 +128,7 @@ def member_routes(service: Service, pages: Pages, organisation: Organisation) ->
     """Return the page of all members, also under its earlier address, and the one on which an organisation leaves."""
     me = service.caller.msp_id
 
-    def members(reading: Reading, _: Request) -> Page:
+    def members(reading: Snapshot, _: Request) -> Page:
         it = queries.members(reading)
         own = next((participant for participant in it.participants if participant.msp_id == me), None)
         return MembersPage(
@@ -139,11 +139,11 @@ def member_routes(service: Service, pages: Pages, organisation: Organisation) ->
             may_vote=own is not None and own.member and own.status == ACTIVE,
         )
 
-    def member(reading: Reading, request: Request) -> Page:
+    def member(reading: Snapshot, request: Request) -> Page:
         it = queries.member(reading, request.path_params["msp_id"])
         return MemberPage(it=it, proposals=() if it.msp_id == me else tuple(_proposals(it)))
 
-    def leave(reading: Reading, _: Request) -> Page:
+    def leave(reading: Snapshot, _: Request) -> Page:
         ledger = mirrored_ledger(reading, service.caller)
         told = [sentence for sentence, _ in after_withdrawal(ledger, me, OWN_STORE) if sentence]
         valid = [declaration for declaration in ledger.declarations(me) if not declaration.revoked]

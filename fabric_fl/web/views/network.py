@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from starlette.requests import Request
 from starlette.routing import Route
 
-from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.reporting.purpose import PurposeReport, purpose_report
 from fabric_fl.web import queries
 from fabric_fl.web.frame import Pages
@@ -63,17 +63,17 @@ def network_routes(service: Service, pages: Pages) -> list[Route]:
     """Return the addresses of these pages."""
     caller = service.caller
 
-    def overview(reading: Reading, _: Request) -> Page:
+    def overview(reading: Snapshot, _: Request) -> Page:
         it = queries.overview(reading, caller, service.following, service.findings)
         return OverviewPage(it=it, steps=queries.steps(reading, caller))
 
-    def todo(reading: Reading, _: Request) -> Page:
+    def todo(reading: Snapshot, _: Request) -> Page:
         return TodoPage(it=queries.duties(reading, caller), steps=queries.steps(reading, caller))
 
-    def tokens(reading: Reading, _: Request) -> Page:
+    def tokens(reading: Snapshot, _: Request) -> Page:
         return TokensPage(it=queries.market(reading))
 
-    def purpose(reading: Reading, request: Request) -> Page:
+    def purpose(reading: Snapshot, request: Request) -> Page:
         return PurposePage(it=purpose_report(mirrored_ledger(reading, caller), request.path_params["purpose"]))
 
     return [

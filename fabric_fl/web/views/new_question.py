@@ -16,14 +16,14 @@ from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 
 from fabric_fl.analyses.questions.builder import Understood, task_file, understand
-from fabric_fl.analyses.questions.form import Said
+from fabric_fl.analyses.questions.form import QuestionForm
 from fabric_fl.analyses.questions.population import History
 from fabric_fl.analyses.text.plan_text import leaving, planned
-from fabric_fl.data import ReadingOptions, Terms
+from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.data.errors import TableError
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.display_names import in_words
-from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.ledger.populations import populations_on
 from fabric_fl.reporting.model_quality import terms_of
 from fabric_fl.tasks.taskfile import TaskDraft, read_task_file
@@ -35,13 +35,13 @@ from fabric_fl.web.backend import Organisation
 from fabric_fl.web.frame import Pages, logged_in
 from fabric_fl.web.queries import Member, has_ended
 from fabric_fl.web.queries.records import find
-from fabric_fl.web.rendering import Remembered, StillPage
+from fabric_fl.web.rendering import AsyncLRUCache, StillPage
 from fabric_fl.web.state import CopyMissing, Service
 from fabric_fl.web.task_form import Verdict, judge
 from fabric_fl.web.views.participate import Participating
 from fabric_fl.workspace.drafts import Draft, Drafts
 from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.isolated import apart, seconds_for
+from fabric_fl.workspace.isolated import run_in_subprocess, seconds_for
 from fabric_fl.workspace.saved_mappings import Choice, Choices
 from fabric_fl.workspace.table_store import Files
 from fabric_fl.workspace.users import ASKER, DATA_MANAGER
@@ -145,7 +145,7 @@ class _Asking:
         self._files = Files(desk)
         self._choices = Choices(desk)
         self._taking = taking
-        self._read = Remembered(_KEPT)
+        self._read = AsyncLRUCache(_KEPT)
 
     def start(self, request: Request) -> Response:
         """Show the field for a table."""
@@ -209,7 +209,7 @@ class _Asking:
             participants=known,
             lacking=max(0, LEAST - max(1, len(known))),
             sentences=planned(self._record(made)),
-            leaving=leaving(Terms.from_text(made.spec["data"])),
+            leaving=leaving(DataSpec.from_text(made.spec["data"])),
             verdict=verdict,
             file=str(self._drafts.folder(draft.id) / "task.yaml"),
         )
@@ -269,7 +269,7 @@ class _Asking:
         """Return the question that an address names, only to the analyst who writes it."""
         return self._drafts.of(logged_in(request).actor, request.path_params["draft"])
 
-    def _to_correct(self, name: str) -> tuple[Task, Terms]:
+    def _to_correct(self, name: str) -> tuple[Task, DataSpec]:
         """Return a question that this organisation can correct.
 
         Raises:
@@ -283,8 +283,8 @@ class _Asking:
             raise FabricFLError("only the organisation that asked a question can correct it", remedy=remedy)
         return task, terms
 
-    def _first_said(self, replaces: str) -> Said:
-        said = Said.correcting(replaces, self._to_correct(replaces)[1]) if replaces else Said()
+    def _first_said(self, replaces: str) -> QuestionForm:
+        said = QuestionForm.correcting(replaces, self._to_correct(replaces)[1]) if replaces else QuestionForm()
         return replace(said, reading=ReadingOptions(missing=self._choices.nothing))
 
     async def _understand(self, draft: Draft) -> Understood:
@@ -292,7 +292,7 @@ class _Asking:
         if self._taking is not None:
             with self._service.reading() as reading:
                 history = History(self._taking.settings.private, populations_on(mirrored_ledger(reading)))
-        read = partial(apart, understand, file.path, draft.said, history, seconds=seconds_for(file.size))
+        read = partial(run_in_subprocess, understand, file.path, draft.said, history, seconds=seconds_for(file.size))
         understood: Understood = await self._read.get((file.id, repr(draft.said), repr(history)), read)
         return understood
 
@@ -336,7 +336,7 @@ class _Asking:
         )
         return replace(draft, asked=asked, until=until)
 
-    def _made(self, reading: Reading, draft: Draft, understood: Understood) -> TaskDraft:
+    def _made(self, reading: Snapshot, draft: Draft, understood: Understood) -> TaskDraft:
         """Write the task's files, and read them as the command line does."""
 
         def is_taken(name: str) -> bool:
@@ -345,7 +345,7 @@ class _Asking:
         text = task_file(understood, draft.asked, is_taken, until=draft.until, message=draft.message)
         return read_task_file(self._drafts.write_task(draft, text, understood.schema))
 
-    def _judged(self, reading: Reading, draft: Draft, made: TaskDraft) -> Verdict:
+    def _judged(self, reading: Snapshot, draft: Draft, made: TaskDraft) -> Verdict:
         if len(draft.asked) < LEAST:
             few = f"only {in_words(len(draft.asked))} would take part, and each could work out another's totals"
             remedy = f"Choose at least {in_words(LEAST)} organisations, including your own."

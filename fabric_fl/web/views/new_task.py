@@ -20,7 +20,7 @@ from starlette.routing import Route
 
 from fabric_fl.data.errors import TableError
 from fabric_fl.errors import FabricFLError
-from fabric_fl.ledger.mirror import Reading
+from fabric_fl.ledger.mirror import Snapshot
 from fabric_fl.tasks.taskfile import TaskDraft
 from fabric_fl.tasks.taskgroup import COUNTS, name_of
 from fabric_fl.tasks.validator_draw import drawn_validators
@@ -33,7 +33,7 @@ from fabric_fl.web.rendering import StillPage
 from fabric_fl.web.state import Service
 from fabric_fl.web.task_form import IMAGES, TABLE, Verdict, form_of, judge, packed, proposal
 from fabric_fl.workspace.columns import drafted_columns
-from fabric_fl.workspace.isolated import apart
+from fabric_fl.workspace.isolated import run_in_subprocess
 from fabric_fl.workspace.users import ASKER
 from fl_chaincode.records import ACTIVE, Participant, Task
 from fl_chaincode.specification import RULES
@@ -82,7 +82,7 @@ class NewTaskPage(StillPage):
 def creation_routes(service: Service, pages: Pages, organisation: Organisation) -> list[Route]:
     """Return the form, its files for the command line, and the address that creates a task."""
 
-    def draft(reading: Reading, sent: QueryParams, *, whole: bool) -> tuple[dict[str, Any], TaskDraft]:
+    def draft(reading: Snapshot, sent: QueryParams, *, whole: bool) -> tuple[dict[str, Any], TaskDraft]:
         """Return the form's fields, filled in, and the task that they describe."""
         filled = _filled(reading, sent)
         values = {name: value for name, value in filled.items() if isinstance(value, str)}
@@ -154,7 +154,7 @@ def _refuse(verdict: Verdict) -> None:
         raise FabricFLError(verdict.message, code=verdict.code, remedy=verdict.remedy)
 
 
-def _filled(reading: Reading, sent: QueryParams) -> dict[str, Any]:
+def _filled(reading: Snapshot, sent: QueryParams) -> dict[str, Any]:
     """Return every field of the form: the value that was sent, or else the template's."""
     template = sent.get("template", TABLE)
     like = find(reading, Task, template) if template not in (TABLE, IMAGES) else None
@@ -188,7 +188,7 @@ def columns_route() -> Route:
 
     async def columns(request: Request) -> Response:
         target = request.query_params.get("target", "").strip()
-        read = partial(apart, drafted_columns, await request.body(), target, seconds=_SECONDS, most=_BYTES)
+        read = partial(run_in_subprocess, drafted_columns, await request.body(), target, seconds=_SECONDS, most=_BYTES)
         try:
             return JSONResponse(await run_in_threadpool(read))
         except TableError as error:

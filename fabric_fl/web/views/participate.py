@@ -15,9 +15,9 @@ from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 
 from fabric_fl.analyses.text.plan_text import planned
-from fabric_fl.data import ReadingOptions, TableError, Terms
+from fabric_fl.data import DataSpec, ReadingOptions, TableError
 from fabric_fl.data.analysis_plan import Plan
-from fabric_fl.data.mapping.preview import Line, Look
+from fabric_fl.data.mapping.preview import Line, TablePreview
 from fabric_fl.data.mapping.replies import replied_to
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger import FLLedger
@@ -32,7 +32,7 @@ from fabric_fl.web.auth.middleware import posted
 from fabric_fl.web.auth.roles import for_role, require_signing
 from fabric_fl.web.backend import Organisation
 from fabric_fl.web.frame import Pages, logged_in
-from fabric_fl.web.rendering import Page, Remembered
+from fabric_fl.web.rendering import AsyncLRUCache, Page
 from fabric_fl.web.state import Service
 from fabric_fl.workspace.approval_requests import Examined, Part, ask, examine, has_holdout, require_open
 from fabric_fl.workspace.approval_text import Basis
@@ -40,12 +40,12 @@ from fabric_fl.workspace.approvals import Answer, Approvals, Asked, Consent, Dec
 from fabric_fl.workspace.approvals import needed as approval_needed
 from fabric_fl.workspace.drafts import Drafts
 from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.isolated import apart, seconds_for
-from fabric_fl.workspace.job_supervisor import DONE, NEEDS, WAITS, Keeper, PartError, Parts, State
+from fabric_fl.workspace.isolated import run_in_subprocess, seconds_for
+from fabric_fl.workspace.job_supervisor import DONE, NEEDS, WAITS, JobSupervisor, PartError, Parts, State
 from fabric_fl.workspace.matching import look_for, own_schema
 from fabric_fl.workspace.saved_mappings import Choice, Choices
 from fabric_fl.workspace.table_store import BroughtFile, FileRefused, Files
-from fabric_fl.workspace.users import APPROVER, DATA_MANAGER, Actor, House
+from fabric_fl.workspace.users import APPROVER, DATA_MANAGER, Actor, UserStore
 from fl_chaincode.records import Task
 from hlf.profile import ParticipantFile
 
@@ -76,7 +76,7 @@ class Participating:
         self.choices = Choices(desk)
         self.files = Files(desk)
         self.parts = Parts(desk, settings.private)
-        self.keeper = Keeper(self.parts, self.files)
+        self.keeper = JobSupervisor(self.parts, self.files)
         self.approvals = Approvals(desk)
 
     @property
@@ -154,7 +154,7 @@ class Participating:
         holdout: Path | float | None = None
         if brings == TABLE and holds_out(task):
             holdout = _HOLDOUT
-        elif brings == ARRAYS and apart(has_holdout, file.path):
+        elif brings == ARRAYS and run_in_subprocess(has_holdout, file.path):
             holdout = file.path
         return Part(self.settings, file.path, holdout, reading, is_log=brings == LOG)
 
@@ -172,7 +172,7 @@ class Participating:
 
 
 def _examined(task: Task, part: Part) -> Examined:
-    return apart(examine, task, part, seconds=seconds_for(part.data.stat().st_size if part.data else 0))
+    return run_in_subprocess(examine, task, part, seconds=seconds_for(part.data.stat().st_size if part.data else 0))
 
 
 @dataclass(frozen=True)
@@ -186,7 +186,7 @@ class Invitation:
     """
 
     task: Task
-    terms: Terms | None
+    terms: DataSpec | None
     brings: str
 
 
@@ -257,7 +257,7 @@ class PartPage(Page):
     """The table; None until one is chosen."""
     problem: FabricFLError | None
     """Why it cannot be read."""
-    seen: Look | None
+    seen: TablePreview | None
     """How it is understood."""
     shown: str
     """Identifies that understanding, so that nothing starts with one that the data manager has not seen."""
@@ -278,14 +278,16 @@ class PartPage(Page):
 def part_routes(service: Service, pages: Pages, organisation: Organisation, taking: Participating) -> list[Route]:
     """Return the page on which a data manager takes part, and what its buttons call."""
     me = service.caller.msp_id
-    looked = Remembered(16)
+    looked = AsyncLRUCache(16)
 
     def invitation(task: str) -> Invitation:
         with service.reading() as reading:
             record = Question(mirrored_ledger(reading), task).current
         return Invitation(record, terms_of(record.data), brought(record.to_json(), me))
 
-    async def seen(invited: Invitation, choice: Choice) -> tuple[BroughtFile | None, Look | None, FabricFLError | None]:
+    async def seen(
+        invited: Invitation, choice: Choice
+    ) -> tuple[BroughtFile | None, TablePreview | None, FabricFLError | None]:
         """Return the table that was chosen, how it is understood, or why it cannot be."""
         if not choice.file:
             return None, None, None
@@ -296,7 +298,7 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
             arguments = (invited.terms, file.path, choice.said, dict(taking.choices.known), taking.settings)
             key = (repr(arguments), service.news.number)  # other analyses may have begun since
             table = await looked.get(
-                key, lambda: apart(look_for, *arguments, invited.task, seconds=seconds_for(file.size))
+                key, lambda: run_in_subprocess(look_for, *arguments, invited.task, seconds=seconds_for(file.size))
             )
         except FileRefused as error:
             return None, None, error
@@ -305,7 +307,7 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
         return file, table, None
 
     async def rehearsed(
-        invited: Invitation, file: BroughtFile | None, table: Look | None
+        invited: Invitation, file: BroughtFile | None, table: TablePreview | None
     ) -> tuple[tuple[str, ...], FabricFLError | None]:
         """Return what to know before joining with a table that is matched, or what would stop it later."""
         if file is None or table is None or not table.is_ready:
@@ -383,7 +385,7 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
         """Store the replies about a table. Begin if that is asked for, nothing is open, and the page showed it so."""
         task, form = request.path_params["task"], await posted(request)
         invited, before, who = invitation(task), taking.choices.of(task), logged_in(request).actor
-        said = replied_to((await seen(invited, before))[1] or Look(), before.said, form)
+        said = replied_to((await seen(invited, before))[1] or TablePreview(), before.said, form)
         choice = Choice(before.file, said, (*dict.fromkeys((*before.hands, who)),))
         file, table, problem = await seen(invited, choice)
         taking.choices.keep(task, choice)
@@ -396,7 +398,7 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
         await run_in_threadpool(begin, task, invited, file, table, who)
         return RedirectResponse(request.url.path, 303)
 
-    def begin(task: str, invited: Invitation, file: BroughtFile | None, table: Look | None, who: Actor) -> None:
+    def begin(task: str, invited: Invitation, file: BroughtFile | None, table: TablePreview | None, who: Actor) -> None:
         require_signing(organisation)
         part = taking.part(invited.task.to_json(), invited.brings, file, table.reading if table else ReadingOptions())
         taking.begin(organisation.connected.ledger, task, part, file, who)
@@ -414,7 +416,7 @@ def part_routes(service: Service, pages: Pages, organisation: Organisation, taki
         require_signing(organisation)
         task = request.path_params["task"]
         organisation.decline(task)
-        House(taking.desk).log(logged_in(request).name, f"declined to take part in {task}")
+        UserStore(taking.desk).log(logged_in(request).name, f"declined to take part in {task}")
         return RedirectResponse(request.url.path.removesuffix("/refuse"), 303)
 
     page = "/tasks/{task}/part"
@@ -434,14 +436,14 @@ def _approval(taking: Participating, task: str, record: Task) -> Approval | None
         return None
     asked = approvals.asked(task)
     if asked is None:
-        approvers = [each.name for each in House(taking.desk).colleagues() if APPROVER in each.roles]
+        approvers = [each.name for each in UserStore(taking.desk).colleagues() if APPROVER in each.roles]
         return Approval(None, approvers, is_outdated=False, is_lacking=False, refusal=None)
     is_outdated = asked.basis.plan != Basis.of(record).plan
     refusal = approvals.refusal(task) if approvals.is_decided(asked) else None
     return Approval(asked, approvals.approvers(asked), is_outdated, is_outdated or not consent.allows, refusal)
 
 
-def _step(state: State | None, table: Look | None, approval: Approval | None) -> str:
+def _step(state: State | None, table: TablePreview | None, approval: Approval | None) -> str:
     """Return the step that is open. Nothing runs while an approval is lacking."""
     if state is None:
         return _COLUMNS if table else _FILE
@@ -449,6 +451,6 @@ def _step(state: State | None, table: Look | None, approval: Approval | None) ->
     return _APPROVAL if approval and (is_stopped or (approval.is_lacking and state.name != DONE)) else _RUNS
 
 
-def shown(table: Look) -> str:
+def shown(table: TablePreview) -> str:
     """Return by what a form knows how the table was understood when it was shown."""
     return json.dumps([sorted(table.reading.arguments()), table.complete])

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from fractions import Fraction
 
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.counts import Counts
 from fabric_fl.data.schema import CELLS, Column, Number, Schema
 from fabric_fl.learning.registry import kind_of
@@ -67,7 +67,7 @@ class Preview:
         """Return whether its counts are told in threes."""
         if self.is_counting:
             return has_rounded_counts(self.task.id)
-        return self.task.data is not None and has_rounded_counts(Terms.from_text(self.task.data).counted)
+        return self.task.data is not None and has_rounded_counts(DataSpec.from_text(self.task.data).counted)
 
     def counted(self, column: Column) -> list[tuple[str, int]]:
         """Return what others learn about a column, in words and numbers, without the counts that are 0."""

@@ -11,7 +11,7 @@ from fabric_fl.analyses.text.headline import analysis_in
 from fabric_fl.analyses.text.methods import methods
 from fabric_fl.errors import FabricFLError
 from fabric_fl.reporting.revoked import RevokedData, revoked_data
-from fabric_fl.tabular.benefit.creation import left_out
+from fabric_fl.tabular.benefit.creation import why_no_benefit
 from fabric_fl.tasks.taskgroup import Question
 from fabric_fl.web import queries
 from fabric_fl.web.charts.analysis_charts import Pictures, pictures
@@ -94,7 +94,7 @@ def answer_page(view: View, question: Question) -> AnswerPage:
         with suppress(FabricFLError):  # The calculator's own page says why it has none.
             ward = ward_of(ledger, organisation, task)
     outcome = queries.task_outcome(view.reading, task.to_json())
-    benefit = left_out(ledger, task) if result.benefit is None else result.benefit.title
+    benefit = why_no_benefit(ledger, task) if result.benefit is None else result.benefit.title
     return AnswerPage(
         live=ward is None,  # A refresh would empty the calculator's fields.
         question=view.line(question),

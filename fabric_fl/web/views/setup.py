@@ -26,8 +26,8 @@ from fabric_fl.workspace.users import (
     DATA_MANAGER,
     Actor,
     Colleague,
-    House,
     PeopleError,
+    UserStore,
     checked_name,
 )
 from fl_chaincode.records import ACTIVE
@@ -69,7 +69,7 @@ class StartPage(StillPage):
 
 def start_routes(service: Service, pages: Pages, rules: Rules, desk: Desk) -> list[Route]:
     """Return the page of the first start, and the address of its second step."""
-    house, me = House(desk), service.caller.msp_id
+    house, me = UserStore(desk), service.caller.msp_id
 
     def show(
         request: Request,

@@ -11,7 +11,7 @@ from starlette.responses import HTMLResponse, Response
 from starlette.routing import Route
 
 from fabric_fl.errors import FabricFLError
-from fabric_fl.ledger.mirror import Reading, mirrored_ledger
+from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.ledger.waiting import waits_or_stop
 from fabric_fl.reporting.model_quality import terms_of
 from fabric_fl.tasks.taskgroup import Question, has_rounded_counts, name_of
@@ -118,7 +118,7 @@ class ReportPage(Page):
     """The report."""
 
 
-def rounds_page(reading: Reading, caller: Caller, name: str, first: int | None = None) -> RoundsPage:
+def rounds_page(reading: Snapshot, caller: Caller, name: str, first: int | None = None) -> RoundsPage:
     """Return the newest rounds of a task, or the newest before the round `first`.
 
     Raises:
@@ -138,16 +138,16 @@ def rounds_page(reading: Reading, caller: Caller, name: str, first: int | None =
 def detail_routes(service: Service, pages: Pages) -> list[Route]:
     """Return the addresses of these pages, and of the report as a file."""
 
-    def rounds(reading: Reading, request: Request) -> Page:
+    def rounds(reading: Snapshot, request: Request) -> Page:
         return rounds_page(reading, service.caller, request.path_params["task"], before(request))
 
-    def calculation(reading: Reading, request: Request) -> Page:
+    def calculation(reading: Snapshot, request: Request) -> Page:
         task, msp_id = request.path_params["task"], request.path_params["msp_id"]
         lines = queries.explained(reading, service.caller, task, msp_id)
         paid = next((share.paid for share in queries.pay(reading, task, limit=1).shares if share.msp_id == msp_id), 0)
         return CalculationPage(task=task, msp_id=msp_id, lines=lines, paid=paid)
 
-    def report(reading: Reading, request: Request) -> ReportPage:
+    def report(reading: Snapshot, request: Request) -> ReportPage:
         name, organisation = request.path_params["task"], pages.results.organisation
         began_ms, ended_ms = times_of(reading, name)
         make = partial(closing_report, mirrored_ledger(reading), name, began_ms=began_ms, ended_ms=ended_ms)
@@ -173,7 +173,7 @@ def detail_routes(service: Service, pages: Pages) -> list[Route]:
     ]
 
 
-def _data(reading: Reading, request: Request) -> Page:
+def _data(reading: Snapshot, request: Request) -> Page:
     question = Question(mirrored_ledger(reading), request.path_params["task"])
     terms = terms_of(question.current.data)
     if terms is None:
@@ -189,11 +189,11 @@ def _data(reading: Reading, request: Request) -> Page:
     )
 
 
-def _round(reading: Reading, request: Request) -> Page:
+def _round(reading: Snapshot, request: Request) -> Page:
     return RoundPage(it=queries.round_report(reading, request.path_params["task"], request.path_params["number"]))
 
 
-def _pay(reading: Reading, request: Request) -> Page:
+def _pay(reading: Snapshot, request: Request) -> Page:
     ledger, name = mirrored_ledger(reading), request.path_params["task"]
     pay = queries.pay(reading, name, before(request), _PAID)
     totals = earnings(reading, ledger.task(name), pay)

@@ -9,7 +9,7 @@ from starlette.requests import Request
 from starlette.routing import Route
 
 from fabric_fl.learning.registry import kind_of
-from fabric_fl.ledger.mirror import Reading
+from fabric_fl.ledger.mirror import Snapshot
 from fabric_fl.tasks.taskgroup import Question
 from fabric_fl.web.auth.middleware import Rules
 from fabric_fl.web.auth.roles import held
@@ -64,7 +64,7 @@ def task_routes(
         parts: Knows in which questions the organisation has begun to take part.
     """
 
-    def view(reading: Reading, request: Request) -> View:
+    def view(reading: Snapshot, request: Request) -> View:
         return View(reading, service.caller, pages.results, held(request), own_work(desk, parts))
 
     def beside(request: Request) -> Hashable:
@@ -72,10 +72,10 @@ def task_routes(
         of_task = None if name is None else (results.compared(name), results.not_created(name))
         return of_task, own_work(desk, parts), held(request), request.headers.get("host")
 
-    def listed(reading: Reading, request: Request) -> Page:
+    def listed(reading: Snapshot, request: Request) -> Page:
         return questions_page(view(reading, request), request.query_params.get("find", "").strip(), before(request))
 
-    def one(reading: Reading, request: Request) -> Page:
+    def one(reading: Snapshot, request: Request) -> Page:
         name = request.path_params["task"]
         if before(request) is not None:
             return rounds_page(reading, service.caller, name, before(request))

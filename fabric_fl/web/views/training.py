@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from fabric_fl.analyses.presentation import Headline
-from fabric_fl.ledger.mirror import Reading
+from fabric_fl.ledger.mirror import Snapshot
 from fabric_fl.reporting.model_quality import guesses, terms_of
 from fabric_fl.reporting.revoked import RevokedData, revoked_data
-from fabric_fl.tabular.benefit.creation import left_out
+from fabric_fl.tabular.benefit.creation import why_no_benefit
 from fabric_fl.tasks.taskgroup import Question
 from fabric_fl.web import queries
 from fabric_fl.web.charts.line_charts import Plot, contribution_plot, plots
@@ -142,7 +142,7 @@ def training_page(view: View, question: Question) -> TrainingPage:
         headline=said.headline,
         result=result,
         has_benefit=said.benefit is not None,
-        notes=tuple(filter(None, (said.problem, "" if said.benefit else left_out(ledger, task)))),
+        notes=tuple(filter(None, (said.problem, "" if said.benefit else why_no_benefit(ledger, task)))),
         compared=view.results.compared(task.id),
         revoked=revoked_data(ledger, task.id),
         plots=tuple(plots(it.curves, known, result.outcome.curve if result else "", task.trainers)),
@@ -155,7 +155,7 @@ def training_page(view: View, question: Question) -> TrainingPage:
     )
 
 
-def earnings(reading: Reading, task: Task, pay: queries.Pay) -> Earnings:
+def earnings(reading: Snapshot, task: Task, pay: queries.Pay) -> Earnings:
     """Return each organisation's contribution beside its payment."""
     scored = queries.recent_contributions(reading, task.id)
     values = {msp_id: total.contribution for msp_id, total in scored.totals.items()}

@@ -15,7 +15,7 @@ from fabric_fl.analyses.jobs.external_validation import check_file, schema_to_ch
 from fabric_fl.analyses.text.validation_text import SIGNED, checked_by_others, sign_check
 from fabric_fl.data import TableError
 from fabric_fl.data.mapping.build_preview import look
-from fabric_fl.data.mapping.preview import FITS, Look
+from fabric_fl.data.mapping.preview import FITS, TablePreview
 from fabric_fl.data.mapping.replies import replied_to
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning import TrainingTask
@@ -29,7 +29,7 @@ from fabric_fl.web.queries.records import needed
 from fabric_fl.web.rendering import StillPage
 from fabric_fl.web.state import Service
 from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.isolated import apart
+from fabric_fl.workspace.isolated import run_in_subprocess
 from fabric_fl.workspace.saved_mappings import Choice, Choices
 from fabric_fl.workspace.table_store import BroughtFile, FileRefused, Files
 from fabric_fl.workspace.users import APPROVER, DATA_MANAGER
@@ -59,7 +59,7 @@ class CheckPage(StillPage):
     """Whether the reader is a data manager."""
     approves: bool
     """Whether the reader is an approver."""
-    seen: Look | None
+    seen: TablePreview | None
     """How the table is understood; None without a table."""
     file: BroughtFile | None
     """The table."""
@@ -80,7 +80,7 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, des
             task, model = Task.from_json(record), ledger.model(name, queries.number_to_use(reading, record))
             return task, model, checked_by_others(task, model.digest, ledger.validations(name))
 
-    def show(request: Request, table: Look | None = None, problem: FabricFLError | None = None) -> Response:
+    def show(request: Request, table: TablePreview | None = None, problem: FabricFLError | None = None) -> Response:
         name, may = request.path_params["task"], held(request)
         task, model, others = model_of(name)
         check = checks.of(name)
@@ -100,7 +100,7 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, des
         )
         return pages.show(request, shown, 200 if problem is None else 422)
 
-    def looked(name: str) -> tuple[Task, Model, BroughtFile | None, Look | None]:
+    def looked(name: str) -> tuple[Task, Model, BroughtFile | None, TablePreview | None]:
         """Return how the table is understood that somebody has brought; None where none was."""
         task, model, _ = model_of(name)
         choice = choices.of(_matching(name))
@@ -111,7 +111,7 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, des
         except FileRefused:  # it was deleted meanwhile
             return task, model, None, None
         schema = schema_to_check(TrainingTask.from_spec(task))
-        return task, model, file, apart(look, file.path, schema, choice.said, dict(choices.known))
+        return task, model, file, run_in_subprocess(look, file.path, schema, choice.said, dict(choices.known))
 
     def forget(name: str, file: str) -> None:
         """Delete a table that has served, or that nobody can read."""
@@ -133,7 +133,7 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, des
         if not sure and any(line.state != FITS for line in table.lines):
             return
         blob = encode(organisation.model(task, model.j))
-        made, notes = apart(check_file, TrainingTask.from_spec(task), blob, file.path, table.reading)
+        made, notes = run_in_subprocess(check_file, TrainingTask.from_spec(task), blob, file.path, table.reading)
         checks.keep(name, Check(model.j, model.digest, file.name, who, made, notes))
         choices.remember(table.reading)
         forget(name, file.id)

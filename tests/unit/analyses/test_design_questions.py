@@ -9,7 +9,7 @@ from studytask import Study
 from fabric_fl.analyses.registry import analysis_of, new_study
 from fabric_fl.analyses.text.headline import headline
 from fabric_fl.analyses.text.plan_text import planned
-from fabric_fl.data import TableError, Terms
+from fabric_fl.data import DataSpec, TableError
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.errors import OpenQuestionError
 from fabric_fl.tasks.taskfile import TaskFileError, read_task_file
@@ -62,13 +62,13 @@ def test_an_answer_that_rules_the_analysis_out_rejects_the_task_file_at_its_line
 
 
 def test_a_logistic_regression_does_not_adjust_for_the_time_of_observation():
-    terms = Terms(schema(SCHEMA))
+    terms = DataSpec(schema(SCHEMA))
 
     assert new_study("logistic", {"organisations": 3}, terms).fields["columns"] == ["transplant", "sex"]
 
 
 def test_a_column_is_no_time_of_observation_because_the_outcome_has_its_name():
-    terms = Terms(schema(SCHEMA.replace("relapse", "low_birth_weight").replace("name: days", "name: weight")))
+    terms = DataSpec(schema(SCHEMA.replace("relapse", "low_birth_weight").replace("name: days", "name: weight")))
 
     assert "weight" in new_study("logistic", {"organisations": 3}, terms).fields["columns"]
     assert not list(analysis_of("logistic", {}, terms).questions())
@@ -78,7 +78,7 @@ def test_the_plan_of_a_cox_regression_is_not_adjusted_for_the_start_of_a_period(
     start = (
         "- {name: since, kind: number, low: 0, high: 5000, unit: days}\ngroup: {name: patient}\nfrom: since\ntarget:"
     )
-    terms = Terms(schema(SCHEMA.replace("target:", start)), plan=Plan("?", about="transplant"))
+    terms = DataSpec(schema(SCHEMA.replace("target:", start)), plan=Plan("?", about="transplant"))
 
     assert analysis_of("cox", {"time": "days"}, terms).planned().endswith("by transplant, adjusted for sex")
 
@@ -92,7 +92,7 @@ def patients(relapse, more=""):
 
 def cox(table, *, design, counts=None):
     plan = Plan("?", design={"first-day": True} if design else {})
-    return analysis_of("cox", {"time": "days"}, Terms(table.schema, counts and {"relapse": counts}, plan=plan))
+    return analysis_of("cox", {"time": "days"}, DataSpec(table.schema, counts and {"relapse": counts}, plan=plan))
 
 
 @pytest.mark.parametrize(
@@ -158,7 +158,7 @@ def test_people_in_whom_the_plan_calls_the_outcome_impossible_are_excluded_and_c
 
 
 def test_a_column_with_one_possible_level_is_dropped_with_its_interactions():
-    terms = Terms(schema(SCHEMA), plan=Plan("?", impossible={"sex": ("male",)}))
+    terms = DataSpec(schema(SCHEMA), plan=Plan("?", impossible={"sex": ("male",)}))
     options = {"columns": ["transplant", "sex", "transplant:sex"], "reference": {"sex": "male"}}
 
     assert new_study("logistic", {"organisations": 3, **options}, terms).fields["columns"] == ["transplant"]
@@ -166,7 +166,9 @@ def test_a_column_with_one_possible_level_is_dropped_with_its_interactions():
 
 def test_an_organisation_is_warned_if_the_outcome_occurred_where_the_plan_calls_it_impossible():
     table = patients(lambda frame: frame.days < 4)
-    analysis = analysis_of("cox", {"time": "days"}, Terms(table.schema, plan=Plan("?", impossible={"sex": ("male",)})))
+    analysis = analysis_of(
+        "cox", {"time": "days"}, DataSpec(table.schema, plan=Plan("?", impossible={"sex": ("male",)}))
+    )
 
     (warning,) = analysis.check_table(table, {})
 

@@ -13,7 +13,7 @@ import pytest
 from studies import run, schema, tables_of, told_in_threes
 
 from fabric_fl.analyses.registry import new_study
-from fabric_fl.analyses.stats.min_cell_size import Told
+from fabric_fl.analyses.stats.min_cell_size import GroupCounts
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.random_rounding import chance_of
 
@@ -94,7 +94,7 @@ def totals(name, frame):
         own |= {total: np.asarray(added.get(total, ()), float).ravel() for total in stage}
         earlier |= {total: known[total] for total in stage}
     if "groups" in own:
-        own["groups"] = Told.of(own["groups"][1:]).sizes
+        own["groups"] = GroupCounts.of(own["groups"][1:]).sizes
     return own
 
 
@@ -102,7 +102,7 @@ def of_table_1(study, model, table):
     alike = study.parts_of(model)[0]
     counted, there = study._count(table), study._there(alike)
     return {
-        "groups": Told.of(counted[: study._told]).sizes,
+        "groups": GroupCounts.of(counted[: study._told]).sizes,
         "first cells": counted[study._told : -1].astype(float),
         "cells": study._add(table, there, alike)[-2 * 64 :],
         "ranks": study._rank(table, there, alike),

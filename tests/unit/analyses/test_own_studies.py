@@ -115,7 +115,7 @@ def test_the_pages_study_agrees_with_scipy_and_an_audit_needs_its_package(instal
     with pytest.raises(AddedKindError, match=missing):
         release.participant(0).run("release")
     with pytest.raises(AddedKindError, match=missing):
-        release.participant(0).results("release")
+        release.participant(0).analysis_table("release")
 
 
 def test_the_pages_files_fit_each_other_and_mistakes_name_their_line(installed, wheel, tmp_path):

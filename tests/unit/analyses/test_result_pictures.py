@@ -11,7 +11,7 @@ from scenes import SCHEMA
 from fabric_fl.analyses.presentation import Headline, Undescribed
 from fabric_fl.analyses.report import Report
 from fabric_fl.cli.results import printed
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.web.charts.analysis_charts import pictures
 from fabric_fl.web.queries.results import WIDTH, shown
 from fabric_fl.web.rendering import environment
@@ -41,7 +41,7 @@ RATIOS = Report(
 
 
 def rendered(report):
-    drawn = pictures(Undescribed("own", {}, Terms(SCHEMA)), report, Headline(""))
+    drawn = pictures(Undescribed("own", {}, DataSpec(SCHEMA)), report, Headline(""))
     parts = environment().get_template("result_parts.html").module
     return (parts.forest(drawn.forest) if drawn.forest else "") + parts.table(drawn.table, "Results", drawn.bars)
 

@@ -12,7 +12,7 @@ from studies import run, schema, settled, statsmodels, tables_of, told_in_threes
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.legacy.regression import Regression
 from fabric_fl.analyses.registry import read_study
-from fabric_fl.analyses.regression.client import Rounds
+from fabric_fl.analyses.regression.client import FederatedRegression
 from fabric_fl.analyses.regression.fit import fit_of
 from fabric_fl.analyses.regression.local_sums import added_up
 from fabric_fl.data.random_rounding import chance_of
@@ -31,7 +31,7 @@ NOBODY = "No organisation excluded ten or more people."
 def study_of(kind, frames, text, **options):
     """Return a regression with its tables."""
     tables = tables_of(frames, schema(text))
-    return Rounds(
+    return FederatedRegression(
         kind, {"organisations": len(tables), "flow": "v" not in options, **options}, told_in_threes(tables)
     ), tables
 
@@ -497,7 +497,7 @@ def test_options_say_with_which_class_a_task_is_read():
         "robust": False,
         "v": 4,
     }
-    assert isinstance(read_study("logistic", study.architecture, study.terms), Rounds)
+    assert isinstance(read_study("logistic", study.architecture, study.terms), FederatedRegression)
     before = read_study("logistic", '{"columns":["age"],"organisations":3}', study.terms)
     assert type(before) is Regression
 

@@ -13,7 +13,7 @@ from fabric_fl.analyses.boosting.microaggregation import groups_of
 from fabric_fl.analyses.boosting.trees import Trees
 from fabric_fl.analyses.jobs.model_kind import describe_study
 from fabric_fl.analyses.registry import analysis_of
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.learning.models.description import ModelRequest
 
 LEAST = 4
@@ -126,7 +126,7 @@ def test_an_organisation_and_the_tasks_page_read_what_can_be_told(tmp_path):
         task = hospital.task(f"strict-{strict}", "trees", strict=strict, trees=2)
         part = hospital.trainer(people(1))._own_part(task)
         told[strict] = any("The difference of two sums of these trees" in sentence for sentence in part.told)
-        (reveals,) = analysis_of(task.kind, task.architecture, Terms.from_text(task.data)).reveals()
+        (reveals,) = analysis_of(task.kind, task.architecture, DataSpec.from_text(task.data)).reveals()
         assert ("can reveal single ones" in reveals) == (not strict)
     assert told == {False: True, True: False}
 

@@ -11,12 +11,12 @@ from fabric_fl.aggregation import encode
 from fabric_fl.analyses.jobs.model_kind import study_of
 from fabric_fl.analyses.jobs.trainer import SumsTrainer
 from fabric_fl.analyses.questions.site_column_check import NamedError, require_unnamed
-from fabric_fl.analyses.regression.client import Rounds
+from fabric_fl.analyses.regression.client import FederatedRegression
 from fabric_fl.analyses.regression.fit import fit_of
 from fabric_fl.audit import replay
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.coordinator import TaskFileError, counted, read_task_file
-from fabric_fl.data import Terms, read_table
+from fabric_fl.data import DataSpec, read_table
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning import DataError, ModelError, TrainingTask
 from fabric_fl.tabular.counts_task import counting_spec, describe_counts
@@ -47,8 +47,10 @@ def test_a_cox_model_takes_five_lines_and_ends_by_itself(study):
     assert errors == pytest.approx(fitted.bse.tolist(), rel=1e-7)
     assert release.consortium.models["Org1MSP"].number in (7, 8)  # the stop rule ends a task one model later
     model = release.consortium.models["Org1MSP"]
-    table = [read_table(file, Terms.from_text(task.data).schema) for file in release.files]
-    alone = Rounds("cox", {"organisations": 3, "time": "week", "columns": names}, Terms.from_text(task.data))
+    table = [read_table(file, DataSpec.from_text(task.data).schema) for file in release.files]
+    alone = FederatedRegression(
+        "cox", {"organisations": 3, "time": "week", "columns": names}, DataSpec.from_text(task.data)
+    )
     in_memory, _ = settled(alone, table)
     assert len(pooled(alone, table)) == 432
     on_the_ledger = fit_of(alone, model.weights.tensors.flat())
@@ -138,7 +140,7 @@ def test_results_as_a_frame(study):
     release.create()
     release.run()
     me = release.participant(0)
-    frame = me.results("release")
+    frame = me.analysis_table("release")
     me.close()
     assert frame.attrs["title"] == "arrest: 432 records of 3 organisations, 114 yes"
     assert frame.groupby("group")["events"].sum().to_dict() == pytest.approx({"fin: no": 66, "fin: yes": 48}, abs=6)
@@ -218,11 +220,11 @@ def test_counts_of_an_earlier_version_will_do(study):
     for msp_id, ledger in ledgers.items():
         ledger.register(msp_id)
     draft = read_task_file(release.task_file)
-    schema = Terms.from_text(draft.spec["data"]).schema
+    schema = DataSpec.from_text(draft.spec["data"]).schema
     described = describe_counts(schema)
     blob = stores["Org1MSP"].put(encode(described.initial))
     ledgers["Org1MSP"].create_task(counting_spec(draft.spec, described.to_spec(blob), schema))
     release.consortium.task = "release-data"
     release.consortium.run([release.participant(site) for site in range(3)], seconds=200)
     ready = counted(ledgers["Org1MSP"], stores["Org1MSP"], BlobReader(stores["Org1MSP"], dict(stores)), draft)
-    assert Terms.from_text(ready.spec["data"]).counted == "release-data"
+    assert DataSpec.from_text(ready.spec["data"]).counted == "release-data"

@@ -26,7 +26,7 @@ from fabric_fl.analyses.presentation import Context
 from fabric_fl.analyses.registry import analysis_of
 from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.stats.sequential_testing import pocock
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.analysis_plan import Plan
 
 SCHEMA = """columns:
@@ -61,7 +61,7 @@ def said(*columns, kind="logistic", target="died", plan=None, flow=ALL, context=
     options = {"v": 4, "columns": [each.name for each in columns], **(options or {})}
     options |= {"time": "days"} if kind == "cox" else {}
     report = Report("Title", (), (), ({},), flow=flow, findings=Findings(kind, 3, columns=columns, **findings))
-    analysis = analysis_of(kind, options, Terms(schema(SCHEMA % target), plan=plan))
+    analysis = analysis_of(kind, options, DataSpec(schema(SCHEMA % target), plan=plan))
     return analysis.answer(report, context or Context())
 
 

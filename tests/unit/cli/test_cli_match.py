@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 from fabric_fl.cli import data, main
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.schema import Number, Schema, YesNo
 from hlf.profile import ConnectionProfile
 
@@ -25,7 +25,7 @@ class Profile:
 @pytest.fixture
 def file(tmp_path, monkeypatch):
     """Where an organisation has its table, for a question about age and death."""
-    monkeypatch.setattr(data, "_terms", lambda _task, _profile: Terms(SCHEMA))
+    monkeypatch.setattr(data, "_terms", lambda _task, _profile: DataSpec(SCHEMA))
     monkeypatch.setattr(ConnectionProfile, "load", lambda _: Profile(tmp_path))
     return tmp_path / "list.csv"
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from fabric_fl.cli.support.lazy import told
+from fabric_fl.cli.support.lazy import handle_errors
 from fabric_fl.cli.support.remedies import _COMMANDS
 from hlf.ca import CAUnavailable
 from hlf.gateway import CommitError, EndorseError, EvaluateError, GatewayError
@@ -24,7 +24,7 @@ EXPIRED = "client identity expired"
     ],
 )
 def test_a_commands_error_names_the_command_that_helps(error, command, capsys):
-    with pytest.raises(SystemExit), told():
+    with pytest.raises(SystemExit), handle_errors():
         raise error
 
     sentence, remedy = capsys.readouterr().err.splitlines()

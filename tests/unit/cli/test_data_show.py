@@ -4,10 +4,10 @@ from click.testing import CliRunner
 from owntables import number, schema_with
 
 from fabric_fl.cli.data import show
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 
 
 def test_each_column_has_its_kind_below_that_heading(monkeypatch):
-    monkeypatch.setattr("fabric_fl.cli.data._terms", lambda *_: Terms(schema_with(number("age"))))
+    monkeypatch.setattr("fabric_fl.cli.data._terms", lambda *_: DataSpec(schema_with(number("age"))))
     lines = CliRunner().invoke(show, ["sick", "--profile", "."]).output.splitlines()
     assert [line.split()[:2] for line in lines[:2]] == [["COLUMN", "KIND"], ["age", "number"]]

@@ -9,7 +9,7 @@ from click.testing import CliRunner
 
 from fabric_fl.cli import main
 from fabric_fl.coordinator import TaskFileError, read_task_file
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.linked_schema import CrossingFileError
 from fabric_fl.data.mapping.infer_linked_schema import draft_part
 
@@ -40,10 +40,10 @@ model: {kind: logistic}
 """
 
 
-def read(folder: Path, *, bank: str = BANK, insurer: str = INSURER, task: str = TASK) -> Terms:
+def read(folder: Path, *, bank: str = BANK, insurer: str = INSURER, task: str = TASK) -> DataSpec:
     for name, text in {"bank": bank, "insurer": insurer, "task": task}.items():
         (folder / f"{name}.yaml").write_text(text)
-    return Terms.from_text(read_task_file(folder / "task.yaml").spec["data"])
+    return DataSpec.from_text(read_task_file(folder / "task.yaml").spec["data"])
 
 
 def test_parts_become_one_schema_that_says_whose_each_column_is(tmp_path):

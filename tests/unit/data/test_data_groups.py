@@ -5,7 +5,7 @@ import json
 import numpy as np
 import pytest
 
-from fabric_fl.data import ReadingOptions, SchemaError, TableError, Terms, read_schema, read_table
+from fabric_fl.data import DataSpec, ReadingOptions, SchemaError, TableError, read_schema, read_table
 from fabric_fl.data.formats.packing import pack_table
 
 SCHEMA = """
@@ -60,7 +60,7 @@ def test_a_file_without_the_groups_column_says_so(tmp_path, schemas):
 
 
 def test_the_group_is_not_in_records_and_no_model_reads_it(tmp_path, schemas):
-    plain, grouped = map(Terms, schemas)
+    plain, grouped = map(DataSpec, schemas)
     file = written(tmp_path / "visits.csv", "patient,age,sick", "A,1,yes")
     assert list(read_table(file, grouped.schema).records()) == [{"age": "1", "sick": True}]
     assert grouped.schema.width == plain.schema.width == 1
@@ -70,7 +70,7 @@ def test_the_group_is_not_in_records_and_no_model_reads_it(tmp_path, schemas):
 
 
 def test_a_schema_without_a_group_is_written_as_before(schemas):
-    plain, grouped = map(Terms, schemas)
+    plain, grouped = map(DataSpec, schemas)
     assert plain.to_text() == (
         '{"columns":[{"high":"120","kind":"number","low":"0","name":"age"},{"kind":"yes-no","name":"sick"}],'
         '"target":"sick"}'
@@ -78,7 +78,7 @@ def test_a_schema_without_a_group_is_written_as_before(schemas):
     assert json.loads(grouped.to_text()) == json.loads(plain.to_text()) | {
         "group": {"name": "patient", "aliases": ["Pat.-Nr."]}
     }
-    assert Terms.from_text(grouped.to_text()) == grouped
+    assert DataSpec.from_text(grouped.to_text()) == grouped
 
 
 def test_a_column_that_the_model_reads_is_no_group(tmp_path):

@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from soaking import fuzz
 from workbooks import write_ods, write_workbook, write_xlsx
 
-from fabric_fl.data import ReadingOptions, TableError, Terms, examine, read_schema, read_table
+from fabric_fl.data import DataSpec, ReadingOptions, TableError, examine, read_schema, read_table
 from fabric_fl.data.formats import delimited, sniff
 
 SCHEMA = """
@@ -470,7 +470,7 @@ def test_units_whose_zeros_differ_lead_to_each_other(tmp_path, weights):
     assert records(tmp_path, weights, "weight,fever °F,sick\n80,98.6,yes\n")[0]["fever"] == "37.0"
     assert records(tmp_path, weights, "weight,fever,sick\n80,100.4 °F,yes\n80,39.5,no\n")[0]["fever"] == "38.0"
     assert records(tmp_path, weights, "weight,fever,sick\n80,311.65,yes\n", units={"fever": "K"})[0]["fever"] == "38.5"
-    again = Terms.from_text(Terms(weights).to_text()).schema
+    again = DataSpec.from_text(DataSpec(weights).to_text()).schema
     assert again == weights
     path = tmp_path / "table.csv"
     path.write_text("weight,fever,sick\n" + "80,98.6,yes\n" * 20)

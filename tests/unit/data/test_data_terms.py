@@ -7,7 +7,7 @@ import re
 import numpy as np
 import pytest
 
-from fabric_fl.data import SchemaError, TableError, Terms, read_schema, read_table
+from fabric_fl.data import DataSpec, SchemaError, TableError, read_schema, read_table
 from fabric_fl.data.counts import count, join, split
 from fabric_fl.data.schema import CELLS
 from fabric_fl.learning import DataError, NumpyTrainer, TrainingTask, describe_mlp
@@ -50,7 +50,7 @@ def training_task(schema, data):
 
 
 def test_the_inputs_width_and_order_follow_from_the_schema_alone(schema, table_file):
-    terms = Terms(schema)
+    terms = DataSpec(schema)
     table = read_table(table_file(4), schema)
     table = table.take(table.complete())
     assert schema.width == 6
@@ -67,9 +67,9 @@ def test_numbers_are_scaled_by_what_is_usual_whatever_was_counted(tmp_path):
     path.write_text(SCHEMA.replace("high: 100}", "high: 100, usual: [40, 70.5]}"))
     schema = read_schema(path)
     counts = {"age": (0, 99, *[0] * (CELLS - 1)), "glucose": (0,) * (1 + CELLS), "sex": (0,) * 5, "sick": (0, 0, 99)}
-    terms = Terms(schema, counts, "sugar-data")
+    terms = DataSpec(schema, counts, "sugar-data")
     assert terms.scaling["age"] == ("55.25", "15.25")
-    assert Terms.from_text(terms.to_text()) == terms
+    assert DataSpec.from_text(terms.to_text()) == terms
     assert '"usual":["40","70.5"]' in terms.to_text()
     assert "usual" not in schema.column("glucose").to_json()
 
@@ -92,7 +92,7 @@ def test_what_cannot_be_usual_is_refused_with_its_line(tmp_path, usual, told):
 
 
 def test_levels_have_the_same_inputs_everywhere_whatever_comes_first_or_never_comes(schema, tmp_path):
-    terms = Terms(schema)
+    terms = DataSpec(schema)
 
     def inputs(text):
         path = tmp_path / "site.csv"
@@ -110,17 +110,25 @@ def test_a_label_that_a_site_lacks_keeps_its_number(tmp_path):
     schema = read_schema(tmp_path / "schema.yaml")
     path = tmp_path / "site.csv"
     path.write_text("age,glucose,sex,sick\n" + "59,465,other,1\n59,465,m,1\n" * 10)
-    labels = Terms(schema).labels(read_table(path, schema))
+    labels = DataSpec(schema).labels(read_table(path, schema))
     assert set(labels.tolist()) == {1, 2}
     described = describe_mlp([schema.width, 3], "sparse_categorical_crossentropy")
     task = TrainingTask(
-        described.kind, described.architecture, described.loss, "sgd", "0.1", 1, 16, 100, data=Terms(schema).to_text()
+        described.kind,
+        described.architecture,
+        described.loss,
+        "sgd",
+        "0.1",
+        1,
+        16,
+        100,
+        data=DataSpec(schema).to_text(),
     )
     assert NumpyTrainer(path).train(task, described.initial, 1).num_examples == 20
 
 
 def test_one_record_is_written_as_in_anybodys_file(schema):
-    terms = Terms(schema)
+    terms = DataSpec(schema)
     written = terms.inputs(terms.table_of({"Age": "59", "sex": "M"}))
     assert written.tolist() == [[0.0, 0.0, 1.0, 0.0, 1.0, 0.0]]
     for record, told in (
@@ -134,7 +142,7 @@ def test_one_record_is_written_as_in_anybodys_file(schema):
 
 
 def test_a_trainer_takes_a_file_and_the_task_brings_the_schema(schema, table_file):
-    task, model = training_task(schema, Terms(schema).to_text())
+    task, model = training_task(schema, DataSpec(schema).to_text())
     trainer = NumpyTrainer(table_file(200), holdout=0.25)
     trainer.check(task, model)
     result = trainer.train(task, model, 7)
@@ -147,7 +155,7 @@ def test_a_trainer_takes_a_file_and_the_task_brings_the_schema(schema, table_fil
 
 
 def test_equal_records_are_on_one_side_of_the_holdout_also_after_a_new_export(schema, table_file, tmp_path):
-    task, model = training_task(schema, Terms(schema).to_text())
+    task, model = training_task(schema, DataSpec(schema).to_text())
     trainer = NumpyTrainer(table_file(400), holdout=0.3)
     trainer.check(task, model)
     trained = {row.tobytes() for row in np.hstack([trainer._data.x, trainer._data.y[:, None]])}
@@ -189,20 +197,20 @@ def test_rare_levels_are_told_together(schema, tmp_path):
 def test_mean_and_deviation_follow_from_the_counts(schema, table_file):
     table = read_table(table_file(800), schema)
     table = table.take(table.complete())
-    terms = Terms(schema, count(table), "cancer-data")
+    terms = DataSpec(schema, count(table), "cancer-data")
     center, scale = map(float, terms.scaling["age"])
     ages = table.values["age"]
     assert abs(center - ages.mean()) < 1
     assert abs(scale / ages.std() - 1) < 0.05
-    assert Terms.from_text(terms.to_text()) == terms
+    assert DataSpec.from_text(terms.to_text()) == terms
 
 
 def test_constants_that_do_not_follow_from_the_counts_are_refused(schema, table_file):
     table = read_table(table_file(100), schema)
-    said = json.loads(Terms(schema, count(table.take(table.complete()))).to_text())
+    said = json.loads(DataSpec(schema, count(table.take(table.complete()))).to_text())
     said["scaling"]["age"][0] = "1"
     with pytest.raises(SchemaError, match="FL-DATA-CONSTANTS"):
-        Terms.from_text(json.dumps(said))
+        DataSpec.from_text(json.dumps(said))
     assert math.isfinite(float(said["scaling"]["glucose"][1]))
 
 
@@ -227,7 +235,7 @@ def test_a_mistake_in_a_schema_is_told_with_its_line(tmp_path, line, changed, to
 
 
 def test_one_patient_more_does_not_change_the_counts_that_an_organisation_sends(schema, table_file, tmp_path):
-    task, _ = training_task(schema, Terms(schema).to_text())
+    task, _ = training_task(schema, DataSpec(schema).to_text())
     model = describe_counts(schema).initial
 
     def sent(rows, private):
@@ -239,7 +247,7 @@ def test_one_patient_more_does_not_change_the_counts_that_an_organisation_sends(
 
 
 def test_another_table_is_checked_although_counts_are_kept(schema, table_file, tmp_path):
-    task, _ = training_task(schema, Terms(schema).to_text())
+    task, _ = training_task(schema, DataSpec(schema).to_text())
     model = describe_counts(schema).initial
     CountingTrainer(NumpyTrainer(table_file(200)), tmp_path / "hospital").train(task, model, 1)
     other = tmp_path / "other.csv"
@@ -249,7 +257,7 @@ def test_another_table_is_checked_although_counts_are_kept(schema, table_file, t
 
 
 def test_whoever_brings_arrays_is_refused_before_zeros_pass_as_its_counts(schema, tmp_path):
-    task, _ = training_task(schema, Terms(schema).to_text())
+    task, _ = training_task(schema, DataSpec(schema).to_text())
     trainer = CountingTrainer(NumpyTrainer((np.ones((20, 6)), np.ones(20))), tmp_path)
     with pytest.raises(DataError, match="this task counts the columns of a table"):
         trainer.check(task, describe_counts(schema).initial)

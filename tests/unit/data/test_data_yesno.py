@@ -2,7 +2,7 @@
 
 import pytest
 
-from fabric_fl.data import ReadingOptions, SchemaError, TableError, Terms, examine, read_schema, read_table
+from fabric_fl.data import DataSpec, ReadingOptions, SchemaError, TableError, examine, read_schema, read_table
 from fabric_fl.data.formats.packing import pack_table
 from fabric_fl.data.reader import read_new_records
 
@@ -125,7 +125,7 @@ def test_new_records_are_read_with_the_same_answers(tmp_path):
     (tmp_path / "schema.yaml").write_text(
         "columns:\n- {name: smoker, kind: yes-no}\n- {name: status, kind: yes-no}\ntarget: status\n"
     )
-    terms = Terms(read_schema(tmp_path / "schema.yaml"))
+    terms = DataSpec(read_schema(tmp_path / "schema.yaml"))
     reading = ReadingOptions(yes={"smoker": "2", "status": "2"})
     (tmp_path / "new.csv").write_text("smoker\n1\n2\n")
     assert read_table(tmp_path / "new.csv", terms.unanswered, reading).values["smoker"].tolist() == [0, 1]
@@ -139,7 +139,7 @@ def test_one_typo_among_new_records_is_no_question(tmp_path):
     (tmp_path / "schema.yaml").write_text(
         "columns:\n- {name: smoker, kind: yes-no}\n- {name: status, kind: yes-no}\ntarget: status\n"
     )
-    schema = Terms(read_schema(tmp_path / "schema.yaml")).unanswered
+    schema = DataSpec(read_schema(tmp_path / "schema.yaml")).unanswered
     reading = ReadingOptions(yes={"smoker": "2"}, no={"smoker": "1"})
     for typo, options in (("11", None), ("11", reading)):
         (tmp_path / "new.csv").write_text(f"smoker\n1\n{typo}\n1\n")
@@ -175,6 +175,6 @@ def test_a_table_with_one_answer_is_doubted(tmp_path, column, word, question):
     schema = read_schema(tmp_path / "schema.yaml")
     (tmp_path / "table.csv").write_text("age,ill\n" + f"50,{word}\n" * 1200)
     assert read_table(tmp_path / "table.csv", schema).doubts == (question,)
-    assert read_table(tmp_path / "table.csv", Terms(schema).unanswered).doubts == ()
+    assert read_table(tmp_path / "table.csv", DataSpec(schema).unanswered).doubts == ()
     (tmp_path / "table.csv").write_text("age,ill\n" + f"50,{word}\n" * 9)
     assert read_table(tmp_path / "table.csv", schema).doubts == ()

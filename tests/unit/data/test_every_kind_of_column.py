@@ -9,7 +9,7 @@ import pytest
 from columnkinds import EXAMPLES, OF_MODELS
 
 from fabric_fl.analyses.regression.design_matrix import predictors
-from fabric_fl.data import ReadingOptions, SchemaError, Terms, read_table
+from fabric_fl.data import DataSpec, ReadingOptions, SchemaError, read_table
 from fabric_fl.data.counts import count, count_in_threes, join, split
 from fabric_fl.data.random_rounding import chance_of
 from fabric_fl.data.schemafile import schema_of
@@ -34,7 +34,7 @@ class Site:
         self.file = folder / "patients.csv"
         rows = [f"{cell};{'yes' if place % 2 else 'no'}" for place, cell in enumerate(example.cells * 3)]
         self.file.write_text("\n".join(["x;sick", *rows]) + "\n")
-        self.terms = Terms(self.schema)
+        self.terms = DataSpec(self.schema)
         self.table = read_table(self.file, self.schema, ReadingOptions(decimal="."))
         self.column = self.schema.column("x")
 
@@ -57,7 +57,7 @@ def test_a_file_gives_its_records(site):
 
 
 def test_a_task_keeps_what_the_schema_says(site):
-    assert Terms.from_text(site.terms.to_text()).schema == site.schema
+    assert DataSpec.from_text(site.terms.to_text()).schema == site.schema
 
 
 @pytest.mark.parametrize("flagged", [False, True])
@@ -100,12 +100,12 @@ def test_a_regression_compares_the_answers(site):
 
 
 def test_people_read_what_was_counted(site):
-    terms = Terms(site.schema, count(site.table), "study-data")
+    terms = DataSpec(site.schema, count(site.table), "study-data")
     _, shown = counted_columns(terms)  # the target comes first
     assert (shown.name, sum(bar.count for bar in shown.bars)) == ("x", 9)
 
 
 def test_an_example_record_can_be_read_again(site):
-    terms = Terms(site.schema, count(site.table), "study-data")
+    terms = DataSpec(site.schema, count(site.table), "study-data")
     record = example_record({"data": terms.to_text()})
     assert terms.table_of(record).given("x").all()

@@ -11,7 +11,7 @@ from fabric_fl.data.mapping.build_preview import Known, look
 from fabric_fl.data.mapping.replies import replied, replied_to
 from fabric_fl.data.schema import Category, Level, Number, Schema, YesNo
 from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.isolated import apart
+from fabric_fl.workspace.isolated import run_in_subprocess
 from fabric_fl.workspace.saved_mappings import Choices
 
 SCHEMA = Schema(
@@ -219,7 +219,7 @@ def test_a_workbook_that_unpacks_to_a_gigabyte_is_refused_with_a_sentence(tmp_pa
         archive.getinfo("xl/worksheets/sheet1.xml").file_size = (1 << 30) + 1  # as its list of contents says
 
     with pytest.raises(TableError) as refused:
-        apart(look, file, SCHEMA, ReadingOptions(), None)
+        run_in_subprocess(look, file, SCHEMA, ReadingOptions(), None)
 
     assert refused.value.code == "FL-DATA-SIZE"
     assert "cells" in refused.value.message

@@ -6,19 +6,19 @@ import pytest
 from studies import schema, tables_of
 
 from fabric_fl.data.counts import count_in_threes
-from fabric_fl.data.random_rounding import chance_of, in_threes, nobody_or_three
+from fabric_fl.data.random_rounding import chance_of, nobody_or_three, round_to_base_3
 
 
 @pytest.mark.parametrize("size", [0, 1, 2, 3, 7, 20])
 def test_a_count_is_the_multiple_of_three_below_or_above_and_right_on_average(size):
-    told = [in_threes(size, "smokers", chance_of(bytes([key % 256, key // 256]))) for key in range(6000)]
+    told = [round_to_base_3(size, "smokers", chance_of(bytes([key % 256, key // 256]))) for key in range(6000)]
     assert set(told) <= {size // 3 * 3, -(-size // 3) * 3}
     assert np.mean(told) == pytest.approx(size, abs=0.1)
 
 
 def test_the_same_organisation_tells_the_same_count_again():
     chance = chance_of(b"own")
-    assert len({in_threes(7, "smokers", chance) for _ in range(10)}) == 1
+    assert len({round_to_base_3(7, "smokers", chance) for _ in range(10)}) == 1
 
 
 def test_where_it_matters_none_is_told_only_for_nobody():

@@ -8,7 +8,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from fabric_fl.data import ReadingOptions, Schema, Terms
+from fabric_fl.data import DataSpec, ReadingOptions, Schema
 from fabric_fl.data.counts import count
 from fabric_fl.data.schema import Category, Level, Number, YesNo
 from fabric_fl.devices.columns import columns_of
@@ -32,7 +32,7 @@ SCHEMA = Schema(
     missing=("-999", "offline"),
     least=3,
 )
-DATA = Terms(SCHEMA).to_text()
+DATA = DataSpec(SCHEMA).to_text()
 
 PLAIN = (
     """force,oil,alarm,tool,hardened,wear
@@ -136,7 +136,7 @@ def _by_the_sdk(path: Path) -> tuple[np.ndarray, np.ndarray]:
 
 def test_a_code_page_is_guessed_told_and_can_be_named(tmp_path: Path) -> None:
     schema = Schema((Category("hall", levels=(Level("Süd"), Level("Köln"))), Number("wear", high="5")), "wear")
-    columns = columns_of(Terms(schema).to_text())
+    columns = columns_of(DataSpec(schema).to_text())
     rows = "hall,wear\nSüd,1\nKöln,2\nSüd,3\n"
 
     table = Table(written(tmp_path, rows, "mac_roman"), columns)
@@ -160,7 +160,7 @@ def test_a_line_that_is_just_being_written_is_left_for_the_next_time(tmp_path: P
 
 def test_a_mark_that_may_group_digits_is_asked_for(tmp_path: Path) -> None:
     schema = Schema((Number("force", high="90000", decimals=3), YesNo("wear")), "wear")
-    columns = columns_of(Terms(schema).to_text())
+    columns = columns_of(DataSpec(schema).to_text())
     path = written(tmp_path, "force;wear\n1.234;ja\n5.678;nein\n")
 
     with pytest.raises(DeviceError, match="a point or a comma") as refused:
@@ -174,7 +174,7 @@ def test_dates_are_left_to_whoever_writes_the_file() -> None:
     schema = Schema((Number("age", unit="years", since=("begin",), until=("end",), high="90"), YesNo("wear")), "wear")
 
     with pytest.raises(DataError, match="the time between two dates"):
-        columns_of(Terms(schema).to_text())
+        columns_of(DataSpec(schema).to_text())
 
 
 def test_a_file_is_read_again_when_it_has_changed(tmp_path: Path) -> None:

@@ -19,7 +19,7 @@ from fabric_fl.analyses.text.headline import analysis_in, headline
 from fabric_fl.audit import replay_task
 from fabric_fl.blobs import BlobReader
 from fabric_fl.errors import FabricFLError
-from fabric_fl.jobs.context import Participation
+from fabric_fl.jobs.context import JobContext
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.registry import part_of
 from fabric_fl.ledger import FLLedger, LedgerRefused
@@ -199,7 +199,7 @@ def test_who_is_slower_reads_afterwards_why_the_others_have_ended_it(
             raise LedgerRefused("FL-TEST", "it was away for a moment")
         return answer
 
-    def forget_later(part: Participation, rounds: int) -> None:
+    def forget_later(part: JobContext, rounds: int) -> None:
         wait_for(lambda: "Org4MSP" in four.ended or part.msp_id == "Org4MSP", 60)
         forget(part, rounds)
 

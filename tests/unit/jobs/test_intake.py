@@ -10,7 +10,7 @@ from rounds_on_disk import make_round, with_bytes
 
 from fabric_fl.aggregation import AggregationError, UpdateInput, aggregate
 from fabric_fl.blobs import BlobReader, BlobStore
-from fabric_fl.jobs.roles.update_fetcher import Intake
+from fabric_fl.jobs.roles.update_fetcher import UpdateFetcher
 
 NAMES = ("Org1MSP", "Org2MSP", "Org3MSP", "Org4MSP", "Org5MSP")
 
@@ -68,7 +68,7 @@ class Round:
         for update in self.inputs.updates:
             self.stores[update.participant].put(update.path.read_bytes())
         self.worker = InThisProcess(monkeypatch)
-        self.intake = Intake(BlobReader(self.own, self.stores), self.worker)
+        self.intake = UpdateFetcher(BlobReader(self.own, self.stores), self.worker)
 
     @property
     def revealed(self):
@@ -292,7 +292,7 @@ class SlowReader:
 
 def test_a_store_that_takes_its_time_does_not_keep_the_others_waiting(tmp_path):
     reader = SlowReader(tmp_path / "blob")
-    intake = Intake(reader, None)
+    intake = UpdateFetcher(reader, None)
     update = UpdateInput("Org1MSP", None, "0" * 64, 7, 1)
 
     def gather():

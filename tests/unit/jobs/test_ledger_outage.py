@@ -8,7 +8,7 @@ from organisations import TASK, Consortium
 
 from fabric_fl.cli.support.wait_for_counts import await_counts
 from fabric_fl.jobs import retry
-from fabric_fl.jobs.exit_status import said
+from fabric_fl.jobs.exit_status import read_exit_status
 from fabric_fl.jobs.retry import LedgerOutage
 from fabric_fl.ledger import FLLedger
 from hlf.gateway.errors import CommitStatusError, EndorseError, EvaluateError, GatewayError, SubmitError
@@ -71,7 +71,7 @@ def test_a_job_ends_if_the_ledger_has_never_answered_and_records_why(consortium)
     ledger = FLLedger(Unreachable(), consortium.chain.events, patience=0)
     with consortium.participant("Org1MSP", ledger=ledger) as me, pytest.raises(EvaluateError):
         me.run(TASK)
-    assert said(consortium.folder / "Org1MSP" / "private", TASK).message == "connection refused"
+    assert read_exit_status(consortium.folder / "Org1MSP" / "private", TASK).message == "connection refused"
 
 
 def test_the_creator_waits_for_the_initial_counts_through_an_outage(consortium, monkeypatch, tmp_path):
@@ -91,7 +91,7 @@ def waiting(consortium):
 @pytest.mark.parametrize("kind", [SubmitError, CommitStatusError])
 def test_a_transaction_with_an_unknown_outcome_is_waited_for_but_not_repeated(waiting, kind):
     error = kind("no orderers could successfully process transaction", **UNAVAILABLE)
-    waiting.bear(error)
+    waiting.raise_unless_transient(error)
     assert not is_passing(error)
 
 
@@ -107,14 +107,14 @@ def test_a_transaction_with_an_unknown_outcome_is_waited_for_but_not_repeated(wa
 )
 def test_an_error_that_waiting_cannot_end_is_raised(waiting, error):
     with pytest.raises(GatewayError):
-        waiting.bear(error)
+        waiting.raise_unless_transient(error)
 
 
 def test_an_unfamiliar_error_of_a_peer_is_waited_for_one_day(waiting, monkeypatch):
     error = EndorseError("write /var/ledger/000012.log: no space left on device", grpc_code=grpc.StatusCode.UNKNOWN)
     for now in (0, 86_399):
         monkeypatch.setattr("time.monotonic", lambda now=now: now)
-        waiting.bear(error)
+        waiting.raise_unless_transient(error)
     monkeypatch.setattr("time.monotonic", lambda: 86_400)
     with pytest.raises(EndorseError):
-        waiting.bear(error)
+        waiting.raise_unless_transient(error)

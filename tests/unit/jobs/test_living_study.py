@@ -12,7 +12,7 @@ from studies import schema
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.jobs.model_kind import describe_again
 from fabric_fl.analyses.registry import read_study
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.jobs.roles.masked_trainer import MaskedRole
 from fabric_fl.learning import DataError, TrainingTask
 from fabric_fl.learning.registry import part_of
@@ -110,7 +110,7 @@ EARLIER, TREES = "was made by an earlier version", "are not strict, as in earlie
 def test_a_study_of_whose_patients_nobody_kept_notes_is_not_repeated(kind, options, counted, refused):
     text = SCHEMA.replace("target: days", "target: shock") if kind == "survival" else SCHEMA
     counts = {"days": (0, *[3] * 64), "age": (0, *[3] * 64), "shock": (0, 96, 96)}
-    terms = Terms(schema(text), counts, counted)
+    terms = DataSpec(schema(text), counts, counted)
     architecture = read_study(kind, json.dumps({"organisations": 3, **options}), terms).architecture
     model = SimpleNamespace(kind=kind, architecture=architecture, loss="none")
     task = SimpleNamespace(id="shock", model=model, data=terms.to_text())

@@ -22,12 +22,12 @@ def clock(monkeypatch):
 def test_a_blob_that_nobody_has_is_waited_for_with_the_tasks_patience(clock):
     told = []
     waiting = Outage(300, told.append)
-    waiting.bear(MISSING)
+    waiting.raise_unless_transient(MISSING)
     clock[0] = 299
-    waiting.bear(MISSING)
+    waiting.raise_unless_transient(MISSING)
     clock[0] = 300
     with pytest.raises(BlobUnavailableError):
-        waiting.bear(MISSING)
+        waiting.raise_unless_transient(MISSING)
     assert len(told) == 1
 
 
@@ -41,7 +41,7 @@ def test_a_store_that_is_away_for_an_hour_costs_an_hour(clock, error):
             raise error
         return "a model"
 
-    assert waiting.outlast(call, None) == "a model"
+    assert waiting.call_with_retry(call, None) == "a model"
     assert 3600 <= clock[0] <= 3600 + retry._LOOK_S
     assert [error.message in sentence and error.remedy in sentence for sentence in told] == [True]
 
@@ -49,10 +49,10 @@ def test_a_store_that_is_away_for_an_hour_costs_an_hour(clock, error):
 def test_after_an_outage_the_next_one_has_the_whole_time_again(clock):
     waiting = Outage(300, print)
     for _ in range(3):
-        waiting.bear(FULL)
+        waiting.raise_unless_transient(FULL)
         clock[0] += 80_000
         waiting.end()
-    waiting.bear(FULL)
+    waiting.raise_unless_transient(FULL)
     clock[0] += 86_400
     with pytest.raises(StoreWaitError):
-        waiting.bear(FULL)
+        waiting.raise_unless_transient(FULL)

@@ -8,7 +8,7 @@ import pytest
 from fabric_fl.analyses.jobs.plan_check import PlanError, require_plan
 from fabric_fl.analyses.registry import new_study
 from fabric_fl.analyses.text.plan_text import planned
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.counts import width
 from fabric_fl.tasks.taskfile import TaskFileError, read_task_file
 from fabric_fl.tasks.taskgroup import COUNTS
@@ -56,7 +56,7 @@ def file(tmp_path):
 
 def counted(draft):
     """Return the task in which data was counted, and the task itself."""
-    terms = Terms.from_text(draft.spec["data"])
+    terms = DataSpec.from_text(draft.spec["data"])
     counts = {column.name: (0, *[40] * (width(column) - 1)) for column in terms.schema.columns}
     told = dataclasses.replace(terms, counts=counts, counted="relapse-data-2")
     study = new_study("logistic", {"organisations": 3, "columns": ["therapy", "age"]}, told)
@@ -68,7 +68,7 @@ def counted(draft):
 
 
 def changed(task, **plan):
-    terms = Terms.from_text(task.data)
+    terms = DataSpec.from_text(task.data)
     return dataclasses.replace(
         task, data=dataclasses.replace(terms, plan=dataclasses.replace(terms.plan, **plan)).to_text()
     )
@@ -102,7 +102,7 @@ def test_the_task_that_was_planned_is_taken(file):
 def test_another_plan_other_people_or_another_model_stop_it(file):
     counting, made = counted(read_task_file(file()))
     ledger = Ledger({counting.id: counting})
-    other = new_study("logistic", {"organisations": 3, "columns": ["age"]}, Terms.from_text(made.data))
+    other = new_study("logistic", {"organisations": 3, "columns": ["age"]}, DataSpec.from_text(made.data))
     model = dataclasses.replace(made.model, architecture=other.architecture)
 
     for task, why in (
@@ -119,7 +119,7 @@ def test_the_curves_beside_an_answer_are_those_of_the_plan(file):
     options = {"time": "age", "by": "therapy"}
     planned = f"{FILE % '2020-01-31'}  curves: {{time: age, by: therapy}}\n"
     counting, made = counted(read_task_file(file(planned)))
-    ledger, terms = Ledger({counting.id: counting}), Terms.from_text(made.data)
+    ledger, terms = Ledger({counting.id: counting}), DataSpec.from_text(made.data)
 
     def drawing(**said):
         study = new_study("survival", {"organisations": 3, **options, **said}, terms)
@@ -145,7 +145,7 @@ def test_a_task_without_a_plan_says_nothing_of_one(file):
     made = read_task_file(file(text)).spec["data"]
 
     assert "plan" not in made
-    assert Terms.from_text(made).to_text() == made
+    assert DataSpec.from_text(made).to_text() == made
 
 
 @pytest.mark.parametrize(

@@ -27,7 +27,7 @@ def test_planned_trees_run_and_their_benefit_is_computed_despite_missing_values(
 
     def take_part(site):
         with study.participant(site) as me:
-            return me.run("release").number, me.worth("release")
+            return me.run("release").number, me.benefit("release")
 
     with ThreadPoolExecutor(3) as pool:
         numbers, benefits = zip(*pool.map(take_part, range(3)), strict=True)

@@ -10,7 +10,7 @@ import pytest
 from organisations import ORGANISATIONS, Consortium
 
 from fabric_fl import Participant
-from fabric_fl.data import Terms, read_table
+from fabric_fl.data import DataSpec, read_table
 from fabric_fl.jobs.privacy_budget import SpentFile
 from fabric_fl.learning import NumpyTrainer
 from fabric_fl.tasks.create import create_task
@@ -38,7 +38,7 @@ def patients(seed: int) -> pd.DataFrame:
     return pd.DataFrame({"patient": names, "age": age, "weight": weight, "remark": remarks, "ill": ill})
 
 
-def traces(table: pd.DataFrame, terms: Terms) -> set[bytes]:
+def traces(table: pd.DataFrame, terms: DataSpec) -> set[bytes]:
     """Return what would give a record away: its texts, its numbers as text and in bytes, and as a model reads it."""
     texts = {str(cell).encode() for name in ("patient", "age", "weight", "remark") for cell in table[name]}
     numbers = {np.float64(cell).tobytes() for name in ("age", "weight") for cell in table[name]}
@@ -79,5 +79,5 @@ def test_no_record_is_in_what_organisations_send(masking: str, consortium: Conso
     assert min(len(sent), len(stored)) > 6  # each organisation's update in each round, at least
     sent += stored
     assert task.data is not None
-    everything, terms = b"\n".join(sent), Terms.from_text(task.data)
+    everything, terms = b"\n".join(sent), DataSpec.from_text(task.data)
     assert [trace for table in tables for trace in traces(table, terms) if trace in everything] == []

@@ -14,8 +14,8 @@ from fabric_fl.blobs import BlobStore
 from fabric_fl.coordinator import create_task, read_task_file
 from fabric_fl.learning import NumpyTrainer
 from fabric_fl.ledger.memory import MemoryLedger
-from fabric_fl.tabular.benefit.creation import left_out
-from fabric_fl.tabular.benefit.holdout_predictions import Judged
+from fabric_fl.tabular.benefit.creation import why_no_benefit
+from fabric_fl.tabular.benefit.holdout_predictions import HoldoutPredictions
 from hlf.devnet.identity import Organization
 
 FIVE = tuple(f"Org{site}MSP" for site in range(1, 6))
@@ -70,7 +70,7 @@ class Hospitals:
 
         def take_part(msp_id):
             assert self.members[msp_id].run(name).number == 1
-            return self.members[msp_id].worth(name)
+            return self.members[msp_id].benefit(name)
 
         with ThreadPoolExecutor(len(trainers)) as together:
             return list(together.map(take_part, trainers))
@@ -85,8 +85,8 @@ def hospitals(tmp_path, worker):
 
 
 def test_three_of_five_read_that_their_task_has_ended_and_why_nobody_adds_up_what_it_was_worth(hospitals, monkeypatch):
-    sums, keep = [], Judged.differences
-    monkeypatch.setattr(Judged, "differences", lambda judged: sums.append(keep(judged)) or sums[-1])
+    sums, keep = [], HoldoutPredictions.differences
+    monkeypatch.setattr(HoldoutPredictions, "differences", lambda judged: sums.append(keep(judged)) or sums[-1])
     ledger = hospitals.ledgers["Org1MSP"]
 
     (sentence,) = set(hospitals.train("all", FIVE))
@@ -97,7 +97,7 @@ def test_three_of_five_read_that_their_task_has_ended_and_why_nobody_adds_up_wha
         "The combined benefit is not computed: its totals, minus those of all-worth, would reveal what Hospital 4 "
         "(Org4MSP) and Hospital 5 (Org5MSP) have added."
     )
-    assert left_out(ledger, ledger.task("some")) == told
+    assert why_no_benefit(ledger, ledger.task("some")) == told
     assert all(hospitals.heard[msp_id][-1] == f"some has ended. {told}" for msp_id in FIVE[:3])
     assert ledger.find_task("some-worth") is None  # so nobody waits for it
     assert ledger.status("some").head.status == "finished"
@@ -107,7 +107,7 @@ def test_three_of_five_read_that_their_task_has_ended_and_why_nobody_adds_up_wha
     hospitals.members["Org1MSP"].compare("some")
     before, again = sums[-2:]
     assert (before.records, before.guess, before.others) == (again.records, again.guess, again.others)
-    assert left_out(ledger, ledger.task("all")) == ""
+    assert why_no_benefit(ledger, ledger.task("all")) == ""
 
     organisation = Organization.create("org1", "Org1MSP", client_attributes=ATTRIBUTES)
     with ServedPages(hospitals.chain, hospitals.folder, organisation) as pages:

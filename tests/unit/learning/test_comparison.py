@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from fabric_fl.aggregation import ModelBlob, Tensors
-from fabric_fl.data import Terms, read_schema
+from fabric_fl.data import DataSpec, read_schema
 from fabric_fl.learning import DataError, NumpyTrainer, TrainingTask, describe_mlp
 from fabric_fl.tabular.benefit.comparison import compare
 from fabric_fl.tabular.benefit.local_baseline import Ridge, best_alone, train_alone
@@ -110,7 +110,7 @@ def test_a_small_table_is_better_served_by_a_ridge_regression_than_by_a_network_
     schema = "columns:\n- {name: age, kind: number, low: 0, high: 100}\n- {name: ill, kind: yes-no}\ntarget: ill\n"
     (tmp_path / "schema.yaml").write_text(schema)
     trainer = NumpyTrainer(tmp_path / "own.csv", 0.3)
-    of_table = task(data=Terms(read_schema(tmp_path / "schema.yaml")).to_text(), learning_rate="0.0001")
+    of_table = task(data=DataSpec(read_schema(tmp_path / "schema.yaml")).to_text(), learning_rate="0.0001")
     initial = describe_mlp([1, 1]).initial
 
     own = best_alone(trainer, of_table, "heart", "Org1MSP", initial, 1)

@@ -11,7 +11,7 @@ from soaking import times
 
 from fabric_fl.data.subject_ids import fingerprint
 from fabric_fl.learning import DataError
-from fabric_fl.learning.disclosure.differencing_guard import Studies
+from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 from fabric_fl.tabular.local_table import OwnRules
 
 SCHEMA = """
@@ -156,9 +156,9 @@ def test_without_copies_a_changed_table_is_refused_while_a_study_runs(tmp_path):
 def test_copies_are_deleted_when_their_studies_have_ended_but_for_the_last_one(hospital, tmp_path):
     for name in ("one", "two", "three", "four"):
         hospital.send(people(50), hospital.task(name))
-    Studies(tmp_path).forget_copies(lambda task: task == "two")
+    DifferencingGuard(tmp_path).forget_copies(lambda task: task == "two")
     assert [file.name[:8] for file in sorted(tmp_path.rglob("*.table"))] == ["00000002", "00000004"]
-    Studies(tmp_path).forget_all_copies()  # as who leaves for good does
+    DifferencingGuard(tmp_path).forget_all_copies()  # as who leaves for good does
     assert list(tmp_path.rglob("*.table")) == []
 
 
@@ -166,7 +166,7 @@ def test_a_patient_who_asks_for_it_is_forgotten_and_still_counts_as_one(tmp_path
     hospital = Organisation(tmp_path, NAMED)
     table = people(60)
     hospital.send(table, hospital.task("heart"))
-    studies = Studies(tmp_path)
+    studies = DifferencingGuard(tmp_path)
     assert studies.forget_patient(fingerprint("P99"), lambda _: False) == ()
     with pytest.raises(DataError, match="heart is running with records of this patient"):
         studies.forget_patient(fingerprint("P7"), lambda _: True)

@@ -10,7 +10,7 @@ import pytest
 
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.coordinator import TaskFileError, read_task_file
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.learning import LearningUnavailableError, ModelDescription, ModelError, NumpyTrainer
 from fabric_fl.learning.registry import KINDS, SUMS, Kind, export_of, imported, make_trainer, part_of, trainer_in
 from fl_chaincode.canonical import encode
@@ -120,14 +120,14 @@ def test_a_kind_fixes_what_its_tasks_need(task_file, means):
 
 def test_a_model_is_made_again_of_what_was_counted(task_file, means):
     draft = read_task_file(task_file("means"))
-    schema = Terms.from_text(draft.spec["data"]).schema
+    schema = DataSpec.from_text(draft.spec["data"]).schema
     counts = {"age": (30, *[0] * 64), "sick": (0, 10, 20)}
 
-    ready = draft.with_terms(Terms(schema, counts, "loans-data"))
+    ready = draft.with_terms(DataSpec(schema, counts, "loans-data"))
 
     assert ready.spec["model"]["initial"] != draft.spec["model"]["initial"]
     assert np.frombuffer(ready.initial[-4:], np.float32) == [30]
-    assert Terms.from_text(ready.spec["data"]).counted == "loans-data"
+    assert DataSpec.from_text(ready.spec["data"]).counted == "loans-data"
 
 
 def test_the_first_trainer_is_taken_that_runs_here(means, monkeypatch):

@@ -10,7 +10,7 @@ from fabric_fl import Participant
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.coordinator import create_task, read_task_file
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.policy import Policy
 from fabric_fl.errors import FabricFLError
 from fabric_fl.examples.machines import COMMON, TASK, training_task, trial
@@ -38,7 +38,7 @@ def rule(actions=("stay", "go"), counts=None, hidden=0, **changes):
     """Return a task with a small network, and its first model."""
     policy = Policy(actions, **{"discount": "0.5", "state": ("first", "second")} | changes)
     described = describe_rule(policy, hidden=hidden)
-    terms = Terms(policy.schema, counts, "counting" if counts else None, policy)
+    terms = DataSpec(policy.schema, counts, "counting" if counts else None, policy)
     fields = {"learning_rate": "1", "epochs": 10, "batch_size": 4, "max_examples": 100, "data": terms.to_text()}
     return TrainingTask("numpy-mlp", described.architecture, "mean_squared_error", "sgd", **fields), described.initial
 
@@ -175,9 +175,13 @@ rounds: 2
         create_task(ledger, store, "Org1MSP", count_data(ledger, store, BlobReader(store, {}), draft))
         model = me.run("corridor")
         assert model.number == 2
-        assert Terms.from_text(model.task.data).counts == {"stay": (0, 10, 10), "go": (0, 10, 10), "jump": (0, 20, 0)}
+        assert DataSpec.from_text(model.task.data).counts == {
+            "stay": (0, 10, 10),
+            "go": (0, 10, 10),
+            "jump": (0, 20, 0),
+        }
         assert me.decide(model, FIRST) in (STAY, GO)
-        assert question(Terms.from_text(model.task.data)) == "Decides between stay, go and jump."
+        assert question(DataSpec.from_text(model.task.data)) == "Decides between stay, go and jump."
         assert run_command(model.task.to_json()) == "fabric-fl participant run corridor --log FILE.npz"
         saved = SavedModel(model.task, model.number, model.weights)
         assert saved.decide(SECOND) == me.decide(model, SECOND)

@@ -10,7 +10,7 @@ import pytest
 
 from fabric_fl.learning import NumpyTrainer, TrainingTask, describe_mlp
 from fabric_fl.learning.numpy_trainer import clipped_gradients
-from fabric_fl.learning.privacy.dp_sgd import Noise, normal
+from fabric_fl.learning.privacy.dp_sgd import DPSGD, normal
 from fl_chaincode.records import PrivacySpec
 from fl_device.network import gradients
 
@@ -42,7 +42,7 @@ def test_a_step_adds_up_what_a_loop_over_single_records_shortens(loss: str) -> N
         lengths.append(length)
         expected = [total + part * min(1, 1.5 / length) for total, part in zip(expected, gradient, strict=True)]
     assert min(lengths) < 1.5 < max(lengths)
-    clipped = clipped_gradients(weights, x, y, loss, Noise(0, 1.5, 1))
+    clipped = clipped_gradients(weights, x, y, loss, DPSGD(0, 1.5, 1))
     assert all(np.allclose(a, b, rtol=0, atol=1e-10) for a, b in zip(clipped, expected, strict=True))
 
 
@@ -50,7 +50,7 @@ def test_one_record_moves_the_sum_by_at_most_the_longest_gradient() -> None:
     described = describe_mlp([4, 5, 1], seed=3)
     weights = [array.astype(np.float64) for array in described.initial.tensors.arrays()]
     x, y = records("binary_crossentropy")
-    x[7], noise = 1e300, Noise(0, 0.5, 1)
+    x[7], noise = 1e300, DPSGD(0, 0.5, 1)
     with np.errstate(all="ignore"):
         whole = clipped_gradients(weights, x, y, "binary_crossentropy", noise)
         for left_out in range(len(x)):
@@ -67,19 +67,19 @@ def test_noise_is_normal_and_of_the_deviation_that_was_asked_for() -> None:
     assert abs(numbers.std() - 1) < 0.01
     assert abs((numbers**4).mean() - 3) < 0.1
     assert np.isfinite(normal(2, lambda count: b"\xff" * count)).all()
-    noise = Noise.of(PrivacySpec(batches=4, clip="0.5", noise="2"))
+    noise = DPSGD.of(PrivacySpec(batches=4, clip="0.5", noise="2"))
     (step,) = noise.step([np.zeros(100_000)], 400, seeded())
     assert abs(step.std() - 2 * 0.5 * 4 / 400) < 1e-4, "divided by how many records a step has on average"
 
 
 def test_each_record_is_drawn_by_itself_and_a_step_may_have_none() -> None:
     random = seeded()
-    noise = Noise(1, 1, 10)
-    sizes = [len(noise.draw(20, random)) for _ in range(2_000)]
+    noise = DPSGD(1, 1, 10)
+    sizes = [len(noise.poisson_sample(20, random)) for _ in range(2_000)]
     assert abs(np.mean(sizes) - 2) < 0.1
     assert abs(np.var(sizes) - 20 * 0.1 * 0.9) < 0.2, "as many coins would fall, and no shuffled batches"
     assert min(sizes) == 0
-    assert list(Noise(1, 1, 1).draw(3)) == [0, 1, 2]
+    assert list(DPSGD(1, 1, 1).poisson_sample(3)) == [0, 1, 2]
 
 
 def test_no_seed_repeats_what_was_trained_with_noise(monkeypatch: pytest.MonkeyPatch) -> None:

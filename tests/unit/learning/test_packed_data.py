@@ -15,7 +15,7 @@ from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.analyses.jobs.trainer import SumsTrainer
 from fabric_fl.analyses.registry import study_class
 from fabric_fl.cli import main
-from fabric_fl.data import TableError, Terms, read_schema, read_table
+from fabric_fl.data import DataSpec, TableError, read_schema, read_table
 from fabric_fl.data.counts import count
 from fabric_fl.data.formats import delimited
 from fabric_fl.data.formats.arrayfile import ArrayFile, ArrayWriter
@@ -72,7 +72,7 @@ def test_a_packed_table_trains_counts_and_holds_out_as_the_file_does(tmp_path, s
     assert list(packed.records()) == list(whole.records())
     assert count(packed.take(packed.complete())) == count(whole.take(whole.complete()))
 
-    terms = Terms(schema)
+    terms = DataSpec(schema)
     described = describe_mlp([terms.schema.width, 4, 1])
     task = task_for(described, terms.to_text())
     from_file, from_folder = (NumpyTrainer(data, holdout=0.2) for data in (patients, tmp_path / "packed"))
@@ -86,10 +86,10 @@ def test_a_packed_table_trains_counts_and_holds_out_as_the_file_does(tmp_path, s
 @pytest.mark.parametrize("kind", ["logistic", "trees"])
 def test_a_study_of_a_packed_table_sends_the_sums_of_the_file(tmp_path, schema, patients, kind):
     pack_table(patients, schema, tmp_path / "packed")
-    study = study_class(kind, first=True)(kind, {"organisations": 3}, Terms(schema))
+    study = study_class(kind, first=True)(kind, {"organisations": 3}, DataSpec(schema))
     initial = ModelBlob(Tensors.in_order([("sums", np.zeros(study.size, np.float32))]))
     options = (kind, study.architecture, "binary_crossentropy", "sgd", "1", 1, 1, 1)
-    task = TrainingTask(*options, data=Terms(schema).to_text(), organisations=3)
+    task = TrainingTask(*options, data=DataSpec(schema).to_text(), organisations=3)
     sums = [
         SumsTrainer(NumpyTrainer(data, holdout=0.2), tmp_path / "private").train(task, initial, 1).delta.flat()
         for data in (patients, tmp_path / "packed")
@@ -126,7 +126,7 @@ def test_a_table_that_was_packed_in_other_terms_is_refused(tmp_path, schema, pat
     pack_table(patients, schema, tmp_path / "packed")
     (tmp_path / "other.yaml").write_text(SCHEMA.replace("high: 220", "high: 250"), encoding="utf-8")
     with pytest.raises(DataError, match="packed for a task with another schema") as refusal:
-        OwnTable(tmp_path / "packed").examples(Terms(read_schema(tmp_path / "other.yaml")).to_text())
+        OwnTable(tmp_path / "packed").examples(DataSpec(read_schema(tmp_path / "other.yaml")).to_text())
     assert refusal.value.code == "FL-DATA-TYPE"
     assert refusal.value.remedy.startswith("Pack it again")
 

@@ -8,7 +8,7 @@ import pytest
 from specifications import specification
 
 from fabric_fl.aggregation import ModelBlob, Tensors
-from fabric_fl.data import ReadingOptions, Terms, read_schema
+from fabric_fl.data import DataSpec, ReadingOptions, read_schema
 from fabric_fl.learning import DataError, ModelError, SavedModel, TrainingTask, describe_mlp
 from fabric_fl.learning.models.model_file import example_record, save_model
 from fabric_fl.learning.models.prediction import like_input, predict, predict_table
@@ -34,7 +34,7 @@ def model(tmp_path):
     weights = [np.zeros(array.shape, np.float32) for array in described.initial.tensors.arrays()]
     next(array for array in weights if array.ndim == 2)[0, 0] = 1
     model = ModelBlob(Tensors.in_order(list(zip(described.initial.tensors.names, weights, strict=True))))
-    data = Terms(schema).to_text()
+    data = DataSpec(schema).to_text()
     task = TrainingTask(described.kind, described.architecture, described.loss, "sgd", "0.1", 1, 16, 10_000, data=data)
     return task, model
 

@@ -9,7 +9,7 @@ from hospitals import made_up, schema_for
 from ownstudies import Organisation
 from studies import schema
 
-from fabric_fl.data import ReadingOptions, Terms
+from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.population import Population
 from fabric_fl.data.subject_ids import fingerprint
@@ -32,7 +32,7 @@ class Hospital(Organisation):
 
     def next_task(self, table, population):
         plan = population and Plan("?", population=Population.named(population))
-        self.terms, self.asked = Terms(schema(schema_for(table)), plan=plan), self.asked + 1
+        self.terms, self.asked = DataSpec(schema(schema_for(table)), plan=plan), self.asked + 1
         return self.task(f"question-{self.asked}")
 
     def analysed(self, table, population, **answers):
@@ -149,11 +149,11 @@ def test_a_forgotten_patients_number_is_deleted(hospital):
 
 
 def test_a_plan_names_its_population_by_name_or_with_an_id():
-    terms = Terms(schema(schema_for(HEARTS)), plan=Plan("?", population=Population.named("心衰 (NYHA III)")))
+    terms = DataSpec(schema(schema_for(HEARTS)), plan=Plan("?", population=Population.named("心衰 (NYHA III)")))
     fields = json.loads(terms.to_text())
-    by_name = Terms.from_text(json.dumps(fields | {"plan": {"question": "?", "population": "心衰 (NYHA III)"}}))
+    by_name = DataSpec.from_text(json.dumps(fields | {"plan": {"question": "?", "population": "心衰 (NYHA III)"}}))
 
     assert terms.population.id == "心衰-nyha-iii"
-    assert Terms.from_text(terms.to_text()) == by_name == terms
+    assert DataSpec.from_text(terms.to_text()) == by_name == terms
     assert Population.named("Heart failure", taken=["heart-failure"]).id == "heart-failure-2"
     assert "population" not in replace(terms, plan=Plan("?")).to_text()

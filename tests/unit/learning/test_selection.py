@@ -5,7 +5,7 @@ import pandas as pd
 import pytest
 from ownstudies import Organisation
 
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.learning import NumpyTrainer, TrainingTask, describe_mlp
 from fabric_fl.learning.disclosure.example_filter import Selection
 
@@ -86,7 +86,7 @@ def test_training_on_a_table_and_a_study_know_of_each_other(tmp_path):
     columns = {"age": rng.integers(30, 90, 60), "smoker": rng.integers(0, 2, 60), "ill": rng.integers(0, 2, 60)}
     table = pd.DataFrame({"patient": [f"P{number}" for number in range(60)], **columns})
     assert len(hospital.send(table[:50], hospital.task("study"))) == 50
-    data = Terms(hospital.terms.schema).to_text()
+    data = DataSpec(hospital.terms.schema).to_text()
     assert train(tmp_path, "model", NumpyTrainer(table[:53]), data) == 50
     assert len(hospital.send(table[:54], hospital.task("another study"))) == 50
 

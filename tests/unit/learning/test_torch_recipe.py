@@ -12,7 +12,7 @@ from click.testing import CliRunner
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.cli.support.allow_option import with_allow
 from fabric_fl.coordinator import read_task_file
-from fabric_fl.data import Terms, read_schema
+from fabric_fl.data import DataSpec, read_schema
 from fabric_fl.learning import LearningUnavailableError, ModelError, TrainingTask
 from fabric_fl.learning.import_allowlist import allowed, allowing
 from fabric_fl.learning.models.prediction import predict
@@ -54,7 +54,7 @@ def from_a_file(factory, folder):
 
 def from_the_ledger(factory, folder):
     (folder / "schema.yaml").write_text(SCHEMA)
-    terms = Terms(read_schema(folder / "schema.yaml")).to_text()
+    terms = DataSpec(read_schema(folder / "schema.yaml")).to_text()
     architecture = Recipe(factory, {"args": "id"}).to_text()
     task = TrainingTask("torch", architecture, "mean_squared_error", "sgd", "0.1", 1, 1, 1, data=terms)
     predict(task, WEIGHTS, {"age": 30})

@@ -9,7 +9,14 @@ import pytest
 
 from fabric_fl.aggregation import BlobError, ModelBlob, Tensors
 from fabric_fl.learning import DataError, TrainerError, TrainingTask, TrainResult
-from fabric_fl.learning.trainer_checks import held_out, measured, rehearse, slope, trained, whole
+from fabric_fl.learning.trainer_checks import (
+    check_trainer_outputs,
+    held_out,
+    measured,
+    require_count,
+    slope,
+    train_and_validate,
+)
 
 COEF, INTERCEPT = np.array([[1.0, 2.0, 3.0]]), np.array([4.0])
 MODEL = ModelBlob(Tensors.in_order([("coef", np.zeros((1, 3), np.float32)), ("intercept", np.zeros(1, np.float32))]))
@@ -30,7 +37,7 @@ class Own:
 
 
 def changed(answer):
-    return trained(Own(answer), TASK, MODEL, 1)
+    return train_and_validate(Own(answer), TASK, MODEL, 1)
 
 
 @pytest.mark.parametrize(
@@ -53,7 +60,7 @@ def test_an_update_may_be_arrays_in_order_or_by_name(delta):
 
 def test_a_model_of_one_array_takes_that_array():
     model = ModelBlob(Tensors.in_order([("line", np.zeros(3, np.float32))]))
-    result = trained(Own(TrainResult(np.arange(3, dtype=np.float32), 1)), TASK, model, 1)
+    result = train_and_validate(Own(TrainResult(np.arange(3, dtype=np.float32), 1)), TASK, model, 1)
     assert result.delta == Tensors.in_order([("line", np.arange(3, dtype=np.float32))])
 
 
@@ -105,9 +112,9 @@ def test_metrics_are_numbers_by_name(answer, said):
 def test_a_missing_loss_is_told_where_models_are_compared():
     assert measured(Own({"accuracy": 0.5}), TASK, MODEL) == {"accuracy": 0.5}
     with pytest.raises(TrainerError, match=r"Own\.evaluate returned no loss, by which models are compared"):
-        rehearse(Own({"accuracy": 0.5}), TASK, MODEL, compares=True)
+        check_trainer_outputs(Own({"accuracy": 0.5}), TASK, MODEL, compares=True)
     with pytest.raises(TrainerError, match=r"there is no SimpleOwn\.evaluate\(task, model\)"):
-        rehearse(type("SimpleOwn", (), {"__module__": "mine"})(), TASK, MODEL, compares=False)
+        check_trainer_outputs(type("SimpleOwn", (), {"__module__": "mine"})(), TASK, MODEL, compares=False)
 
 
 def test_before_the_first_round_metrics_are_looked_at_and_what_went_well_before_goes_on(caplog):
@@ -119,7 +126,7 @@ def test_before_the_first_round_metrics_are_looked_at_and_what_went_well_before_
 
     with caplog.at_level(logging.WARNING):
         for answer in ({"accuracy": 97.4}, {"loss": 3.5, "recall.2": 0.4}, without, unfit):
-            rehearse(Own(answer), TASK, MODEL, compares=False)
+            check_trainer_outputs(Own(answer), TASK, MODEL, compares=False)
     assert [record.getMessage() for record in caplog.records] == [
         "Own.evaluate returns no loss, so the quality of the models cannot be shown",
         "Own.evaluate returns accuracy 97.4, which others read as a share: return it between 0 and 1",
@@ -137,7 +144,7 @@ def test_optional_methods_are_looked_at_as_well():
         with pytest.raises(TrainerError, match=r"Own\.holdout_answers returned"):
             held_out(Own(None), answers)
     with pytest.raises(TrainerError, match=r"Own\.num_examples returned 'all'"):
-        whole("all", "Own.num_examples returned")
+        require_count("all", "Own.num_examples returned")
 
 
 @pytest.mark.parametrize(

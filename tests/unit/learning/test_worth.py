@@ -14,7 +14,7 @@ from fabric_fl.analyses.stats.paired_test import Differences
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.trainer import TrainingTask
 from fabric_fl.tabular.benefit.creation import judging_task
-from fabric_fl.tabular.benefit.holdout_predictions import Judged
+from fabric_fl.tabular.benefit.holdout_predictions import HoldoutPredictions
 from fabric_fl.tabular.benefit.task import differences_of
 from fabric_fl.tasks.taskgroup import Question
 
@@ -46,7 +46,7 @@ def learnt(release):
     """Return what each organisation reads, all at once."""
     participants = [release.participant(site) for site in range(3)]
     with ThreadPoolExecutor(3) as together:
-        sentences = list(together.map(lambda me: me.worth("release"), participants))
+        sentences = list(together.map(lambda me: me.benefit("release"), participants))
     for me in participants:
         me.close()
     return sentences
@@ -55,8 +55,8 @@ def learnt(release):
 def test_everybody_reads_the_sums_of_all_and_nobody_those_of_one(release, monkeypatch):
     release.create()
     release.run()
-    added, keep = [], Judged.differences
-    monkeypatch.setattr(Judged, "differences", lambda judged: added.append(keep(judged)) or added[-1])
+    added, keep = [], HoldoutPredictions.differences
+    monkeypatch.setattr(HoldoutPredictions, "differences", lambda judged: added.append(keep(judged)) or added[-1])
     sentences = learnt(release)
 
     ledger = release.consortium.ledgers["Org1MSP"]
@@ -112,7 +112,7 @@ def test_another_task_under_this_name_is_not_taken_for_it(release):
     ledger.create_task({name: value for name, value in spec.items() if name != "sponsor"})
     me = release.participant(0)
     with pytest.raises(FabricFLError, match="release-worth"):
-        me.worth("release")
+        me.benefit("release")
     said = []
     me._member.on_wait = said.append
     assert me.train("release").number == 2  # the result does not depend on the benefit

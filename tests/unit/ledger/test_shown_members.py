@@ -8,7 +8,7 @@ import random
 import pytest
 import specifications
 
-from fabric_fl.ledger.differencing import Shown, answers_for, passing, shown_beside
+from fabric_fl.ledger.differencing import ExposedUpdate, answers_for, passing, shown_beside
 from fl_chaincode.records import MASKING, MaskingSpec, Task
 
 FOUR = ("Org1MSP", "Org2MSP", "Org3MSP", "Org4MSP")
@@ -56,7 +56,7 @@ def shown_alone_or_to_one(groups: list[tuple[str, ...]]) -> set[tuple[str, str |
 def test_a_sum_of_four_less_a_sum_of_three_shows_the_fourth_one() -> None:
     before = task("cancer", FOUR)
     after = task("cancer-2", FOUR[:3])
-    assert shown_beside(after, [before]) == (Shown("Org4MSP", None, ("cancer-2", "cancer")),)
+    assert shown_beside(after, [before]) == (ExposedUpdate("Org4MSP", None, ("cancer-2", "cancer")),)
     told = "everybody could work out the update of Org4MSP from the sums of cancer-2 and cancer"
     assert str(shown_beside(after, [before])[0]) == told
     assert shown_beside(task("cancer-2", FOUR), [before]) == ()
@@ -191,9 +191,9 @@ def test_the_same_trainers_with_other_weights_show_each_of_them() -> None:
     capped = {"w1": (100, 150, 300), "w2": (100, 100, 100), "w3": (100, 150, 150)}
     weights = {(name, member): weight for name, of in capped.items() for member, weight in zip(FOUR, of, strict=False)}
     assert shown_beside(three[2], three[:2], weights=weights) == (
-        Shown("Org1MSP", None, ("w3", "w2")),  # 1.5 times w2, less w3
-        Shown("Org2MSP", None, ("w3", "w1", "w2")),
-        Shown("Org3MSP", None, ("w3", "w1")),  # w1 less w3
+        ExposedUpdate("Org1MSP", None, ("w3", "w2")),  # 1.5 times w2, less w3
+        ExposedUpdate("Org2MSP", None, ("w3", "w1", "w2")),
+        ExposedUpdate("Org3MSP", None, ("w3", "w1")),  # w1 less w3
     )
     kept = {(name, member): weight for (name, member), weight in weights.items() if name == "w1"}
     assert shown_beside(three[2], three[:2], weights=kept) == ()

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 from test_shown_members import FOUR, task
 
-from fabric_fl.ledger.differencing import Shown
+from fabric_fl.ledger.differencing import ExposedUpdate
 from fabric_fl.ledger.table_versions import Tables, _reads
 
 THREE = FOUR[:3]
@@ -35,13 +35,13 @@ def numbered(**studies):
 )
 def test_a_new_organisation_is_hidden_among_the_new_patients_of_others(second, shown_to):
     tasks = [task("second", FOUR), task("first", THREE)]
-    case = Shown("Org4MSP", None, ("second", "first"))
+    case = ExposedUpdate("Org4MSP", None, ("second", "first"))
     left = numbered(first="111", second=second).still([case], tasks)
     assert [(found.member, found.to) for found in left] == [("Org4MSP", to) for to in shown_to]
 
 
 def test_a_study_that_waits_for_new_patients_shows_nobody_yet_and_another_one_brings_the_newest_table():
-    case, first = Shown("Org4MSP", None, ("second", "first")), task("first", THREE)
+    case, first = ExposedUpdate("Org4MSP", None, ("second", "first")), task("first", THREE)
     known = numbered(first="111")
     assert known.still([case], [task("second", FOUR), first]) == (case,)
     assert known.still([case], [replace(task("second", FOUR), series="first"), first]) == ()

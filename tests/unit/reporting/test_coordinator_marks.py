@@ -13,7 +13,7 @@ from organisations import TASK, Consortium
 from served_pages import ATTRIBUTES, ServedPages
 from specifications import specification
 
-from fabric_fl.reporting.round_scores import Worth, worth
+from fabric_fl.reporting.round_scores import RoundScore, worth
 from fl_chaincode import memory
 from fl_chaincode.records import Settlement, Task
 from hlf.devnet.identity import Organization
@@ -31,10 +31,10 @@ def test_one_voice_is_no_mark_where_marks_add_up():
     scores, grades = {first: 0, third: 5_000}, {first: 1, third: 2}
 
     assert worth(task, settlement(scores, (first, second), grades)) == {
-        first: Worth(None, 1),  # the second alone marked it
-        third: Worth(5_000, 2),
+        first: RoundScore(None, 1),  # the second alone marked it
+        third: RoundScore(5_000, 2),
     }
-    assert worth(task, settlement(scores, (first, second))) == {first: Worth(0), third: Worth(5_000)}
+    assert worth(task, settlement(scores, (first, second))) == {first: RoundScore(0), third: RoundScore(5_000)}
 
 
 def test_pages_show_every_member_its_groups_mark(tmp_path: Path, worker: Any, monkeypatch: Any) -> None:

@@ -18,7 +18,7 @@ from fabric_fl.analyses.presentation import Context
 from fabric_fl.analyses.registry import analysis_of, new_study, read_study
 from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.text.headline import prediction_headline
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.reporting.model_quality import outcome
 
@@ -223,7 +223,7 @@ def told_of(accuracy, examples):
     """Return what is told of a model where 74 of 100 have no relapse."""
     columns = "columns:\n- {name: age, kind: number, low: 0, high: 120}\n- {name: relapse, kind: yes-no}\n"
     counts = {"age": (0, 100, *[0] * 63), "relapse": (0, 74, 26)}
-    terms = Terms(schema(f"{columns}target: relapse\n"), counts, "data")
+    terms = DataSpec(schema(f"{columns}target: relapse\n"), counts, "data")
     metrics = {"accuracy": accuracy * 10**4, "loss": 500_000, "num_examples": examples * 10**6}
     result = outcome("binary_crossentropy", terms.to_text(), {1: metrics})
     return prediction_headline(terms, result).sentence
@@ -237,7 +237,7 @@ def test_a_prediction_stands_beside_always_giving_the_same_answer():
 
 
 def test_model_and_simplest_guess_are_judged_on_the_same_records_where_all_have_added_them_up():
-    terms = Terms(scenes.SCHEMA, scenes.COUNTS, "heart-data")
+    terms = DataSpec(scenes.SCHEMA, scenes.COUNTS, "heart-data")
     result = outcome("binary_crossentropy", terms.to_text(), {1: {"accuracy": 800_000, "loss": 400_000}})
     facts = {"records": 1000.0, "right_common": 760.0, "right_guess": 740.0}
     worth = Report("1,000 held-out records of 3 organisations: 18 % smaller.", (), (), ({"model": "common"},), facts)

@@ -5,7 +5,7 @@ from contract.contract_scenario import Scenario, caller
 from mirrored import RecordedLedger, copy
 from specifications import specification
 
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.schema import Number, Schema, YesNo
 from fabric_fl.ledger.display_names import all_of, called, joined, named
 from fabric_fl.ledger.memory import MemoryLedger
@@ -13,7 +13,7 @@ from fabric_fl.reporting.nextstep import next_steps, quiet_on
 from fabric_fl.web.queries import duties, steps
 
 ORGANISATIONS = ("Org1MSP", "Org2MSP", "Org3MSP")
-TABLE = Terms(Schema((Number("age", "years", 0, 0, 120), YesNo("died")), "died")).to_text()
+TABLE = DataSpec(Schema((Number("age", "years", 0, 0, 120), YesNo("died")), "died")).to_text()
 
 
 def told(ledger, msp_id, **options):

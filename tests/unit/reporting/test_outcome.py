@@ -4,11 +4,11 @@ import pytest
 from scenes import COUNTS, SCHEMA
 
 from fabric_fl.aggregation.millionths import CAP
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.schema import Number, Schema, YesNo
 from fabric_fl.reporting.model_quality import decimals, guesses, outcome
 
-DATA = Terms(SCHEMA, COUNTS, "heart-data").to_text()  # 355 of 500 said no
+DATA = DataSpec(SCHEMA, COUNTS, "heart-data").to_text()  # 355 of 500 said no
 PATIENTS = 42
 
 
@@ -44,7 +44,7 @@ def test_the_best_model_is_the_first_with_the_lowest_loss():
 
 
 def test_the_simplest_guess_follows_from_the_counts():
-    guess = guesses("binary_crossentropy", Terms.from_text(DATA))
+    guess = guesses("binary_crossentropy", DataSpec.from_text(DATA))
 
     assert guess["accuracy"] == 0.71
     assert guess["loss"] == pytest.approx(0.6022, abs=1e-4)  # -(0.71 ln 0.71 + 0.29 ln 0.29)
@@ -57,7 +57,7 @@ def test_a_number_is_told_in_its_unit():
     counts = [0] * 64
     counts[19] = counts[39] = 100  # cells of 100 g, whose middles are 1,950 and 3,950
     schema = Schema((weight, YesNo(name="first_child")), "weight")
-    terms = Terms(schema, {"weight": (0, *counts), "first_child": (0, 100, 100)}, "births-data")
+    terms = DataSpec(schema, {"weight": (0, *counts), "first_child": (0, 100, 100)}, "births-data")
     loss = {"loss": 250_000, "num_examples": 30 * 10**6}
 
     assert told({1: loss}, terms.to_text(), "mean_squared_error") == (

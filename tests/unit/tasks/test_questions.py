@@ -9,9 +9,9 @@ from click.testing import CliRunner
 
 from fabric_fl.analyses.questions.builder import task_file, understand
 from fabric_fl.analyses.questions.columns import parsed
-from fabric_fl.analyses.questions.form import ALONG, NEXT, OFTEN, SOON, WHO, Said
+from fabric_fl.analyses.questions.form import ALONG, NEXT, OFTEN, SOON, WHO, QuestionForm
 from fabric_fl.cli import main
-from fabric_fl.data import ReadingOptions, Terms
+from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.data.errors import TableError
 from fabric_fl.data.mapping.build_preview import look
 from fabric_fl.tasks.taskfile import read_task_file
@@ -66,7 +66,7 @@ def column(seen, name):
 
 
 def test_two_dates_and_a_yes_or_no_make_a_question_about_time(table):
-    seen = understand(table(records()), Said())
+    seen = understand(table(records()), QuestionForm())
 
     assert seen.question == "Does therapy affect the time to relapse?"
     assert seen.fits == (SOON, OFTEN, ALONG, NEXT, WHO)
@@ -83,12 +83,12 @@ def test_two_dates_and_a_yes_or_no_make_a_question_about_time(table):
 
 
 def test_its_task_file_is_one_that_the_command_line_takes(table, tmp_path):
-    seen = answered(table(records()), Said(trial="yes", ranges={"Tumour size": ("1", "200")}))
+    seen = answered(table(records()), QuestionForm(trial="yes", ranges={"Tumour size": ("1", "200")}))
     (tmp_path / "schema.yaml").write_text(seen.schema)
     text = task_file(seen, ["A", "B", "C"], {"therapy-relapse"}.__contains__, until="2026-01-31", message="Please!")
     (tmp_path / "task.yaml").write_text(text)
     spec = read_task_file(tmp_path / "task.yaml").spec
-    plan = Terms.from_text(spec["data"]).plan
+    plan = DataSpec.from_text(spec["data"]).plan
 
     assert (spec["id"], spec["model"]["kind"], spec["start"]) == ("therapy-relapse-2", "cox", "joined")
     assert (plan.trial, plan.curves["time"], plan.curves["by"]) == (True, "Follow-up time", "Therapy")
@@ -100,8 +100,8 @@ def test_its_task_file_is_one_that_the_command_line_takes(table, tmp_path):
 def test_the_analyst_can_fix_the_time_at_which_the_groups_are_compared(table):
     path = table(records())
 
-    assert answered(path, Said(trial="no")).plan.at is None
-    assert answered(path, Said(trial="no"), at="365.25").plan.at == 365.25
+    assert answered(path, QuestionForm(trial="no")).plan.at is None
+    assert answered(path, QuestionForm(trial="no"), at="365.25").plan.at == 365.25
 
 
 def without_dates(rows):
@@ -110,7 +110,7 @@ def without_dates(rows):
 
 def test_a_trial_with_a_yes_or_no_outcome_is_asked_as_a_trial(table):
     rows = without_dates(records(Therapy=lambda number: "AB"[number % 2]))
-    seen = answered(table(rows), Said(used=()), trial="yes", control="B")
+    seen = answered(table(rows), QuestionForm(used=()), trial="yes", control="B")
 
     assert seen.question == "Does therapy affect how often relapse occurs?"
     assert (seen.model, seen.plan.about, seen.plan.trial) == (
@@ -124,30 +124,30 @@ def test_a_trial_with_a_yes_or_no_outcome_is_asked_as_a_trial(table):
 
 def test_people_in_whom_the_analyst_calls_the_outcome_impossible_are_excluded_by_the_plan(table):
     path = table(without_dates(records(Sex=lambda number: "male" if number % 3 == 1 else "female")))
-    asked = answered(path, Said(trial="no"))
+    asked = answered(path, QuestionForm(trial="no"))
     (need,) = asked.open
 
     assert need.text == "Relapse occurred in none of your 40 people with sex male. Is it possible in them?"
-    assert answered(path, Said(trial="no"), **{need.field: "no"}).plan.impossible == {"Sex": ("male",)}
-    assert answered(path, Said(trial="no"), **{need.field: "yes"}).plan.impossible == {}
+    assert answered(path, QuestionForm(trial="no"), **{need.field: "no"}).plan.impossible == {"Sex": ("male",)}
+    assert answered(path, QuestionForm(trial="no"), **{need.field: "yes"}).plan.impossible == {}
 
 
 @pytest.mark.parametrize(("groups", "control"), [(("aspirin", "placebo"), "placebo"), (("liquorice", "sugar"), "")])
 def test_the_control_group_is_guessed_only_from_a_word_that_says_so(table, groups, control):
-    seen = understand(table(records(Therapy=lambda number: groups[number % 2])), Said())
+    seen = understand(table(records(Therapy=lambda number: groups[number % 2])), QuestionForm())
     assert [need.chosen for need in seen.needs if need.field == "control"] == [control]
 
 
 def test_a_column_stays_in_use_when_another_one_is_asked_about(table):
     path = table(records())
-    shown = understand(path, Said()).said
-    said = Said().with_form({"columns": "1", "about": "Age", "use:Age": "1"}, shown)
+    shown = understand(path, QuestionForm()).said
+    said = QuestionForm().with_form({"columns": "1", "about": "Age", "use:Age": "1"}, shown)
     assert shown.about == "Therapy"
     assert "Therapy" in understand(path, said).said.used
 
 
 def test_an_answer_about_randomisation_does_not_count_for_another_column(table):
-    said = Said(trial="yes")
+    said = QuestionForm(trial="yes")
     shown = understand(table(records()), said).said
 
     assert said.with_form({"about": "Therapy", "trial": "yes"}, shown).trial == "yes"
@@ -155,7 +155,7 @@ def test_an_answer_about_randomisation_does_not_count_for_another_column(table):
 
 
 def test_a_column_that_was_not_known_on_the_first_day_stops_the_question(table):
-    path, said = table(records()), Said(trial="no", used=())
+    path, said = table(records()), QuestionForm(trial="no", used=())
     seen = understand(path, said)
     form = {need.field: "no" for need in seen.open}
 
@@ -168,20 +168,24 @@ def test_a_column_that_was_not_known_on_the_first_day_stops_the_question(table):
 def test_what_it_can_detect_says_between_whom(table):
     path = table(records(Grade=lambda number: ("I", "II", "III")[number % 3]))
 
-    assert "or more by therapy." in understand(path, Said()).detectable
-    assert "for each 10 years more of age." in understand(path, Said(about="Age")).detectable
-    assert understand(path, Said(about="Grade")).detectable == ""  # each grade has its own difference
+    assert "or more by therapy." in understand(path, QuestionForm()).detectable
+    assert "for each 10 years more of age." in understand(path, QuestionForm(about="Age")).detectable
+    assert understand(path, QuestionForm(about="Grade")).detectable == ""  # each grade has its own difference
 
 
 def test_a_wide_table_starts_with_the_columns_of_the_sentence_and_warns_of_too_many(table):
     path = table(records(**{f"Sign {each}": lambda number, each=each: number // each % 2 for each in range(2, 16)}))
 
-    assert understand(path, Said()).said.used == ("Relapse", "Therapy", "time until then")
-    assert understand(path, Said(kind=ALONG)).advice.startswith("Use at most twelve columns.")  # 3 · 40 relapses
+    assert understand(path, QuestionForm()).said.used == ("Relapse", "Therapy", "time until then")
+    assert understand(path, QuestionForm(kind=ALONG)).advice.startswith(
+        "Use at most twelve columns."
+    )  # 3 · 40 relapses
 
 
 def test_remarks_are_not_used_and_an_age_is_no_follow_up_time(table):
-    seen = understand(table(without_dates(records(Remarks=lambda number: ("ok", "call")[number % 5 > 0]))), Said())
+    seen = understand(
+        table(without_dates(records(Remarks=lambda number: ("ok", "call")[number % 5 > 0]))), QuestionForm()
+    )
 
     assert "Remarks" not in seen.said.used
     assert (seen.times, SOON in seen.fits) == ((), False)
@@ -190,19 +194,22 @@ def test_remarks_are_not_used_and_an_age_is_no_follow_up_time(table):
 def test_a_time_without_a_unit_is_asked_about(table):
     path = table(without_dates(records(time=lambda number: 1 + number % 40)))
 
-    assert understand(path, Said(trial="no")).open[0].text == "In which unit is “time”?"
-    assert parsed(answered(path, Said(trial="no"), **{"unit.time": "months"}).schema).column("time").unit == "months"
+    assert understand(path, QuestionForm(trial="no")).open[0].text == "In which unit is “time”?"
+    assert (
+        parsed(answered(path, QuestionForm(trial="no"), **{"unit.time": "months"}).schema).column("time").unit
+        == "months"
+    )
 
 
 def test_no_curves_are_planned_if_there_are_no_groups(table):
-    seen = answered(table(records()), Said(trial="no", about="Age"))
+    seen = answered(table(records()), QuestionForm(trial="no", about="Age"))
 
     assert (bool(seen.schema), seen.plan.curves) == (True, {})
 
 
 def test_dates_are_taken_in_the_order_of_time(table):
     turned = ({"Last seen": row.pop("Last seen"), **row} for row in records())
-    seen = understand(table(turned), Said(trial="no"))
+    seen = understand(table(turned), QuestionForm(trial="no"))
 
     assert (seen.said.since, seen.said.until) == ("Surgery", "Last seen")
 
@@ -212,13 +219,13 @@ def test_codes_are_asked_about_and_stay_in_the_organisation(table):
         return f"{DAY + datetime.timedelta(number + (10 if number % 3 == 0 else 100)):%d.%m.%Y}"
 
     path = table(records(Relapse=lambda number: 2 if number % 3 == 0 else 1, **{"Last seen": last}))
-    (need,) = understand(path, Said(trial="no")).open
+    (need,) = understand(path, QuestionForm(trial="no")).open
     assert [(option.value, option.hint) for option in need.options] == [
         ("1", "80 people, half of them followed for less than 100 days."),
         ("2", "40 people, half of them followed for less than 10 days. Probably this one."),
     ]
 
-    told = answered(path, Said(trial="no"), **{need.field: "2"})
+    told = answered(path, QuestionForm(trial="no"), **{need.field: "2"})
     assert column(told, "Relapse").summary == "yes: 40, no: 80"
     assert parsed(told.schema).column("Relapse").means_yes == ()  # elsewhere, 1 may mean yes
 
@@ -226,23 +233,23 @@ def test_codes_are_asked_about_and_stay_in_the_organisation(table):
 def test_labels_and_legends_name_the_columns_and_the_own_table_is_still_read(table):
     header = "Mutation as found (A = none, B = point mutation)"
     path = table(records(**{header: lambda number: "AB"[number % 5 > 1]}))
-    assert answered(path, Said(trial="no")).model["columns"][-1] == "Mutation as found"
+    assert answered(path, QuestionForm(trial="no")).model["columns"][-1] == "Mutation as found"
 
-    seen = answered(path, Said(trial="no"), **{f"label:{header}": "FLT3", "label:Relapse": "Recurrence"})
+    seen = answered(path, QuestionForm(trial="no"), **{f"label:{header}": "FLT3", "label:Relapse": "Recurrence"})
     own = look(path, parsed(seen.schema), seen.reading)
 
     assert seen.question == "Does therapy affect the time to recurrence?"
     assert (own.is_ready, own.lines[-2].name, own.lines[-2].summary) == (True, "FLT3", "none: 48, point mutation: 72")
-    clash = understand(path, Said(trial="no", labels={header: "age"}))
+    clash = understand(path, QuestionForm(trial="no", labels={header: "age"}))
     assert clash.open[0].text == f"“{header}” cannot be called “age”."
 
 
 def test_a_correction_starts_as_the_earlier_question(table):
     path = table(records())
-    first = answered(path, Said(kind=OFTEN, trial="yes", used=("Age",), labels={"Therapy": "Tamoxifen"}))
-    terms = Terms(parsed(first.schema), plan=replace(first.plan, model=first.model))
+    first = answered(path, QuestionForm(kind=OFTEN, trial="yes", used=("Age",), labels={"Therapy": "Tamoxifen"}))
+    terms = DataSpec(parsed(first.schema), plan=replace(first.plan, model=first.model))
 
-    again = answered(path, Said.correcting("tamoxifen-relapse", terms))
+    again = answered(path, QuestionForm.correcting("tamoxifen-relapse", terms))
 
     assert (again.schema, again.model) == (first.schema, first.model)
     assert again.plan == replace(first.plan, replaces="tamoxifen-relapse")
@@ -251,14 +258,16 @@ def test_a_correction_starts_as_the_earlier_question(table):
 def test_a_draft_that_an_earlier_version_stored_opens():
     stored = {"kind": "soon", "used": ["a"], "yes": {"a": "2"}, "ranges": {}, "dates": "", "missing": ["?"]}
 
-    assert Said.from_json(stored) == Said("soon", used=("a",), reading=ReadingOptions(missing=("?",), yes={"a": "2"}))
+    assert QuestionForm.from_json(stored) == QuestionForm(
+        "soon", used=("a",), reading=ReadingOptions(missing=("?",), yes={"a": "2"})
+    )
 
 
 def test_a_column_that_was_read_as_the_wrong_kind_gets_its_right_one(table):
     path = table(records(Ward=lambda number: number % 4 + 1, Score=lambda number: number % 5))
 
-    assert column(understand(path, Said()), "Score").column.kind == "category"
-    changed = understand(path, Said(kinds={"Score": "number", "Tumour size (mm)": "category"}))
+    assert column(understand(path, QuestionForm()), "Score").column.kind == "category"
+    changed = understand(path, QuestionForm(kinds={"Score": "number", "Tumour size (mm)": "category"}))
     assert (column(changed, "Score").column.kind, column(changed, "Score").first) == ("number", ["0", "1", "2"])
     assert changed.left_out[-1].why == "free text, or too many different words"
 
@@ -267,21 +276,24 @@ def test_two_words_that_are_called_yes_and_no_are_asked_about(table):
     path = table(records(Ward=lambda number: ("east", "west")[number % 3 > 0]))
     west = ReadingOptions(yes={"Ward": "west"})
 
-    assert understand(path, Said(kinds={"Ward": "yes-no"})).open[0].text.startswith("“Ward” has east and west.")
-    assert column(understand(path, Said(kinds={"Ward": "yes-no"}, reading=west)), "Ward").summary == "yes: 80, no: 40"
-    back = understand(path, Said(kinds={"Ward": "category"}, reading=west))
+    assert understand(path, QuestionForm(kinds={"Ward": "yes-no"})).open[0].text.startswith("“Ward” has east and west.")
+    assert (
+        column(understand(path, QuestionForm(kinds={"Ward": "yes-no"}, reading=west)), "Ward").summary
+        == "yes: 80, no: 40"
+    )
+    back = understand(path, QuestionForm(kinds={"Ward": "category"}, reading=west))
     assert column(back, "Ward").summary == "east: 40, west: 80"
 
 
 def test_cells_that_do_not_fit_are_asked_about_only_if_their_column_is_used(table):
     path = table(records(Age=lambda number: "n/k" if number in (4, 9) else 30 + number % 50))
 
-    (need,) = understand(path, Said(trial="no")).open
+    (need,) = understand(path, QuestionForm(trial="no")).open
     assert need.text == "“n/k” in “Age” is not a number."
     assert need.why.startswith("It is in 2 rows, first in row 8.")  # below a title, a blank and the header
-    assert answered(path, Said(trial="no", used=())).schema
-    assert "Age" not in understand(path, Said(trial="no"), keeps_reading=False).schema
-    known = answered(path, Said(trial="no"), **{need.field: need.options[0].value})
+    assert answered(path, QuestionForm(trial="no", used=())).schema
+    assert "Age" not in understand(path, QuestionForm(trial="no"), keeps_reading=False).schema
+    known = answered(path, QuestionForm(trial="no"), **{need.field: need.options[0].value})
     assert "Age" in known.schema
     assert "n/k" not in known.schema  # the words of this table stay here
 
@@ -290,15 +302,17 @@ def test_the_age_is_counted_from_a_date_of_birth(table):
     rows = list(records(Born=lambda number: f"01.03.{1940 + number % 30}"))
     for row in rows:
         del row["Age"]
-    seen = understand(table(rows), Said(trial="no"))
+    seen = understand(table(rows), QuestionForm(trial="no"))
 
     assert column(seen, "age").first == ["80 years", "79 years", "78 years"]  # on 1, 2 and 3 March 2020
     assert (seen.said.born, seen.said.aged, seen.said.since) == ("Born", "Surgery", "Surgery")
-    assert column(understand(table(rows), Said(born="Surgery")), "age").dates == ("Surgery", "Last seen")
+    assert column(understand(table(rows), QuestionForm(born="Surgery")), "age").dates == ("Surgery", "Last seen")
 
 
 def test_a_range_that_is_none_is_said_and_harms_nothing(table):
-    seen = understand(table(records()), Said(trial="no", ranges={"Age": ("90", "18"), "Tumour size": ("a", "inf")}))
+    seen = understand(
+        table(records()), QuestionForm(trial="no", ranges={"Age": ("90", "18"), "Tumour size": ("a", "inf")})
+    )
 
     assert [need.text for need in seen.open] == [
         "The plausible range of “Age” cannot be 90 to 18.",
@@ -312,18 +326,18 @@ def test_a_day_that_may_be_a_month_is_asked_about(table):
         return f"{1 + number % 12:02}/{1 + number % 11:02}/{2010 + number // 100}"
 
     path = table(records(**{"Surgery": day, "Last seen": lambda number: day(number).replace("201", "202")}))
-    assert understand(path, Said(trial="no")).open[0].text == "What comes first in the dates of your table?"
-    assert answered(path, Said(trial="no"), dates="day-first").schema
+    assert understand(path, QuestionForm(trial="no")).open[0].text == "What comes first in the dates of your table?"
+    assert answered(path, QuestionForm(trial="no"), dates="day-first").schema
 
 
 @pytest.mark.parametrize(
     ("said", "kind"),
     [
-        (Said(kind=ALONG), "logistic"),
-        (Said(kind=ALONG, target="Age"), "linear"),
-        (Said(kind=OFTEN, target="Age", trial="no"), "linear"),
-        (Said(kind=NEXT, trees=True), "trees"),
-        (Said(kind=WHO), "summary"),
+        (QuestionForm(kind=ALONG), "logistic"),
+        (QuestionForm(kind=ALONG, target="Age"), "linear"),
+        (QuestionForm(kind=OFTEN, target="Age", trial="no"), "linear"),
+        (QuestionForm(kind=NEXT, trees=True), "trees"),
+        (QuestionForm(kind=WHO), "summary"),
     ],
 )
 def test_each_sentence_has_its_model(table, said, kind):
@@ -333,7 +347,7 @@ def test_each_sentence_has_its_model(table, said, kind):
 def test_a_table_with_only_the_cases_is_not_sent(table):
     path = table(records(Relapse=lambda number: "no" if number == 5 else "yes"))
 
-    (need,) = understand(path, Said(kind=ALONG, target="Relapse")).open
+    (need,) = understand(path, QuestionForm(kind=ALONG, target="Relapse")).open
     assert need.text == "119 of 120 records have yes in “Relapse”."
 
 
@@ -341,14 +355,14 @@ def test_what_is_no_table_is_refused(tmp_path):
     (tmp_path / "table").write_bytes(np.random.default_rng(0).bytes(4000))
 
     with pytest.raises(TableError):
-        understand(tmp_path / "table", Said())
+        understand(tmp_path / "table", QuestionForm())
 
 
 def test_the_command_line_drafts_the_same_question(table):
     path = table(records())
     options = ("--ask", "soon", "--about", "Therapy", "--trial", "--trainer", "A", "--trainer", "B", "--trainer", "C")
     ended = CliRunner().invoke(main, ["task", "draft", str(path), *options])
-    seen = understand(path, Said(kind=SOON, about="Therapy", trial="yes"), keeps_reading=False)
+    seen = understand(path, QuestionForm(kind=SOON, about="Therapy", trial="yes"), keeps_reading=False)
 
     assert ended.output.startswith("Does therapy affect the time to relapse?\nSmallest difference that it would detect")
     assert path.with_name("schema.yaml").read_text() == seen.schema
@@ -364,12 +378,12 @@ def test_the_command_line_says_what_only_people_know(table):
 
 
 def test_two_columns_that_sound_the_same_keep_their_names(table):
-    called = understand(table(records(relapsed=lambda number: number % 5)), Said(trial="no")).called
+    called = understand(table(records(relapsed=lambda number: number % 5)), QuestionForm(trial="no")).called
 
     assert (called["Relapse"], called["relapsed"], called["Therapy"]) == ("Relapse", "relapsed", "therapy")
 
 
 def test_that_a_column_was_randomised_does_not_pass_to_the_one_that_replaces_it():
-    said, form = Said(OFTEN, "relapse", "therapy", trial="yes"), {"about": "therapy", "trial": "yes"}
+    said, form = QuestionForm(OFTEN, "relapse", "therapy", trial="yes"), {"about": "therapy", "trial": "yes"}
     assert said.with_form(form | {"target": "death"}, said).trial == "yes"
     assert said.with_form(form | {"target": "therapy"}, said).trial == ""

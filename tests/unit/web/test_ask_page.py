@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from scenes import consortium
 from served_pages import ATTRIBUTES, ServedPages
 
-from fabric_fl.data import ReadingOptions, Terms
+from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.tasks.taskfile import read_task_file
 from fabric_fl.web.auth.middleware import cookie_name
 from fabric_fl.web.views.new_question import go_on
@@ -208,7 +208,9 @@ def test_only_its_creator_corrects_a_question_and_the_plan_names_it(organisation
         address = doctor.post("/ask?replaces=therapy-relapse", file=doctor.put(table()).json["id"]).headers["Location"]
         doctor.answer(address)
         assert doctor.get(f"{address}/plan").status == 200
-        plan = Terms.from_text(read_task_file(tmp_path / "desk/drafts" / address[5:] / "task.yaml").spec["data"]).plan
+        plan = DataSpec.from_text(
+            read_task_file(tmp_path / "desk/drafts" / address[5:] / "task.yaml").spec["data"]
+        ).plan
         assert (plan.replaces, plan.trial, plan.population.name) == ("therapy-relapse", True, "Ward 3")
 
     other, folder = Organization.create("org2", "Org2MSP", client_attributes=ATTRIBUTES), tmp_path / "other"

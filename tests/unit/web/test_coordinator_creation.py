@@ -16,7 +16,7 @@ from served_pages import ATTRIBUTES, ServedPages
 
 from fabric_fl.aggregation import decode_model, write
 from fabric_fl.coordinator import read_task_file
-from fabric_fl.data import Terms, read_schema
+from fabric_fl.data import DataSpec, read_schema
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning import SavedModel, describe_mlp
 from fabric_fl.learning.models.defaults import describe_model_of
@@ -230,7 +230,7 @@ def test_a_copy_has_every_field_of_its_original(tmp_path):
         scenario.declare(organisation, purpose="sepsis")
         scenario.call(organisation, "privacy:Declare", {"purpose": "sepsis", "epsilon": "100", "delta": "0.00001"})
     blob = write(described.initial, tmp_path / "initial")
-    changes = EVERY_FIELD | {"data": Terms(schema, counts, "whole-data").to_text(), "model": described.to_spec(blob)}
+    changes = EVERY_FIELD | {"data": DataSpec(schema, counts, "whole-data").to_text(), "model": described.to_spec(blob)}
     original = scenario.create(**changes)
     # a new field is to be set here; the kinds of columns from several organisations fix nearly all of the others, and a
     # copy of a study that is repeated begins a series of its own; a task with noise has no own layers

@@ -10,7 +10,7 @@ from contract.contract_scenario import ORG1, ORG2, ORG3
 from scenes import SCHEMA, Consortium
 from served_pages import ATTRIBUTES, ServedPages
 
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.tabular.counts_task import counting_spec, describe_counts
 from fabric_fl.workspace.folder import Desk
@@ -41,7 +41,7 @@ def test_who_is_asked_reads_the_question(tmp_path):
     heart, described = json.loads(json.dumps(scenario.read("tasks:Read", "heart"))), describe_counts(SCHEMA)
     model = {"kind": described.kind, "architecture": described.architecture, "loss": "none"}
     spec = counting_spec(heart | {"id": "soon", "start": "joined"}, model | {"initial": H("soon"), "size": 9}, SCHEMA)
-    asked = Terms(SCHEMA, plan=Plan(QUESTION, {"kind": "cox"}))
+    asked = DataSpec(SCHEMA, plan=Plan(QUESTION, {"kind": "cox"}))
     scenario.call(ORG1, "tasks:Create", spec | {"data": asked.to_text()})
     scenario.call(ORG1, "tasks:Join", "soon-data")
 

@@ -6,7 +6,7 @@ import pytest
 from authenticator import SoftPasskey, letters
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
-from fabric_fl.web.auth.passkeys import PasskeyError, made, signed, works_at
+from fabric_fl.web.auth.passkeys import PasskeyError, signed, verify_registration, works_at
 
 HERE = "http://localhost:8686"
 
@@ -22,13 +22,13 @@ HERE = "http://localhost:8686"
 )
 def test_a_signature_holds_for_its_question_and_key_alone(key):
     device = SoftPasskey(HERE, key)
-    passkey = made(device.make(b"come in"), HERE, b"come in")
+    passkey = verify_registration(device.make(b"come in"), HERE, b"come in")
 
     assert signed(device.sign(b"may we?"), passkey, HERE, b"may we?") == 1
     assert signed(device.sign(b"may we?"), passkey, HERE, b"may we?") == 2
     with pytest.raises(PasskeyError, match="another challenge"):
         signed(device.sign(b"may we?"), passkey, HERE, b"may they?")
-    other = made(SoftPasskey(HERE).make(b"come in"), HERE, b"come in")
+    other = verify_registration(SoftPasskey(HERE).make(b"come in"), HERE, b"come in")
     with pytest.raises(PasskeyError, match="is not valid"):
         signed(device.sign(b"may we?"), other, HERE, b"may we?")
 
@@ -36,11 +36,11 @@ def test_a_signature_holds_for_its_question_and_key_alone(key):
 @pytest.mark.parametrize("origin", ["http://localhost:8687", "https://localhost:8686", "https://evil.example"])
 def test_what_was_signed_at_another_page_is_refused(origin):
     device = SoftPasskey(HERE)
-    passkey = made(device.make(b"x"), HERE, b"x")
+    passkey = verify_registration(device.make(b"x"), HERE, b"x")
 
     device.origin = origin
     for answer, judge in (
-        (device.make(b"x"), made),
+        (device.make(b"x"), verify_registration),
         (device.sign(b"x"), lambda *said: signed(said[0], passkey, *said[1:])),
     ):
         with pytest.raises(PasskeyError, match="another page"):
@@ -54,13 +54,13 @@ def test_the_device_must_have_looked_who_is_there():
     device.flags = 0x01  # somebody touched it
 
     with pytest.raises(PasskeyError, match="did not verify") as refused:
-        made(device.make(b"x"), HERE, b"x")
+        verify_registration(device.make(b"x"), HERE, b"x")
     assert "PIN" in refused.value.remedy
 
 
 def test_an_answer_to_make_one_does_not_sign():
     device = SoftPasskey(HERE)
-    passkey = made(device.make(b"x"), HERE, b"x")
+    passkey = verify_registration(device.make(b"x"), HERE, b"x")
 
     with pytest.raises(PasskeyError):
         signed(device.make(b"x"), passkey, HERE, b"x")
@@ -71,7 +71,7 @@ def test_an_answer_to_make_one_does_not_sign():
 )
 def test_what_is_no_answer_is_refused(answer):
     with pytest.raises(PasskeyError):
-        made(answer, HERE, b"x")
+        verify_registration(answer, HERE, b"x")
 
 
 @pytest.mark.parametrize(

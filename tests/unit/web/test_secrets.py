@@ -20,7 +20,7 @@ from fabric_fl.cli.coordinator import login
 from fabric_fl.data import reader
 from fabric_fl.workspace import isolated as apart_module
 from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.isolated import apart
+from fabric_fl.workspace.isolated import run_in_subprocess
 from hlf.devnet.identity import Organization
 from hlf.profile import ConnectionProfile
 
@@ -62,7 +62,9 @@ def test_each_secret_appears_only_where_the_table_allows_it(pages, tmp_path, mon
     caplog.set_level(logging.DEBUG)
     folder, opened, addresses, ask = tmp_path / "org1", [], [], pages.ask
     (tmp_path / "tmp").mkdir()
-    apart(int)  # starts the server for table readers, whose socket must outlive this test's temporary folder
+    run_in_subprocess(
+        int
+    )  # starts the server for table readers, whose socket must outlive this test's temporary folder
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "tmp"))
     monkeypatch.setattr(webbrowser, "open", opened.append)
     profile = SimpleNamespace(folder=folder, identity=ORGANISATION.client)

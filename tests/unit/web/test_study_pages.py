@@ -7,7 +7,7 @@ from contract.contract_scenario import ORG1
 from scenes import COUNTS, SCHEMA, Consortium
 from served_pages import ATTRIBUTES, ServedPages
 
-from fabric_fl.data import Terms
+from fabric_fl.data import DataSpec
 from fabric_fl.reporting.actions import run_command
 from hlf.devnet.identity import Organization
 
@@ -24,7 +24,7 @@ class Studies(Consortium):
 @pytest.fixture(scope="module")
 def pages(tmp_path_factory):
     scenario = Studies()
-    scenario.play_task("heart", 6, 4, data=Terms(SCHEMA, FEW, "heart-data-2").to_text())
+    scenario.play_task("heart", 6, 4, data=DataSpec(SCHEMA, FEW, "heart-data-2").to_text())
     organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
     with ServedPages(scenario.ledger, tmp_path_factory.mktemp("pages"), organisation) as served:
         yield served

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from fabric_fl.data.errors import TableError
-from fabric_fl.workspace.isolated import apart
+from fabric_fl.workspace.isolated import run_in_subprocess
 
 
 def refuse(message):
@@ -18,21 +18,21 @@ def refuse(message):
 
 
 def test_the_answer_and_the_refusal_of_another_process_are_those_of_the_function():
-    assert apart(divmod, 17, 5) == (3, 2)
+    assert run_in_subprocess(divmod, 17, 5) == (3, 2)
     with pytest.raises(TableError, match="no header") as error:
-        apart(refuse, "no header")
+        run_in_subprocess(refuse, "no header")
     assert (error.value.code, error.value.remedy) == ("FL-DATA-HEADER", "Write names above the columns.")
 
 
 def test_a_process_that_takes_too_much_or_never_ends_is_refused():
     with pytest.raises(TableError, match="too much memory"):
-        apart(bytearray, 8 << 30)
+        run_in_subprocess(bytearray, 8 << 30)
     with pytest.raises(TableError, match="it took longer than"):
-        apart(time.sleep, 3600, seconds=0.5)
+        run_in_subprocess(time.sleep, 3600, seconds=0.5)
 
 
 def test_temporary_files_are_deleted_whatever_the_process_did():
-    assert not os.path.lexists(apart(tempfile.mkdtemp))
+    assert not os.path.lexists(run_in_subprocess(tempfile.mkdtemp))
 
 
 @pytest.mark.parametrize(
@@ -43,7 +43,7 @@ def test_tables_are_read_if_the_temporary_folder_has_a_long_path_or_was_emptied(
     program = f"""
 import shutil, tempfile
 from pathlib import Path
-from fabric_fl.workspace.isolated import apart
+from fabric_fl.workspace.isolated import run_in_subprocess
 print(apart(abs, -1))
 {meanwhile}
 print(apart(abs, -2))
@@ -63,6 +63,6 @@ def busy(seconds):
 
 def test_no_more_than_two_tables_are_read_at_once():
     with ThreadPoolExecutor(4) as pool:
-        spans = list(pool.map(lambda _: apart(busy, 0.3), range(4)))
+        spans = list(pool.map(lambda _: run_in_subprocess(busy, 0.3), range(4)))
 
     assert max(sum(start <= moment < end for start, end in spans) for moment, _ in spans) <= 2

@@ -24,7 +24,7 @@ from fabric_fl.workspace.approvals import (
     Approvals,
 )
 from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.users import Actor, House, Passkey
+from fabric_fl.workspace.users import Actor, Passkey, UserStore
 from hlf.profile import ParticipantFile
 
 ORGANISATIONS = ("Org1MSP", "Org2MSP", "Org3MSP")
@@ -234,7 +234,7 @@ def test_a_table_that_is_replaced_while_it_is_read_is_not_the_approved_one(desk,
 
 
 def test_nobody_approves_their_own_table_once_there_are_two(desk, ledger, part):
-    approvals, house = Approvals(desk), House(desk)
+    approvals, house = Approvals(desk), UserStore(desk)
     digest = asked(desk, ledger, part, by="Max").digest
     approvals.approve("lungs", digest, "Max", BY_CERTIFICATE)  # there is no other approver
 
@@ -357,7 +357,7 @@ def test_a_program_without_an_approval_is_reported_or_stopped(desk, consortium, 
     if setting == "needed":
         assert run()
         assert "task-1 has no approval for these data" in warnings[0]
-        assert [line["did"] for line in House(desk).notices()] == ["took part in task-1 without an approval"]
+        assert [line["did"] for line in UserStore(desk).notices()] == ["took part in task-1 without an approval"]
         return
     with pytest.raises(ApprovalMissing, match="fabric-fl approval ask task-1"):
         run()
@@ -365,4 +365,4 @@ def test_a_program_without_an_approval_is_reported_or_stopped(desk, consortium, 
     page = ask(desk, ledger, consortium.task, Part(ParticipantFile.load(desk.profile / "participant.json")), "Max")
     Approvals(desk).approve(consortium.task, page.digest, "Anna", ON_PAPER)
     assert run()
-    assert not [line for line in House(desk).notices() if "without an approval" in line["did"]]
+    assert not [line for line in UserStore(desk).notices() if "without an approval" in line["did"]]

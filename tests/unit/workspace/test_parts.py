@@ -12,10 +12,10 @@ import time
 import pytest
 
 from fabric_fl.errors import FabricFLError
-from fabric_fl.jobs.exit_status import last_word, said
+from fabric_fl.jobs.exit_status import last_word, read_exit_status
 from fabric_fl.jobs.lock import only_job
 from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.job_supervisor import DONE, NEEDS, RUNS, WAITS, Keeper, PartError, Parts, _outliving
+from fabric_fl.workspace.job_supervisor import DONE, NEEDS, RUNS, WAITS, JobSupervisor, PartError, Parts, _outliving
 from fabric_fl.workspace.table_store import Files
 
 # takes part until it is told by a file how to end, as `participant run` does with lock and last word
@@ -48,7 +48,7 @@ class House:
 
     def page(self):
         command = (sys.executable, "-c", PARTICIPANT, str(self.private))
-        return Keeper(self.parts, self.files, command, lambda: self.now)
+        return JobSupervisor(self.parts, self.files, command, lambda: self.now)
 
     @property
     def starts(self):
@@ -136,7 +136,7 @@ def test_it_goes_on_when_the_page_has_ended_and_the_next_page_leaves_it_alone(ho
     program = (
         "import sys, pathlib; from fabric_fl.workspace.folder import Desk;"
         "from fabric_fl.workspace.table_store import Files;"
-        "from fabric_fl.workspace.job_supervisor import Keeper, Parts;"
+        "from fabric_fl.workspace.job_supervisor import JobSupervisor, Parts;"
         "folder = pathlib.Path(sys.argv[1]); desk = Desk(folder);"
         "parts = Parts(desk, folder / 'private');"
         "Keeper(parts, Files(desk), (sys.executable, '-c', sys.argv[2], str(folder / 'private'))).look()"
@@ -235,4 +235,4 @@ def test_wishes_and_what_was_said_are_for_their_owner_alone(house):
     files = [house.desk.parts / "t1.json", house.private / "t1" / "said.json"]
     assert {file.stat().st_mode & 0o777 for file in files} == {0o600}
     assert json.loads(files[0].read_text())["words"] == ["--data", "x"]
-    assert said(house.private, "t1").code == "FL-DATA-X"
+    assert read_exit_status(house.private, "t1").code == "FL-DATA-X"

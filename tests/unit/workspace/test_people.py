@@ -6,14 +6,14 @@ import time
 import pytest
 
 from fabric_fl.workspace.folder import Desk
-from fabric_fl.workspace.users import House, Passkey, PeopleError, roles_of
+from fabric_fl.workspace.users import Passkey, PeopleError, UserStore, roles_of
 
 KEY = Passkey("a2V5", "MFkw", 0, "2026-01-01")
 
 
 @pytest.fixture
 def house(tmp_path):
-    return House(Desk(tmp_path))
+    return UserStore(Desk(tmp_path))
 
 
 def test_an_invited_colleague_comes_in_once_by_the_link(house):

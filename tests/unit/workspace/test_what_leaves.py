@@ -21,7 +21,7 @@ from fabric_fl.analyses.text.linked_notice import ANY_TWO
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.cli.support.dataset import trainer_for
 from fabric_fl.coordinator import counted, create_task, read_task_file
-from fabric_fl.data import ReadingOptions, Terms
+from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.learning import LogTrainer, TrainingTask
 from fabric_fl.models import CommittedModels
 from fabric_fl.reporting.disclosure_log import departed
@@ -119,7 +119,7 @@ def test_what_leaves_is_what_was_approved(tmp_path, worker, kind):
     promised = [examine(counting, part).leaving.counts for part in parts.values()]
     everyone(lambda me: me.run(counting.id))
     task = create_task(*creator, "Org1MSP", counted(*creator, reader, draft))
-    totals = Terms.from_text(task.data).counts
+    totals = DataSpec.from_text(task.data).counts
     assert {name: [*each] for name, each in totals.items()} == {
         name: np.sum([counts[name] for counts in promised], axis=0).tolist() for name in totals
     }
@@ -128,7 +128,7 @@ def test_what_leaves_is_what_was_approved(tmp_path, worker, kind):
     assert is_covered == ("training" not in kind)
     if not is_covered:
         requests.append(ask(Desk(tmp_path), ledgers[ME], "release", parts[ME], "Max"))
-    everyone(lambda me: (me.run("release"), me.worth("release")))
+    everyone(lambda me: (me.run("release"), me.benefit("release")))
 
     pages = [request.statement for request in requests]
     compare(kind, pages, ledgers[ME], study.consortium.chain, study.consortium.folder / ME / "store")

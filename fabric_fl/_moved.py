@@ -6,7 +6,7 @@ of them was renamed as well, its line starts from the package's present path.
 
 MOVED = {
     "fabric_fl._words": "fabric_fl._text",
-    "fabric_fl.addedkinds": "fabric_fl.learning.plugins",
+    "fabric_fl.addedkinds": "fabric_fl.plugins",
     "fabric_fl.aggregation.adder": "fabric_fl.aggregation.weighted_sum",
     "fabric_fl.aggregation.floats": "fabric_fl.aggregation.float_check",
     "fabric_fl.aggregation.masking.vectors": "fabric_fl.aggregation.masking.self_test",
@@ -20,7 +20,7 @@ MOVED = {
     "fabric_fl.aggregation.rules": "fabric_fl.aggregation.robust",
     "fabric_fl.aggregation.server": "fabric_fl.aggregation.server_optimizers",
     "fabric_fl.aggregation.steps": "fabric_fl.aggregation.server_optimizers",
-    "fabric_fl.analyses.added": "fabric_fl.learning.plugins",
+    "fabric_fl.analyses.added": "fabric_fl.plugins",
     "fabric_fl.analyses.additions": "fabric_fl.analyses.regression.extra_sums",
     "fabric_fl.analyses.agreed": "fabric_fl.analyses.regression.shared",
     "fabric_fl.analyses.alike": "fabric_fl.analyses.multiround",

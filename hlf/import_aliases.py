@@ -37,7 +37,8 @@ class MovedModules:
         head, rest = name, ""
         while head:
             if head in self.moved:
-                return self.moved[head] + rest
+                moved = self.moved[head] + rest
+                return self.present(moved) or moved  # A module of a renamed package may be renamed, too.
             head, _, last = head.rpartition(".")
             rest = f".{last}{rest}"
         return None

@@ -12,7 +12,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.learning.plugins import PACKAGE, AddedKindError, added_kind, require_package
+from fabric_fl.plugins import PACKAGE, AddedKindError, added_kind, require_package
 
 if TYPE_CHECKING:
     from fabric_fl.analyses.computation import Study

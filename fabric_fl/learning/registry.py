@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any
 
 from fabric_fl.analyses.registry import STUDIES, as_study, study_class
 from fabric_fl.learning.errors import LearningUnavailableError, ModelError
-from fabric_fl.learning.plugins import AddedKindError, added_kind, require_package
+from fabric_fl.plugins import AddedKindError, added_kind, require_package
 
 if TYPE_CHECKING:
     from fabric_fl.analyses.computation import Study

@@ -17,10 +17,10 @@ from fabric_fl.analyses.text.validation_text import checked_by_others
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.models.model_file import example_record, predicts
-from fabric_fl.learning.plugins import AddedKindError
 from fabric_fl.learning.registry import kind_of, part_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
+from fabric_fl.plugins import AddedKindError
 from fabric_fl.reporting.best_model import number_to_use
 from fabric_fl.reporting.model_quality import terms_of
 from fabric_fl.tasks.taskgroup import Question

@@ -55,7 +55,7 @@ def test_no_line_of_the_table_hides_a_module():
     def is_file(name):
         package, _, leaf = name.rpartition(".")
         folder = Path(importlib.util.find_spec(package).origin).parent
-        return (folder / f"{leaf}.py").exists() or (folder / leaf / "__init__.py").exists()
+        return package not in MOVED and ((folder / f"{leaf}.py").exists() or (folder / leaf / "__init__.py").exists())
 
     assert [old for old in MOVED if is_file(old)] == []
 

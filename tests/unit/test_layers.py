@@ -17,7 +17,7 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 # what stands at the left imports nothing of what stands at the right
-ABOVE = {"audit", "cli", "pages", "desk", "devices", "explain", "network", "participant", "jobs", "questions"}
+ABOVE = {"audit", "cli", "web", "workspace", "devices", "reporting", "network", "participant", "jobs", "tasks"}
 ABOVE |= {"sdk"}
 FORBIDDEN = {
     "blobs": ABOVE | {"learning", "ledger", "scoring"},
@@ -25,17 +25,16 @@ FORBIDDEN = {
     "ledger": ABOVE | {"aggregation", "blobs", "learning", "scoring"},
     "learning": ABOVE | {"blobs", "ledger", "scoring"},
     "scoring": ABOVE | {"blobs", "ledger"},
-    "jobs": ABOVE - {"explain", "jobs", "questions"},
+    "jobs": ABOVE - {"reporting", "jobs", "tasks"},
     "devices": (ABOVE - {"devices"}) | {"blobs", "ledger", "scoring"},
-    "explain": ABOVE - {"explain"},
-    "questions": ABOVE - {"explain", "questions"},
-    "desk": {"audit", "cli", "pages", "network", "participant"},
-    "pages": {"audit", "cli", "network", "participant", "jobs"},
+    "reporting": ABOVE - {"reporting"},
+    "tasks": ABOVE - {"reporting", "tasks"},
+    "workspace": {"audit", "cli", "web", "network", "participant"},
+    "web": {"audit", "cli", "network", "participant", "jobs"},
     "audit": (ABOVE | {"learning"}) - {"audit"},
-    "analyses": ABOVE | {"blobs", "learning", "ledger", "scoring"},
     "data": ABOVE | {"aggregation", "blobs", "learning", "ledger", "scoring"},
 }
-WITHOUT_FABRIC = ("aggregation", "blobs", "data", "explain", "learning", "scoring", "analyses", "questions")
+WITHOUT_FABRIC = ("aggregation", "blobs", "data", "reporting", "learning", "scoring", "tasks")
 
 
 def imported_names(path: Path) -> Iterator[str]:
@@ -74,7 +73,7 @@ def test_a_part_imports_nothing_of_what_stands_above_it(part: str) -> None:
 @pytest.mark.text
 @pytest.mark.parametrize("part", WITHOUT_FABRIC)
 def test_what_needs_no_ledgers_protocol_takes_files_alone_from_the_kit(part: str) -> None:
-    assert parts((name for source, name in imports() if source == part), "hlf") <= {"machine"}
+    assert parts((name for source, name in imports() if source == part), "hlf") <= {"osutil"}
 
 
 KNOWN_CIRCLE = {

@@ -132,7 +132,7 @@ def test_a_new_kind_appears_in_plan_report_and_paper_without_another_file(welch,
 
 def test_a_study_that_is_no_analysis_says_what_its_report_says(welch, monkeypatch):
     from fabric_fl.analyses import registry as studies
-    from fabric_fl.learning.plugins import AddedKind
+    from fabric_fl.plugins import AddedKind
 
     *_, analysis, report = example("summary")
     monkeypatch.setattr(studies, "added_kind", lambda kind: AddedKind("fl-mine", study_class("summary")))

@@ -16,8 +16,8 @@ from fabric_fl.analyses.registry import OTHERS, STUDIES
 from fabric_fl.audit import replay_task
 from fabric_fl.blobs import BlobReader
 from fabric_fl.coordinator import TaskFileError, read_task_file
-from fabric_fl.learning.plugins import AddedKindError, added_kind
 from fabric_fl.learning.registry import CROSSED, KINDS, Kind, kind_of, part_of
+from fabric_fl.plugins import AddedKindError, added_kind
 
 PAGE = (Path(__file__).parents[3] / "docs" / "own-studies.md").read_text()
 EXAMPLE = Path(__file__).parents[3] / "examples" / "fl-welch"

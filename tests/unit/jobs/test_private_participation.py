@@ -12,7 +12,6 @@ import pytest
 from organisations import ORGANISATIONS, TASK, Consortium
 from test_masked_participation import MASKED, AwayError, gone_after_joining
 
-from fabric_fl import jobs
 from fabric_fl.audit import replay_task
 from fabric_fl.audit.budgets import check_budgets
 from fabric_fl.blobs import BlobReader, BlobStore
@@ -172,7 +171,7 @@ def test_the_sponsor_is_told_before_anybody_pays_that_a_task_will_learn_nothing(
 def test_after_two_models_that_tell_nothing_the_sponsor_is_asked_and_nobody_pays_meanwhile(
     declared: Consortium, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(jobs.trainer, "rehearse_noise", lambda *_, **__: None)
+    monkeypatch.setattr("fabric_fl.jobs.roles.trainer.rehearse_noise", lambda *_, **__: None)
     declared.create_task(**NOISY | {"rounds": 3, "start": "joined", "privacy": NOISE | {"noise": "99999"}})
     ledger = declared.ledgers["Org1MSP"]
     declared.tolerated = True

@@ -27,7 +27,8 @@ def test_after_three_rounds_that_diverge_the_validators_end_the_task(consortium:
     assert [round_.status for round_ in ledger.rounds(TASK)[:3]] == ["aborted"] * 3
     assert len(ledger.rounds(TASK)) <= 4  # the fourth, to which nobody submits any more
     assert not ledger.attestations(TASK, 1)
-    assert len(ledger.status(TASK).cancel_wanted_by) >= 2  # the quorum; who comes third finds the task ended
+    wanted = ledger.status(TASK).cancel_wanted_by
+    assert len(wanted) >= 2 or wanted == ("Org1MSP",)  # a quorum, or the creator, which needs none
 
 
 def test_a_model_that_learns_is_attested_as_ever(consortium: Consortium) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.mirror.database import Mirror, Snapshot
 from fabric_fl.ledger.mirror.records import decoded
+from fabric_fl.ledger.mirror.score_board import score_board
 from fabric_fl.ledger.status import ScoreBoard
 from fl_chaincode import dispatch
 from fl_chaincode.caller import Caller
@@ -123,7 +124,7 @@ class _LedgerAtOneMoment(FLLedger):
 
     def scores(self, task: str) -> ScoreBoard:
         if task not in self._reading.scores:
-            self._reading.scores[task] = super().scores(task)
+            self._reading.scores[task] = score_board(MirrorState(self._reading), self.task(task).id)
         return self._reading.scores[task]
 
 

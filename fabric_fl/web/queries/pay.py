@@ -154,8 +154,9 @@ def recent_contributions(reading: Snapshot, task: str) -> Contributions:
     Raises:
         LedgerRefused: There is no such task.
     """
-    settled = reversed(reading.newest(*span(Settlement, task), _DRAWN))
-    return contributions(Task.from_json(needed(reading, Task, task)), [*map(Settlement.from_json, settled)])
+    ledger = mirrored_ledger(reading)
+    settled = [scored.settlement for scored in ledger.scores(task).rounds if scored.settlement is not None]
+    return contributions(ledger.task(task), settled[-_DRAWN:])
 
 
 def unpaid(reading: Snapshot, task: str) -> int:

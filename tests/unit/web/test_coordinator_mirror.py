@@ -218,3 +218,26 @@ def test_blocks_of_another_chain_are_not_mixed_in(played, tmp_path):
     with pytest.raises(ForeignBlock):
         mirror.apply(CopiedBlock(height, block_hash(height), b"another", ()))
     assert mirror.height() == height
+
+
+def test_the_score_board_follows_the_copy_and_decodes_only_what_has_changed(played, tmp_path):
+    def board(scenario, file):
+        mirror = copy(scenario.ledger, tmp_path / file)
+        with mirror.reading() as reading:
+            cached = mirrored_ledger(reading).scores(TASK)
+        assert cached == mirrored_ledger(mirror).scores(TASK)  # This one goes through the contract's dispatch.
+        return cached
+
+    board(played, "other.sqlite")  # Another ledger has a task with the same ID and other payments.
+    scenario, scores = RecordedScenario(), {ORG1: 1, ORG2: 7, ORG3: 4}
+    scenario.create(budget=500)
+    boards = []
+    for number in (1, 2):
+        scenario.play(number, scores=scores)
+        assert board(scenario, "copy.sqlite").rounds[-1].settlement is None
+        for who in scores:
+            scenario.open(who, number, scores)
+        scenario.call(ORG1, "rounds:Settle", TASK, number)
+        boards.append(board(scenario, "copy.sqlite"))
+
+    assert boards[1].rounds[0].settlement is boards[0].rounds[0].settlement

@@ -99,7 +99,7 @@ def test_the_round_says_who_dissented_and_who_signed(pages):
     text = read(pages, f"/tasks/{TASK}/rounds/1")
 
     assert "The validators got 2 different results." in text
-    assert "outvoted" in text
+    assert (text.count(" the same "), text.count("outvoted another result")) == (3, 1)  # Once in the first sentence.
     assert "attestations:Submit somebody Org3MSP" in text
 
 

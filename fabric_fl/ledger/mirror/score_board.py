@@ -1,0 +1,53 @@
+"""A task's score board from the copy, without decoding its earlier rounds again at each reading.
+
+The contract's own function makes the board. Only the decoding of records is cached, and a cached record is used only
+while the copy has the same bytes. So the board is also correct after the copy was rebuilt, or for another ledger.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from functools import lru_cache
+from typing import Any, TypeVar
+
+from fabric_fl.ledger.mirror.records import decoded, typed
+from fabric_fl.ledger.status import ScoreBoard
+from fl_chaincode.codec import Record
+from fl_chaincode.incentives.scores import list_task
+from fl_chaincode.state import Reader, State, span
+
+R = TypeVar("R", bound=Record)
+
+_TASKS = 8
+"""How many tasks keep their decoded records."""
+
+
+def score_board(state: State, task: str) -> ScoreBoard:
+    """Return what `scores:List` answers about a task that exists."""
+    return list_task(_CachingReader(state, _cache_of(task)), task)
+
+
+@lru_cache(_TASKS)
+def _cache_of(_task: str) -> dict[str, tuple[bytes, Any]]:
+    """Return a task's cache: for each key, the bytes that were last read and their record."""
+    return {}
+
+
+class _CachingReader(Reader):
+    """A query's reader that decodes a record once, and ignores the fields that only a newer contract knows."""
+
+    def __init__(self, state: State, cache: dict[str, tuple[bytes, Any]]) -> None:
+        super().__init__(state)
+        self._cache = cache
+
+    def get(self, kind: type[R], *key: str | int) -> R | None:
+        value = self.value(kind.key_of(*key))
+        return None if value is None else decoded(kind, value)
+
+    def scan(self, kind: type[R], *beginning: str | int) -> Iterator[R]:
+        for key, value in self.scan_from(*span(kind, *beginning)):
+            cached = self._cache.get(key)
+            if cached is None or cached[0] != value:
+                cached = self._cache[key] = value, typed(kind, json.loads(value))
+            yield cached[1]

@@ -36,7 +36,7 @@ def records(network: Network, chaincode: str, profile: ConnectionProfile, task: 
     contract = network.contract(chaincode)
 
     def query(function: str, *args: str) -> Any:
-        return json.loads(contract.evaluate(function, *args))
+        return json.loads(contract.evaluate_locally(function, *args))
 
     read: Query = query
     rounds = _rounds(read, task)
@@ -88,7 +88,7 @@ def tips(profile: ConnectionProfile, channel: str) -> dict[str, dict[str, Any]]:
 
 def block(network: Network, number: int) -> dict[str, Any]:
     """Return a block's transactions: id, validation code, and the certificates of those who endorsed it."""
-    content = network.contract("qscc").evaluate("GetBlockByNumber", network.name, str(number))
+    content = network.contract("qscc").evaluate_locally("GetBlockByNumber", network.name, str(number))
     parsed = common_pb2.Block.FromString(content)
     codes = parsed.metadata.metadata[_FILTER]
     return {
@@ -127,6 +127,6 @@ def _rounds(read: Query, task: str) -> list[Any]:
 
 def _definition(network: Network, chaincode: str) -> dict[str, Any]:
     arguments = lifecycle_pb2.QueryChaincodeDefinitionArgs(name=chaincode).SerializeToString()
-    answer = network.contract("_lifecycle").evaluate("QueryChaincodeDefinition", arguments)
+    answer = network.contract("_lifecycle").evaluate_locally("QueryChaincodeDefinition", arguments)
     definition = lifecycle_pb2.QueryChaincodeDefinitionResult.FromString(answer)
     return {"version": definition.version, "sequence": definition.sequence, "approvals": dict(definition.approvals)}

@@ -53,7 +53,7 @@ def creator(network: Network, transaction: str) -> Creator:
         EvaluateError: The peer does not answer, or knows no such transaction.
         FabricFLError: What it answers is not this transaction (FL-LEDGER-CREATOR).
     """
-    _, identity = _signed(network.contract("qscc").evaluate(*_question(network.name, transaction)), transaction)
+    _, identity = _signed(network.contract("qscc").evaluate_locally(*_question(network.name, transaction)), transaction)
     return Creator(identity.msp_id, identity.certificate.subject.rfc4514_string(), identity.certificate_pem.decode())
 
 

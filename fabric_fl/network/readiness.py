@@ -68,7 +68,7 @@ def committed_definition(home: Home, plan: Plan) -> tuple[int, dict[str, bool]]:
         try:
             with connect(home.organisation(organisation.name)) as gateway:
                 contract = gateway.network(consortium.channel).contract("_lifecycle")
-                answer = contract.evaluate("QueryChaincodeDefinition", arguments)
+                answer = contract.evaluate_locally("QueryChaincodeDefinition", arguments)
         except (FabricFLError, OSError):
             continue
         definition = lifecycle_pb2.QueryChaincodeDefinitionResult.FromString(answer)
@@ -135,9 +135,9 @@ def found_consortium(home: Home, plan: Plan) -> None:
         with connect(home.organisation(organisation.name)) as gateway:
             contract = gateway.network(plan.consortium.channel).contract(plan.consortium.chaincode)
             try:
-                contract.evaluate("consortium:Read")
+                contract.evaluate_locally("consortium:Read")
             except EvaluateError:  # it is not there, or cannot be read: then writing says why
                 try:
                     contract.submit("consortium:Init")
                 except CommitError:  # another operator's machine wrote it in the same moment
-                    contract.evaluate("consortium:Read")
+                    contract.evaluate_locally("consortium:Read")

@@ -14,6 +14,10 @@ from hlf.gateway.errors import CommitError
 from hlf.gateway.proposal import Proposal
 from hlf.gateway.signable import Signer
 
+# Fabric's gateway passes a query with transient data to no other organisation. Unlike naming the caller's MSP ID as the
+# target, this lets the peer itself say what is wrong with an identity that it does not know.
+_KEEP_LOCAL = {"local": b""}
+
 
 class Contract:
     """One chaincode, called by function name and arguments."""
@@ -33,12 +37,24 @@ class Contract:
     ) -> bytes:
         """Query: have one peer execute the function, and return its answer.
 
+        If the peers of its own organisation cannot answer, the gateway asks another organisation's.
+
         Raises:
             EvaluateError: No answer, or the contract refused.
         """
         return self.new_proposal(
             name, *args, transient=transient, endorsing_organizations=endorsing_organizations
         ).evaluate()
+
+    def evaluate_locally(self, name: str, *args: str | bytes) -> bytes:
+        """Return the answer of a peer of the gateway's own organisation, and never that of another organisation.
+
+        An answer to a query carries no signature, so use this for everything that you trust.
+
+        Raises:
+            EvaluateError: None of the organisation's peers answered, or the contract refused.
+        """
+        return self.evaluate(name, *args, transient=_KEEP_LOCAL)
 
     def submit(
         self,

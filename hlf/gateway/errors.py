@@ -47,6 +47,11 @@ _FEW_ENDORSERS = (
     "It changed nothing. This can happen while members join or leave the channel: run it again. "
     "If it continues, an organisation that the chaincode's policy needs does not endorse."
 )
+_NOT_LOCAL = "FAILED_PRECONDITION: no endorsers found in the gateway's organization"
+_DEPLOY = (
+    "No peer of your organisation runs this chaincode on this channel. Check both names, and that your organisation "
+    "has installed and approved the committed definition."
+)
 _ANSWER = "chaincode response"  # how the gateway begins what a chaincode said
 _TLS_REMEDY = (
     "Check that the profile's tlsCACerts are the roots of that server, and that its certificate names the host: "
@@ -122,6 +127,7 @@ class GatewayError(FabricError):
         problem = next((meaning for text, meaning in _MISCONFIGURED.items() if text in of_network), None)
         closed = "failed to connect" in of_network and "Socket closed" in of_network
         told = f"{problem[2]}: {message}{said}{about}" if problem else f"{message}{said}{about}"
+        remedy = _DEPLOY if message.startswith(_NOT_LOCAL) else remedy
         known = problem[:2] if problem else (None, _CLOSED if closed else remedy)
         code, remedy = next((meaning for text, meaning in _ABOUT_THE_CALLER.items() if text in told), known)
         super().__init__(told, code=code, remedy=remedy)
@@ -139,6 +145,11 @@ class GatewayError(FabricError):
     def refuses_organisation(self) -> bool:
         """Whether peers of the channel do not know the caller's organisation, or no longer."""
         return "creator org unknown" in self.message
+
+    @property
+    def lacks_local_chaincode(self) -> bool:
+        """Whether a query was to stay in the gateway's organisation, and none of its peers has the chaincode."""
+        return self.message.startswith(_NOT_LOCAL)
 
 
 class EvaluateError(GatewayError):

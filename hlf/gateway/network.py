@@ -55,7 +55,7 @@ class Network:
         Raises:
             EvaluateError: The peer did not answer.
         """
-        info = self.contract("qscc").evaluate("GetChainInfo", self.name)
+        info = self.contract("qscc").evaluate_locally("GetChainInfo", self.name)
         return int(ledger_pb2.BlockchainInfo.FromString(info).height)
 
     def chaincode_events(

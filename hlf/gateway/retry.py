@@ -126,7 +126,8 @@ class PersistentContract:
         self.height = 0
 
     def evaluate(self, name: str, /, *args: str) -> bytes:
-        return self._contract.evaluate(name, *args)
+        """Return the answer of a peer of the caller's own organisation."""
+        return self._contract.evaluate_locally(name, *args)
 
     def submit(self, name: str, /, *args: str) -> bytes:
         """Have the function executed once, ordered and committed, and return its result.
@@ -202,6 +203,8 @@ def is_outage(error: GatewayError) -> bool:
         return False
     if isinstance(error, CommitStatusError):
         return error.grpc_code not in _LASTING
+    if error.lacks_local_chaincode:  # The organisation has yet to install an upgrade, for example.
+        return True
     return _unreached(error) if isinstance(error, SubmitError) else is_passing(error)
 
 

@@ -138,6 +138,14 @@ def test_a_query_can_be_sent_to_another_organisation(network):
     assert network.contract().evaluate("Echo", "there", endorsing_organizations=[other]) == b"there"
 
 
+def test_a_local_query_is_only_offered_to_the_gateways_organisation(network):
+    assert network.contract().evaluate_locally("Echo", "here") == b"here"
+    with pytest.raises(EvaluateError) as caught:
+        network.contract("nobody").evaluate_locally("Get", "k")
+    assert caught.value.lacks_local_chaincode
+    assert caught.value.remedy.startswith("No peer of your organisation runs this chaincode")
+
+
 def test_an_unknown_chaincode_is_named(contract, network):
     nobody = network.contract("nobody")
     with pytest.raises(EvaluateError) as caught:

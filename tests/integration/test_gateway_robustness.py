@@ -13,7 +13,7 @@ import yaml
 
 from fabric_fl.ledger import FLLedger
 from fabric_fl.testing import Network
-from hlf.gateway import connect, connect_from_environment, retry
+from hlf.gateway import EvaluateError, connect, connect_from_environment, retry
 from hlf.identity import SigningIdentity
 
 ORGANISATIONS = ("org1", "org2")
@@ -129,6 +129,21 @@ def test_a_process_killed_under_load_costs_time_and_nothing_else(network, ledger
     timer.join()
     assert len(set(finished)) == len(finished)
     assert seen(len(finished)) == {"tokens:Issue": len(finished)}
+
+
+def test_reads_fail_rather_than_being_answered_by_another_organisation(network, ledgers):
+    with network.gateway("org1") as gateway:
+        channel = gateway.network("fl")
+        network.kill("fl-org1")
+        try:
+            assert channel.contract("fl").evaluate("consortium:Read"), "the gateway itself would ask org2"
+            with pytest.raises(EvaluateError) as caught:
+                FLLedger.on(channel, patience=0).participants()
+        finally:
+            network.start("fl-org1")
+            network.wait_until_ready()
+    assert retry.is_outage(caught.value), "a job waits"
+    assert len(ledgers[0].participants()) == 2
 
 
 def test_organisations_that_write_one_record_at_once_both_get_through(ledgers, ledger):

@@ -72,7 +72,7 @@ class Peer:
         assert name == "qscc"
         return self
 
-    def evaluate(self, *_: str) -> bytes:
+    def evaluate_locally(self, *_: str) -> bytes:
         return self._answer
 
 

@@ -21,8 +21,8 @@ def welcome(home: Home, plan: Plan, newcomers: Sequence[Organisation]) -> str:
 
     with connect(home.organisation(newcomers[0].name)) as gateway:
         contract = gateway.network(plan.consortium.channel).contract(plan.consortium.chaincode)
-        members = json.loads(contract.evaluate("consortium:Read"))["organisations"]
-        motions = json.loads(contract.evaluate("consortium:Motions"))
+        members = json.loads(contract.evaluate_locally("consortium:Read"))["organisations"]
+        motions = json.loads(contract.evaluate_locally("consortium:Motions"))
     admitted = {motion["subject"] for motion in motions if motion["kind"] == ADMIT and motion["carried"]}
     folders = {organisation.msp_id: home.organisation(organisation.name) for organisation in plan.organisations}
 

@@ -1,0 +1,55 @@
+"""Each organisation's payment for training and for checking: the one source for commands, pages and the SDK."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+
+from fl_chaincode.incentives import rewards
+from fl_chaincode.incentives.settlement import checking_share, member_grades, scored_units
+from fl_chaincode.records import Settlement, Task
+from fl_chaincode.responses import ScoredRound
+
+
+@dataclass(frozen=True)
+class Payment:
+    """The tokens that one organisation received in a task."""
+
+    training: int
+    checking: int
+
+    @property
+    def total(self) -> int:
+        return self.training + self.checking
+
+
+def split_payments(task: Task, rounds: Iterable[ScoredRound]) -> dict[str, Payment]:
+    """Return the payments by MSP ID: of the trainers, then of any validator that was paid.
+
+    Args:
+        task: The task.
+        rounds: Committed rounds, as in `ledger.scores(task.id).rounds`. Those without a settlement paid nothing.
+    """
+    total: Counter[str] = Counter(dict.fromkeys(task.trainers, 0))
+    training: Counter[str] = Counter()
+    for scored in rounds:
+        if scored.settlement is not None:
+            total.update(scored.settlement.payments)
+            training.update(_for_training(task, scored.settlement, scored.included or ()))
+    return {msp_id: Payment(training[msp_id], paid - training[msp_id]) for msp_id, paid in total.items()}
+
+
+def is_checking_uneven(payments: Mapping[str, Payment]) -> bool:
+    """Return whether the payments for checking differ, so that a table must show training and checking separately."""
+    return len({payment.checking for payment in payments.values()}) > 1
+
+
+def _for_training(task: Task, settlement: Settlement, included: tuple[str, ...]) -> Mapping[str, int]:
+    """Return a settlement's payments for training. The ledger stores only their sums with those for checking."""
+    checking = checking_share(task, settlement.share)
+    if not checking or settlement.grades is None:
+        return settlement.payments
+    units = scored_units(included, None if task.masking is None else task.groups)
+    grades = member_grades(units, settlement.grades, included)
+    return rewards.payments(settlement.share - checking, grades, task.scoring.cap_percent)

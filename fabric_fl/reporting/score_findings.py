@@ -1,0 +1,186 @@
+"""What the scores of the rule `merit` show besides a contribution: the one source for commands, pages and the SDK.
+
+A contribution adds up a whole task, so it can stay near 1 while a member sends nothing useful, and it is near 1 for all
+members if the scorers disagree. Both are found here, from the opened scores on the ledger.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from statistics import median_high
+from typing import TYPE_CHECKING
+
+from fabric_fl.ledger.display_names import all_of, listed
+from fabric_fl.reporting.masking_notice import graded_together
+from fl_chaincode.incentives import merit_rule
+from fl_chaincode.incentives.settlement import complete_openings
+from fl_chaincode.incentives.standing_rule import AVERAGE, SCORERS, Units
+from fl_chaincode.records import Merit, Opening, Settlement, Task
+
+if TYPE_CHECKING:
+    from fabric_fl.ledger import FLLedger
+
+_NEGLIGIBLE = 50
+"""A score is as good as 0 if the typical update's is this many times as large."""
+
+_BY_CHANCE = 4
+"""Honest updates do harm now and then. Harm is reported if it occurs in more than one of this many rounds."""
+
+_DOUBTFUL = 3
+"""With this many neutral points for each typical point, an update that does not help still has a ratio of 0.75."""
+
+_NEAR_AVERAGE = AVERAGE // 5
+
+INDISTINCT = (
+    "The scorers could not tell the members apart: they disagree too much about the same updates, so every "
+    "contribution stays near 1. This does not show that all members' data are equally useful."
+)
+UNCOMPARED = "The scorers could not tell the members apart: each round had only one update, which counts as average."
+
+
+@dataclass(frozen=True)
+class IdleRounds:
+    """In how many rounds the updates of a member, or of a masked group, were of no use. A round counts at most once.
+
+    Attributes:
+        scored: Rounds in which at least two others scored the update.
+        zero: Rounds in which it changed nothing.
+        copies: Rounds in which it only repeated what all members could read, while the typical update did not.
+        harmful: Rounds in which it raised the others' loss, clearly more than the typical update did. 0 if that was
+            rare enough to be chance.
+    """
+
+    scored: int
+    zero: int = 0
+    copies: int = 0
+    harmful: int = 0
+
+    def __str__(self) -> str:
+        """Return a phrase such as "zero in 3 and copies in 2 of 20 scored rounds"."""
+        counts = {"zero": self.zero, "copies": self.copies, "harmful": self.harmful}
+        kinds = listed([f"{kind} in {count}" for kind, count in counts.items() if count])
+        return f"{kinds} of {self.scored} scored round{'s' * (self.scored != 1)}"
+
+
+@dataclass(frozen=True)
+class ScoreFindings:
+    """What a reader of a task's contributions must know too.
+
+    Attributes:
+        idle: By MSP ID, only for members with such rounds. The members of a masked group have those of the group.
+        indistinct: A sentence that says why the scorers could not tell the members apart; None if they could.
+        notes: All of it in sentences, in which `display_names.named` can name the organisations.
+    """
+
+    idle: Mapping[str, IdleRounds] = field(default_factory=dict)
+    indistinct: str | None = None
+    notes: tuple[str, ...] = ()
+
+
+def read_score_findings(ledger: FLLedger, task: Task, settlements: Sequence[Settlement]) -> ScoreFindings:
+    """Return the findings of a task's settlements, for which this reads all opened scores of the task."""
+    is_scored = task.scoring.by_merit and any(settlement.scores for settlement in settlements)
+    return score_findings(task, settlements, ledger.records(Opening, {"task": task.id}) if is_scored else ())
+
+
+def score_findings(task: Task, settlements: Sequence[Settlement], openings: Iterable[Opening]) -> ScoreFindings:
+    """Return what some rounds' scores show; nothing under another rule than `merit`.
+
+    Args:
+        task: The task.
+        settlements: The rounds to look at, in their order.
+        openings: The opened scores of at least these rounds.
+    """
+    if not task.scoring.by_merit:
+        return ScoreFindings()
+    groups = {group[0]: group for group in graded_together(task)}
+    accounts = {unit: Merit.empty(task.id, unit) for unit in groups}
+    kinds: dict[str, Counter[str]] = {unit: Counter() for unit in groups}
+    most_updates = 0
+    for units, opened in _rounds(task, groups, settlements, openings):
+        assessment = merit_rule.assess(units, opened, {unit: accounts[unit] for unit in units})
+        accounts |= assessment.merits
+        most_updates = max(most_updates, len(assessment.helped))
+        for unit, kind in _kinds(units, opened, assessment.helped):
+            kinds[unit][kind] += 1
+    idle = {unit: rounds for unit, counts in kinds.items() if (rounds := _idle_rounds(counts))}
+    scored = [accounts[unit] for unit, counts in kinds.items() if counts]
+    indistinct = None if len(scored) < 2 else UNCOMPARED if most_updates == 1 else _indistinct(scored)
+    notes = [_idle_note(groups[unit], rounds) for unit, rounds in idle.items()]
+    by_member = {member: rounds for unit, rounds in idle.items() for member in groups[unit]}
+    return ScoreFindings(by_member, indistinct, (*notes, *filter(None, [indistinct])))
+
+
+def _rounds(
+    task: Task, groups: Units, settlements: Iterable[Settlement], openings: Iterable[Opening]
+) -> Iterator[tuple[Units, Mapping[str, Opening]]]:
+    """Yield for each settlement what was scored, and the openings that counted."""
+    by_round: dict[int, list[Opening]] = defaultdict(list)
+    for opening in openings:
+        by_round[opening.round].append(opening)
+    for settlement in settlements:
+        units = {unit: members for unit, members in groups.items() if unit in settlement.scores}
+        in_time = {
+            each.organisation: each for each in by_round[settlement.round] if each.organisation in settlement.scorers
+        }
+        yield units, complete_openings(task, units, in_time)
+
+
+def _kinds(
+    units: Units, openings: Mapping[str, Opening], helped: Mapping[str, merit_rule.Tally]
+) -> Iterator[tuple[str, str]]:
+    """Yield each scored update of a round with its kind: `zero`, `copies`, `harmful` or `useful`."""
+    if not helped:
+        return
+    given = {
+        unit: [
+            (opening.scores[unit], (opening.new or {})[unit])
+            for scorer, opening in openings.items()
+            if scorer not in units[unit]
+        ]
+        for unit in helped
+    }
+    effect = median_high(median_high(abs(score) for score, _ in scores) for scores in given.values())
+    # The score for new work is never above that for helping, so harm alone says nothing about what was new.
+    novelty = median_high(max(abs(new - min(0, score)) for score, new in scores) for scores in given.values())
+    for unit, tally in helped.items():
+        if effect >= _NEGLIGIBLE and _is_majority([scores == (0, 0) for scores in given[unit]]):
+            yield unit, "zero"
+        elif novelty >= _NEGLIGIBLE and _is_copy(given[unit], novelty // _NEGLIGIBLE):
+            yield unit, "copies"
+        elif tally.score < 0 and tally.typical - tally.score > tally.typical_disagreement:
+            yield unit, "harmful"
+        else:
+            yield unit, "useful"
+
+
+def _is_copy(scores: Sequence[tuple[int, int]], negligible: int) -> bool:
+    """Return whether the scorers that an update helped found nothing new in it."""
+    found_nothing = [abs(new) <= negligible for helped, new in scores if helped > _NEGLIGIBLE * negligible // 5]
+    return len(found_nothing) >= SCORERS and _is_majority(found_nothing)
+
+
+def _is_majority(votes: Sequence[bool]) -> bool:
+    return 2 * sum(votes) > len(votes)
+
+
+def _idle_rounds(kinds: Counter[str]) -> IdleRounds | None:
+    scored = kinds.total()
+    harmful = kinds["harmful"] if _BY_CHANCE * kinds["harmful"] > scored else 0
+    rounds = IdleRounds(scored, kinds["zero"], kinds["copies"], harmful)
+    return None if rounds == IdleRounds(scored) else rounds
+
+
+def _idle_note(members: Sequence[str], rounds: IdleRounds) -> str:
+    whose = "The updates of " if len(members) == 1 else "The combined updates of "
+    doubt = " Updates can also look harmful if a member's records differ from the others'." if rounds.harmful else ""
+    return whose + all_of(members) + f" were {rounds}.{doubt}"
+
+
+def _indistinct(accounts: Sequence[Merit]) -> str | None:
+    """Return a sentence if all results are near average, and would be so even for a member that did not help."""
+    is_doubtful = all(merit_rule.neutral(each.helped) >= _DOUBTFUL * each.helped.typical for each in accounts)
+    is_level = all(abs(merit_rule.result(each) - AVERAGE) <= _NEAR_AVERAGE for each in accounts)
+    return INDISTINCT if is_doubtful and is_level else None

@@ -7,7 +7,7 @@ nobody trained on.
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
 
@@ -63,7 +63,7 @@ def outcome(loss: str, data: str | None, settled: Mapping[int, Mapping[str, int]
         return None
     last = max(measured)
     newest = measured[last]
-    told = next((name for name in _TOLD if name in newest), min(newest))
+    told = main_metric(newest)
     judge = "loss" if "loss" in newest else told
     known = {number: metrics[judge] for number, metrics in measured.items() if judge in metrics}
     best = min(known, key=lambda number: (-known[number] if rises(judge) else known[number], number))
@@ -75,6 +75,11 @@ def outcome(loss: str, data: str | None, settled: Mapping[int, Mapping[str, int]
     sentence = _WRONG if wrong else _sentence(told, value, guess, terms, count)
     curve = "loss" if count is None and "loss" in newest else told
     return Outcome(told, curve, newest[told] / 1e6, guess, best, last, count, sentence, value)
+
+
+def main_metric(metrics: Collection[str]) -> str:
+    """Return the metric that describes a task, of the one or more that it has."""
+    return next((name for name in _TOLD if name in metrics), min(metrics))
 
 
 def rises(metric: str) -> bool:

@@ -20,6 +20,7 @@ from fabric_fl.tasks.taskgroup import Question
 from fabric_fl.web import queries
 from fabric_fl.web.auth.sessions import Person
 from fabric_fl.web.backend import Organisation
+from fabric_fl.web.queries.questions import is_training
 from fabric_fl.web.rendering import AsyncLRUCache, Page, StillPage, environment
 from fabric_fl.web.results import Results
 from fabric_fl.web.state import CopyMissing, Service
@@ -36,7 +37,7 @@ class Frame:
     path: str
     """The page's address, with its query."""
     section: str
-    """The first part of that address, which chooses the entry of the menu."""
+    """Chooses the entry of the menu: the first part of that address, or "training" for a training task's pages."""
     organisation: str
     """The MSP ID of the organisation whose pages these are."""
     names: Mapping[str, str]
@@ -104,7 +105,7 @@ class Pages:
         service, organisation, names = self._service, self._organisation, self._names()
         return Frame(
             path=request.url.path + (f"?{request.url.query}" if request.url.query else ""),
-            section=request.url.path.split("/")[1],
+            section=self._section(request),
             organisation=service.caller.msp_id,
             names=names,
             us=names.get(service.caller.msp_id, service.caller.msp_id),
@@ -119,6 +120,15 @@ class Pages:
             news=service.news.number,
             counts_for=self._counts_for,
         )
+
+    def _section(self, request: Request) -> str:
+        if request.url.path == "/tasks/new":
+            return "training"
+        if "task" in request.path_params:
+            with suppress(CopyMissing), self._service.reading() as reading:
+                if is_training(Question.of(mirrored_ledger(reading), request.path_params["task"])):
+                    return "training"
+        return request.url.path.split("/")[1]
 
     def _counts_for(self, task: str) -> str | None:
         with self._service.reading() as reading:

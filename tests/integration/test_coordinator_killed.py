@@ -19,7 +19,7 @@ from fabric_fl.testing import Network
 from fabric_fl.web.auth.login_client import log_in
 from hlf.profile import ConnectionProfile
 
-PAGES = ("/", "/tasks", "/tasks/second", "/tasks/second/rounds/2", "/tasks/second/pay", "/participants", "/tokens")
+PAGES = ("/", "/training", "/tasks/second", "/tasks/second/rounds/2", "/tasks/second/pay", "/participants", "/tokens")
 
 
 @pytest.fixture(scope="module")
@@ -72,7 +72,7 @@ def test_pages_are_killed_and_lose_their_copy_while_a_task_goes_on(participants)
         token = log_in(one, ConnectionProfile.load(profile).identity).token
         asked = threading.Thread(target=attempt, args=(one, token))
         asked.start()
-        wait_for(lambda: "second" in read(other, "/tasks"), 120)
+        wait_for(lambda: "second" in read(other, "/training"), 120)
         first.kill()  # while somebody waits for its answer, or just after
         asked.join(60)
         assert create(other, token) == "/tasks/second"

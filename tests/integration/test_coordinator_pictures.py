@@ -24,6 +24,8 @@ PAGES = {
     "home": "/",
     "overview": "/network",
     "tasks": "/tasks",
+    "training": "/training",
+    "compare": f"/training/compare?task=heart&task={RUNNING}",
     "task": "/tasks/heart",
     "data": "/tasks/heart/data",
     "running": f"/tasks/{RUNNING}",

@@ -22,6 +22,8 @@ _EXPLAINED = 30
 """Rounds whose calculation a page shows; the command line shows any number."""
 _DRAWN = 200
 """The newest settled rounds that a page reads for contributions, so that it stays fast in a long task."""
+_SEARCHED = 8
+"""How many tasks with a reward budget are searched for the latest payments."""
 _NO_PART = Contribution(0, 0, 0, 0, 0)
 PAGE = 25
 """Settled rounds on a page."""
@@ -207,3 +209,22 @@ def _shares(task: Task, board: ScoreBoard) -> tuple[Share, ...]:
 def _paid(task: Task, settlement: dict[str, Any]) -> PaidRound:
     record = Settlement.from_json(settlement)
     return PaidRound(record.round, worth(task, record), settlement)
+
+
+def latest_payments(reading: Snapshot, msp_id: str, limit: int) -> dict[str, int]:
+    """Return by task the tokens that an organisation was paid, in the tasks that were active last."""
+    ledger, paid = mirrored_ledger(reading), {}
+    rows = reading.rows(
+        "SELECT created.task FROM call AS created JOIN record ON record.key = ? || '/' || created.task"
+        " WHERE function = 'tasks:Create' AND json_extract(record.value, '$.budget') > 0"
+        " ORDER BY (SELECT block FROM call WHERE task = created.task ORDER BY round DESC, block DESC LIMIT 1) DESC"
+        " LIMIT ?",
+        *(Task.PREFIX, _SEARCHED),
+    )
+    for (task,) in rows:
+        settlements = (scored.settlement for scored in ledger.scores(task).rounds if scored.settlement)
+        if tokens := sum(settlement.payments.get(msp_id, 0) for settlement in settlements):
+            paid[task] = tokens
+        if len(paid) == limit:
+            break
+    return paid

@@ -6,13 +6,14 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import Sentence, all_of
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.ledger.waiting import Standstill, declined, missing, waits_or_stop
 from fabric_fl.reporting.model_quality import terms_of
 from fabric_fl.reporting.retraction import Validity
-from fabric_fl.tasks.taskgroup import COUNTING, Question
+from fabric_fl.tasks.taskgroup import BENEFIT, COUNTING, COUNTS, Question
 from fabric_fl.web.queries.column_counts import question as what_it_predicts
 from fl_chaincode import records
 
@@ -79,6 +80,27 @@ def questions(reading: Snapshot) -> Iterator[Question]:
         question = Question.of(ledger, task)
         if question.exists and question.tasks[0].id == task:
             yield question
+
+
+def is_training(question: Question) -> bool:
+    """Return whether a question's task trains a model. That is not known while its initial counts are collected."""
+    return question.task is not None and _trains(question.task.model.kind)
+
+
+def training_tasks(reading: Snapshot) -> list[str]:
+    """Return the IDs of the training tasks: those that are running, then the others; the newest first in both."""
+    rows = reading.rows(
+        "SELECT call.task, json_extract(task.value, '$.model.kind') FROM call"
+        " JOIN record AS task ON task.key = ? || '/' || call.task"
+        " JOIN record AS head ON head.key = ? || '/' || call.task WHERE function = 'tasks:Create'"
+        " ORDER BY json_extract(head.value, '$.status') != ?, block DESC, position DESC",
+        *(records.Task.PREFIX, records.Head.PREFIX, records.RUNNING),
+    )
+    return list(dict.fromkeys(task for task, kind in rows if _trains(kind)))
+
+
+def _trains(kind: str) -> bool:
+    return kind not in (COUNTS, BENEFIT) and not kind_of(kind).results
 
 
 def question_line(reading: Snapshot, ledger: FLLedger, question: Question, validity: Validity) -> QuestionLine:

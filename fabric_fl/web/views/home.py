@@ -1,4 +1,4 @@
-"""The first page: a question and a field for a table, what waits for somebody, what runs, and the newest answer."""
+"""The home page: training tasks if there are any, what waits for the reader, tokens, and questions about tables."""
 
 from __future__ import annotations
 
@@ -20,12 +20,15 @@ from fabric_fl.web.auth.roles import held
 from fabric_fl.web.backend import Organisation
 from fabric_fl.web.frame import Pages, person
 from fabric_fl.web.queries.overview import RunningTask
+from fabric_fl.web.queries.pay import latest_payments
+from fabric_fl.web.queries.questions import training_tasks
 from fabric_fl.web.queries.records import find_record, needed_record
 from fabric_fl.web.rendering import Page
 from fabric_fl.web.state import Service
-from fabric_fl.web.view_context import OwnWork, own_work
+from fabric_fl.web.view_context import OwnWork, View, own_work
 from fabric_fl.web.views.actions import may_decide
 from fabric_fl.web.views.members import Newcomers, newcomers
+from fabric_fl.web.views.training_list import TrainingSummary, summary
 from fabric_fl.workspace import approvals
 from fabric_fl.workspace.approvals import Approvals, Decision
 from fabric_fl.workspace.drafts import Draft, Drafts
@@ -36,6 +39,8 @@ from fl_chaincode.records import RUNNING, Head, Participant, Task
 
 _LOOKED_AT = 12
 """So many of the newest tasks are searched for an answer."""
+_SHOWN = 3
+"""How many training tasks, running questions and payments the page shows."""
 
 
 @dataclass(frozen=True)
@@ -52,12 +57,35 @@ class Asked:
     answer: Headline | None = None
 
 
+@dataclass(frozen=True)
+class TrainingCard:
+    """A training task on the home page.
+
+    Attributes:
+        summary: Its state and its curve.
+        contributions: Each scored organisation's contribution by MSP ID, the highest first.
+        unscored: A sentence that says why there are no contributions; None if there are.
+    """
+
+    summary: TrainingSummary
+    contributions: Mapping[str, float]
+    unscored: str | None
+
+
 @dataclass(frozen=True, kw_only=True)
 class HomePage(Page):
-    """The field for a table, what waits for the reader, what is running, and the latest result."""
+    """What the consortium does, and what waits for the reader."""
 
     template = "home.html"
 
+    trainings: Sequence[TrainingCard]
+    """The first training tasks: those that are running, then the newest."""
+    more_trainings: int
+    """How many further training tasks there are."""
+    balance: int
+    """The organisation's tokens."""
+    payments: Mapping[str, int]
+    """What the tasks that paid it most recently have paid it, by task."""
     troubles: Sequence[str]
     """The first problems of the network."""
     is_right: bool
@@ -79,7 +107,7 @@ class HomePage(Page):
     refusals: Sequence[Decision]
     """The reader's requests that were declined."""
     running: Sequence[tuple[RunningTask, str]]
-    """The newest running tasks, each with its question."""
+    """The newest running analyses, each with its question."""
     newest: Asked | None
     """The latest result."""
     notices: Sequence[Mapping[str, str]]
@@ -115,7 +143,13 @@ def home_route(
             steps, own = queries.steps(reading, service.caller), own_work(desk, parts)
             mine = [step for step in steps if me in step.who and is_for_reader(request, step, own)]
             questions = {step.task: _question(reading, step.task) for step in mine if step.task}
+            view, trained = View(reading, service.caller, pages.results, roles, own), training_tasks(reading)
+            analyses = [task for task in it.tasks if task.id not in trained and _asks(reading, task.id)]
             page = HomePage(
+                trainings=[_card(view, name) for name in trained[:_SHOWN]],
+                more_trainings=len(trained[_SHOWN:]),
+                balance=view.ledger.balance(me),
+                payments=latest_payments(reading, me, _SHOWN),
                 troubles=[f"{finding.what}: {finding.problem}" for finding in it.findings if finding.problem][:2],
                 is_right=it.right,
                 can_ask=desk is not None and ASKER in roles,
@@ -126,14 +160,20 @@ def home_route(
                 newcomers=newcomers(reading, organisation) if ADMINISTRATOR in roles else Newcomers((), {}),
                 to_approve=_waiting(approver, reading) if approver else [],
                 refusals=[] if desk is None or who is None else _refusals(desk, reading, it, who.actor),
-                running=[(task, _question(reading, task.id)) for task in it.tasks if _asks(reading, task.id)][:3],
-                newest=_newest(reading, pages),
+                running=[(task, _question(reading, task.id)) for task in analyses[:_SHOWN]],
+                newest=_newest(reading, pages, trained),
                 notices=UserStore(approver).notices() if approver else [],
                 ending=Approvals(approver).ending_proposed_by() if approver else None,
             )
         return pages.show(request, page)
 
     return Route("/", show)
+
+
+def _card(view: View, name: str) -> TrainingCard:
+    scored = queries.recent_contributions(view.reading, name)
+    values = [(who, total.contribution) for who, total in scored.totals.items() if total.contribution is not None]
+    return TrainingCard(summary(view, name), dict(sorted(values, key=lambda item: -item[1])), scored.unscored)
 
 
 def _is_beginning(reading: Snapshot, me: str, *, has_people: bool) -> bool:
@@ -174,12 +214,12 @@ def _question(reading: Snapshot, task: str) -> str:
     return question.name if terms is None or terms.plan is None else terms.plan.question
 
 
-def _newest(reading: Snapshot, pages: Pages) -> Asked | None:
-    """Return the newest question that has a valid result."""
+def _newest(reading: Snapshot, pages: Pages, trained: Sequence[str]) -> Asked | None:
+    """Return the newest question that has a valid result, and is none of these training tasks."""
     ledger = mirrored_ledger(reading)
     validities = Validities(ledger)
     for line in queries.as_people_see(reading, queries.task_list(reading, limit=_LOOKED_AT).tasks):
-        head = find_record(reading, Head, line.id) if line.state != RUNNING else None
+        head = find_record(reading, Head, line.id) if line.state != RUNNING and line.id not in trained else None
         if head is not None and head.j and validities.of(Question.of(ledger, line.id)).is_valid:
             answer = pages.answer(reading, line.id)
             if answer is not None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from fabric_fl.learning.registry import kind_of
 from fabric_fl.tasks.taskgroup import Question
 from fabric_fl.web.queries import questions as stages
 from fabric_fl.web.queries.questions import QuestionLine
@@ -71,15 +70,18 @@ class QuestionsPage(Page):
     """The value of `before` for the next page; None on the last."""
 
 
-def questions_page(view: View, find: str = "", before: int | None = None) -> QuestionsPage:
+def questions_page(
+    view: View, find: str = "", before: int | None = None, *, with_training: bool = True
+) -> QuestionsPage:
     """Return the open questions, and one page of those that have ended.
 
     Args:
         view: What the reader sees.
         find: Lists only questions whose words, patients or name contain this text.
         before: Lists only questions that have ended and were asked before the question with this number.
+        with_training: Whether training tasks count as questions, as they do in the JSON API.
     """
-    asked = list(stages.questions(view.reading))
+    asked = [each for each in stages.questions(view.reading) if with_training or not stages.is_training(each)]
     still_open: list[Entry] = []
     ended: list[tuple[int, Question, QuestionLine]] = []
     for number, question in zip(range(len(asked), 0, -1), asked, strict=True):
@@ -127,7 +129,7 @@ def _open(view: View, question: Question, line: QuestionLine) -> Entry:
     is_ours = line.validity.creator == view.caller.msp_id and ASKER in view.roles
     if needed is None and is_ours and line.progress.stage == stages.STOPPED:
         needed = Errand(line.progress.why, "See what you can do", f"/tasks/{line.name}")
-    trains = task is not None and not kind_of(task.model.kind).results
+    trains = stages.is_training(question)
     return Entry(line, errand=needed, models=(view.ledger.head(line.name).j, task.rounds) if task and trains else None)
 
 

@@ -1,4 +1,4 @@
-"""`/tasks` and `/tasks/TASK`: which page a question has at each stage."""
+"""The lists of questions and of training tasks, and which page `/tasks/TASK` shows at each stage."""
 
 from __future__ import annotations
 
@@ -8,21 +8,22 @@ from dataclasses import replace
 from starlette.requests import Request
 from starlette.routing import Route
 
-from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.mirror import Snapshot
 from fabric_fl.tasks.taskgroup import Question
 from fabric_fl.web.auth.middleware import Rules
 from fabric_fl.web.auth.roles import held
 from fabric_fl.web.frame import Pages, before
-from fabric_fl.web.queries.questions import ANSWERED
+from fabric_fl.web.queries.questions import ANSWERED, is_training
 from fabric_fl.web.rendering import Page
 from fabric_fl.web.state import Service
 from fabric_fl.web.view_context import View, own_work
+from fabric_fl.web.views.compare import compare_page
 from fabric_fl.web.views.pending import SentPage, sent_page
 from fabric_fl.web.views.questions import questions_page
 from fabric_fl.web.views.result import AnswerPage, InvalidPage, answer_page, invalid_page
 from fabric_fl.web.views.task_details import RoundsPage, rounds_page
 from fabric_fl.web.views.training import TrainingPage, training_page
+from fabric_fl.web.views.training_list import training_list_page
 from fabric_fl.workspace.folder import Desk
 from fabric_fl.workspace.job_supervisor import Parts
 
@@ -43,7 +44,7 @@ def question_page(view: View, name: str, *, as_it_was: bool = False) -> Question
     question = Question.of(view.ledger, name)
     if question.name != name:
         return rounds_page(view.reading, view.caller, name)
-    if question.task is not None and not kind_of(question.task.model.kind).results:
+    if is_training(question):
         return training_page(view, question)
     line = view.line(question)
     if line.progress.stage != ANSWERED:
@@ -54,7 +55,7 @@ def question_page(view: View, name: str, *, as_it_was: bool = False) -> Question
 def task_routes(
     service: Service, pages: Pages, rules: Rules | None = None, desk: Desk | None = None, parts: Parts | None = None
 ) -> list[Route]:
-    """Return the addresses of the list of questions and of each question.
+    """Return the addresses of the lists of questions and of training tasks, and of each entry.
 
     Args:
         service: Lends the copy of the ledger.
@@ -73,7 +74,14 @@ def task_routes(
         return of_task, own_work(desk, parts), held(request), request.headers.get("host")
 
     def listed(reading: Snapshot, request: Request) -> Page:
-        return questions_page(view(reading, request), request.query_params.get("find", "").strip(), before(request))
+        find = request.query_params.get("find", "").strip()
+        return questions_page(view(reading, request), find, before(request), with_training=False)
+
+    def trained(reading: Snapshot, request: Request) -> Page:
+        return training_list_page(view(reading, request), before(request))
+
+    def compared(reading: Snapshot, request: Request) -> Page:
+        return compare_page(view(reading, request), request.query_params.getlist("task"))
 
     def one(reading: Snapshot, request: Request) -> Page:
         name = request.path_params["task"]
@@ -84,4 +92,9 @@ def task_routes(
             return replace(page, link=f"{rules.origin(request.headers['host'])}/tasks/{name}", is_local=rules.open)
         return page
 
-    return [pages.route("/tasks", listed, beside), pages.route("/tasks/{task}", one, beside)]
+    return [
+        pages.route("/tasks", listed, beside),
+        pages.route("/tasks/{task}", one, beside),
+        pages.route("/training", trained, beside),
+        pages.route("/training/compare", compared, beside),
+    ]

@@ -42,6 +42,8 @@ ROUTES = {
     "GET /purposes/{purpose}": READS,
     "GET /todo": READS,
     "GET /tokens": READS,
+    "GET /training": READS,
+    "GET /training/compare": READS,
     "GET /tasks": READS,
     "GET /tasks/new": READS,
     "GET /tasks/new/files": READS,

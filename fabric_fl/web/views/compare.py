@@ -1,0 +1,84 @@
+"""`/training/compare`: the curves of several training tasks in one chart, and the settings in which they differ."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from fabric_fl.errors import FabricFLError
+from fabric_fl.tasks.taskgroup import Question
+from fabric_fl.web import queries
+from fabric_fl.web.charts.line_charts import COLOURS, Plot, comparison_plots
+from fabric_fl.web.filters import NOTHING
+from fabric_fl.web.queries.questions import is_training
+from fabric_fl.web.rendering import Page
+from fabric_fl.web.view_context import View
+from fabric_fl.web.views.training_list import TrainingSummary, summary
+
+_LONGEST = 60
+"""Characters of a setting that the table shows. It numbers longer values, such as an architecture or a digest."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class ComparePage(Page):
+    """Training tasks beside each other."""
+
+    template = "compare.html"
+
+    tasks: tuple[TrainingSummary, ...]
+    """The tasks, in the order of the columns."""
+    plots: tuple[Plot, ...]
+    """For each metric, a chart with one line for each task."""
+    differences: Mapping[str, tuple[str, ...]]
+    """For each setting that is not the same in all tasks, its value in each."""
+
+
+def compare_page(view: View, names: Sequence[str]) -> ComparePage:
+    """Return the comparison of training tasks, by their IDs.
+
+    Raises:
+        LedgerRefused: One of them does not exist.
+        FabricFLError: There are too few or too many, or one is not a training task.
+    """
+    names = tuple(dict.fromkeys(names))
+    remedy = f"Under Training tasks, tick 2 to {COLOURS} tasks and choose Compare."
+    if not 2 <= len(names) <= COLOURS:
+        chosen = f"{len(names)} task{'' if len(names) == 1 else 's'}"
+        raise FabricFLError(f"you have chosen {chosen} to compare", code="FL-PAGE", remedy=remedy)
+    tasks = [view.ledger.task(name) for name in names]
+    for task in tasks:
+        if not is_training(Question(view.ledger, task.id)):
+            raise FabricFLError(f"{task.id} is not a training task", code="FL-PAGE", remedy=remedy)
+    return ComparePage(
+        tasks=tuple(summary(view, name) for name in names),
+        plots=tuple(comparison_plots({name: queries.overall_curves(view.reading, name) for name in names})),
+        differences=_differences([dict(_settings(task.to_json())) for task in tasks]),
+    )
+
+
+def _settings(record: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:
+    """Yield each field of a record under its dotted name, such as `training.learning_rate`."""
+    for name, value in record.items():
+        if isinstance(value, Mapping):
+            yield from _settings(value, f"{prefix}{name}.")
+        else:
+            yield f"{prefix}{name}", value
+
+
+def _differences(tasks: Sequence[Mapping[str, Any]]) -> dict[str, tuple[str, ...]]:
+    differences = {}
+    for name in sorted({name for task in tasks for name in task} - {"id"}):
+        values = [task.get(name) for task in tasks]
+        variants = [value for index, value in enumerate(values) if value not in values[:index]]
+        if len(variants) > 1:
+            differences[name] = tuple(_text(value, variants.index(value) + 1) for value in values)
+    return differences
+
+
+def _text(value: Any, variant: int) -> str:
+    if value is None:
+        return NOTHING
+    if isinstance(value, list | tuple):
+        return ", ".join(map(str, value))
+    return str(value) if len(str(value)) <= _LONGEST else f"variant {variant}"

@@ -1,0 +1,87 @@
+"""`/training`: all training tasks, and the summary of each that the home page also shows."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from fabric_fl.ledger.waiting import Wait, waits_or_stop
+from fabric_fl.tasks.taskgroup import Question
+from fabric_fl.web import queries
+from fabric_fl.web.charts.line_charts import Sparkline, sparkline
+from fabric_fl.web.queries.questions import QuestionLine, training_tasks
+from fabric_fl.web.rendering import Page
+from fabric_fl.web.view_context import View
+from fabric_fl.web.views.questions import Errand, errand
+
+_PAGE = 25
+"""Training tasks on one page."""
+
+
+@dataclass(frozen=True)
+class TrainingSummary:
+    """A training task among others.
+
+    Attributes:
+        question: Its name, its creator, and whether it was withdrawn.
+        state: Created, running, finished or cancelled.
+        round: The number of its current or last round.
+        models: How many models are committed.
+        planned: How many models there will be at most.
+        waits: What the current round waits for.
+        curve: Its main metric over the rounds; None before a model is measured.
+        errand: What it needs from the reader; None if nothing.
+    """
+
+    question: QuestionLine
+    state: str
+    round: int
+    models: int
+    planned: int
+    waits: tuple[Wait, ...]
+    curve: Sparkline | None
+    errand: Errand | None
+
+
+@dataclass(frozen=True, kw_only=True)
+class TrainingListPage(Page):
+    """The list of training tasks."""
+
+    template = "training_list.html"
+
+    tasks: tuple[TrainingSummary, ...]
+    """Those that are running, then the others; the newest first in both groups."""
+    total: int
+    """How many there are on all pages."""
+    older: int | None
+    """The value of `before` for the next page; None on the last."""
+
+
+def training_list_page(view: View, before: int | None = None) -> TrainingListPage:
+    """Return one page of training tasks. They are numbered from the list's end, and the page begins below `before`."""
+    names = training_tasks(view.reading)
+    rest = names if before is None else names[max(0, len(names) - before + 1) :]
+    return TrainingListPage(
+        tasks=tuple(summary(view, name) for name in rest[:_PAGE]),
+        total=len(names),
+        older=len(rest) - _PAGE + 1 if len(rest) > _PAGE else None,
+        live=False,  # A refresh would clear the boxes that the reader has ticked.
+    )
+
+
+def summary(view: View, name: str) -> TrainingSummary:
+    """Return the summary of a training task.
+
+    Raises:
+        LedgerRefused: There is no such task.
+    """
+    status, line = view.ledger.status(name), view.line(Question(view.ledger, name))
+    return TrainingSummary(
+        question=line,
+        state=status.state,
+        round=status.round.number,
+        models=status.head.j,
+        planned=status.task.rounds,
+        waits=waits_or_stop(view.ledger, status),
+        curve=sparkline(queries.overall_curves(view.reading, name)),
+        errand=errand(view, line) if line.progress.is_open else None,
+    )

@@ -25,7 +25,7 @@ from bench.usage import peak
 from fabric_fl import Participant
 from fabric_fl.aggregation import write
 from fabric_fl.blobs import BlobStore
-from fabric_fl.data.formats.arrayfile import ArrayWriter
+from fabric_fl.data.arrayfile import ArrayWriter
 from fabric_fl.learning import NumpyTrainer, describe_mlp
 from fabric_fl.ledger import FLLedger
 from fabric_fl.testing import Network

@@ -13,15 +13,15 @@ import numpy.typing as npt
 from fabric_fl.analyses import encoding
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.options import Options
-from fabric_fl.analyses.participant_flow import Flow, OwnFlow
 from fabric_fl.analyses.regression.design_matrix import Term, how_many
 from fabric_fl.analyses.report import Report
 from fabric_fl.data.analysis_plan import Plan
-from fabric_fl.data.parsing.chunk import Mask
+from fabric_fl.data.participant_flow import Flow, OwnFlow
 from fabric_fl.data.random_rounding import Chance
 from fabric_fl.data.schema import YesNo, canonical
 from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.table import Table
+from fabric_fl.data.values import Mask
 
 Model = npt.NDArray[Any]
 """The numbers that a round has committed: everybody's digits, `[size]`."""

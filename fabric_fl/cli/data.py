@@ -477,8 +477,8 @@ def forget(name: str, profile: Path, out: Output) -> None:
     NAME is the patient's name or number in the column that the schema calls `group`. Remove the patient from your own
     files first. Totals that were sent do not change.
     """
-    from fabric_fl.analyses.jobs.table_copies import forget_patient
     from fabric_fl.cli.support.session import open_session
+    from fabric_fl.jobs.table_copies import forget_patient
     from hlf.profile import ConnectionProfile
 
     private = ConnectionProfile.load(profile).participant.private

@@ -89,7 +89,7 @@ def results(task: str, number: int | None, form: str, decimal: str, profile: Pat
 
 def as_json(report: Report) -> dict[str, Any]:
     """Return a report for programs."""
-    from fabric_fl.analyses.participant_flow import Flow
+    from fabric_fl.data.participant_flow import Flow
 
     return {
         "title": report.title,

@@ -10,14 +10,14 @@ import numpy as np
 
 from fabric_fl.data.clarifications import ORDER
 from fabric_fl.data.errors import TableError
-from fabric_fl.data.formats.packed import is_folder
 from fabric_fl.data.formats.source import Row
 from fabric_fl.data.options import ReadingOptions
-from fabric_fl.data.parsing.chunk import Integers, missing_in
+from fabric_fl.data.packed import is_folder
 from fabric_fl.data.parsing.dates import ORDERS, days_of
 from fabric_fl.data.reader import numbered_rows
 from fabric_fl.data.subject_ids import ROUNDED, GroupCells, chosen, is_identity, is_rounded, rank
 from fabric_fl.data.table import Table
+from fabric_fl.data.values import Integers, missing_in
 from fabric_fl.data.words import heading, word_of
 
 

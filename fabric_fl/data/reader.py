@@ -23,7 +23,6 @@ from fabric_fl.data.clarifications import ALL_SHEETS, HIDDEN_ROWS, Question, mea
 from fabric_fl.data.errors import MORE_CELLS, RANGE, OpenQuestionError, Problem, TableError
 from fabric_fl.data.formats.column_buffer import new_parts
 from fabric_fl.data.formats.delimited import text_layouts
-from fabric_fl.data.formats.packed import is_folder, open_table
 from fabric_fl.data.formats.sheets import hidden_rows_question, joined_sheets, sheet_question
 from fabric_fl.data.formats.sniff import refuse_other_kinds
 from fabric_fl.data.formats.source import (
@@ -40,9 +39,9 @@ from fabric_fl.data.formats.source import (
 )
 from fabric_fl.data.formats.workbook import is_workbook, sheet_layouts
 from fabric_fl.data.options import ReadingOptions, meanings
+from fabric_fl.data.packed import is_folder, open_table
 from fabric_fl.data.parsing.booleans import Meanings
 from fabric_fl.data.parsing.categories import OTHER, words_of
-from fabric_fl.data.parsing.chunk import Block, Integers, Mask, missing_in
 from fabric_fl.data.parsing.column_parser import (
     DATES,
     DECIMAL,
@@ -69,6 +68,7 @@ from fabric_fl.data.read_report import Findings
 from fabric_fl.data.schema import Category, Number, Schema, YesNo
 from fabric_fl.data.schemafile import units_of
 from fabric_fl.data.table import Table
+from fabric_fl.data.values import Block, Integers, Mask, missing_in
 from fabric_fl.data.words import folded, heading, word_of
 from fl_device.rows import SINGULAR, kind_of
 from hlf.osutil import portability

@@ -12,7 +12,7 @@ from typing import Any, ClassVar
 import numpy as np
 import numpy.typing as npt
 
-from fabric_fl.data.parsing.chunk import Integers, missing_in
+from fabric_fl.data.values import Integers, missing_in
 
 Float64 = npt.NDArray[np.float64]
 Scaling = tuple[str, str]

@@ -12,7 +12,7 @@ from typing import Self, TypeVar
 
 import numpy as np
 
-from fabric_fl.data.parsing.chunk import Block, Integers
+from fabric_fl.data.values import Block, Integers
 from fabric_fl.data.words import NOTHING, heading, without_zeros, word_of
 
 T = TypeVar("T")

@@ -9,9 +9,9 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.data.clarifications import Question
-from fabric_fl.data.formats.filecolumns import FileColumns
-from fabric_fl.data.parsing.chunk import Integers, Mask, missing_in
+from fabric_fl.data.filecolumns import FileColumns
 from fabric_fl.data.schema import Column, Schema
+from fabric_fl.data.values import Integers, Mask, missing_in
 
 Value = str | bool | None
 

@@ -13,8 +13,8 @@ import numpy.typing as npt
 
 from fabric_fl.data import DataSpec, ReadingOptions, Schema, Table, TableError
 from fabric_fl.data.counts import MOST
-from fabric_fl.data.parsing.chunk import Integers, missing_in
 from fabric_fl.data.schema import CELLS, Column, Number
+from fabric_fl.data.values import Integers, missing_in
 from fabric_fl.devices.collector import Gathering
 from fabric_fl.devices.columns import columns_of
 from fabric_fl.devices.service import Round

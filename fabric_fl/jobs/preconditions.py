@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 
 from fabric_fl._command_text import command_line
-from fabric_fl.analyses.jobs.plan_check import require_plan
 from fabric_fl.data import DataSpec
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.context import JobContext
@@ -13,6 +12,7 @@ from fabric_fl.jobs.organisation import OrganisationContext
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import LedgerRefused
 from fabric_fl.tabular.counts_check import require_counted
+from fabric_fl.tabular.plan_check import require_plan
 from fabric_fl.tasks.taskgroup import BENEFIT, COUNTS, has_rounded_counts, name_of
 from fl_chaincode.records import WITHDRAWN, Task
 

@@ -8,7 +8,6 @@ import time
 from dataclasses import replace
 from functools import partial
 
-from fabric_fl.analyses.jobs.table_copies import forget_ended_copies
 from fabric_fl.analyses.questions.curves_task import curves_task
 from fabric_fl.data import DataSpec
 from fabric_fl.errors import FabricFLError
@@ -17,6 +16,7 @@ from fabric_fl.jobs.lock import only_job
 from fabric_fl.jobs.organisation import OrganisationContext, RunOptions
 from fabric_fl.jobs.roles.masked_trainer import forget_ended_keys
 from fabric_fl.jobs.runner import Job
+from fabric_fl.jobs.table_copies import forget_ended_copies
 from fabric_fl.jobs.wait_notices import awaits_creation
 from fabric_fl.learning import LearningError, TrainingTask
 from fabric_fl.learning.trainer import optional_member

@@ -9,7 +9,7 @@ from numbers import Real
 from typing import Any
 
 from fabric_fl.data import ReadingOptions
-from fabric_fl.data.parsing.chunk import Mask
+from fabric_fl.data.values import Mask
 from fabric_fl.learning.datasets.holdout import Share
 from fabric_fl.learning.datasets.packed import opened
 from fabric_fl.learning.disclosure.example_filter import Held, Parts

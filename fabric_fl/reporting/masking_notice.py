@@ -14,7 +14,7 @@ from fl_chaincode.training.mask_groups import LEAST
 def privacy(task: Task) -> str:
     """Return in a sentence who can read the updates of a task."""
     if task.crossing is not None:
-        from fabric_fl.analyses.text.linked_notice import kept_apart  # with numpy, for which other tasks do not wait
+        from fabric_fl.reporting.linked_notice import kept_apart  # with numpy, for which other tasks do not wait
 
         return kept_apart(task)
     if task.masking is None:
@@ -41,7 +41,7 @@ def readers(task: Task, member: str) -> str:
 def readers_apart(task: Task, member: str) -> tuple[str, str]:
     """Return, for one who is about to train, who will read its updates: anybody alone, and two together, or ""."""
     if task.crossing is not None:
-        from fabric_fl.analyses.text.linked_notice import before_joining
+        from fabric_fl.reporting.linked_notice import before_joining
 
         return before_joining(task), ""
     group = next((group for group in task.groups if member in group), None)

@@ -9,8 +9,8 @@ import numpy as np
 
 from fabric_fl.data import DataSpec
 from fabric_fl.data.parsing.categories import words_of
-from fabric_fl.data.parsing.chunk import missing_in
 from fabric_fl.data.schema import Category, Column, Number, YesNo
+from fabric_fl.data.values import missing_in
 from fabric_fl.learning.tff.runtime import tensorflow
 
 _NAN = float("nan")

@@ -16,11 +16,11 @@ from fabric_fl.data import ReadingOptions, Table, TableError, read_table
 from fabric_fl.data.counts import require_enough
 from fabric_fl.data.formats.source import frame_layout
 from fabric_fl.data.link_keys import patient_numbers, people_of
-from fabric_fl.data.parsing.chunk import Integers, Mask, missing_in
 from fabric_fl.data.quality.constant_outcome import one_answer
 from fabric_fl.data.schema import LEAST, Schema
 from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.subject_ids import HIGHEST
+from fabric_fl.data.values import Integers, Mask, missing_in
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import Examples
 from fabric_fl.learning.datasets.lazy_array import Rows

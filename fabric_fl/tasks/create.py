@@ -6,13 +6,13 @@ import logging
 from collections.abc import Callable
 
 from fabric_fl._command_text import command_line
-from fabric_fl.analyses.questions.site_column_check import require_unnamed
 from fabric_fl.blobs import BlobStore
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.coin_selection import entries_covering, pay_from
 from fabric_fl.reporting.contributions import creation_notices
 from fabric_fl.tasks.masking_check import require_hidden
 from fabric_fl.tasks.resolve import resolve, with_msp_ids
+from fabric_fl.tasks.site_column_check import require_unnamed
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode.records import Task
 

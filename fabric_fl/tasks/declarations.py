@@ -10,9 +10,9 @@ from pathlib import Path
 import numpy as np
 
 from fabric_fl.data import ReadingOptions
-from fabric_fl.data.formats.packed import open_arrays
 from fabric_fl.data.formats.sniff import holds_arrays
 from fabric_fl.data.mapping.infer_schema import count_records
+from fabric_fl.data.packed import open_arrays
 from fabric_fl.learning import DataError
 from fabric_fl.learning.privacy.keys import declaring_key
 from fabric_fl.ledger import FLLedger

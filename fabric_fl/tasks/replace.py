@@ -8,7 +8,6 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import NamedTuple
 
-from fabric_fl.analyses.questions.site_column_check import require_unnamed
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.data import DataSpec
 from fabric_fl.ledger import FLLedger, LedgerRefused
@@ -18,6 +17,7 @@ from fabric_fl.tabular.counts_creation import count_data
 from fabric_fl.tasks.cancel import end_task
 from fabric_fl.tasks.create import create_task
 from fabric_fl.tasks.masking_check import require_hidden
+from fabric_fl.tasks.site_column_check import require_unnamed
 from fabric_fl.tasks.taskfile import TaskDraft
 from fabric_fl.tasks.taskgroup import counted_task
 from fl_chaincode.records import RUNNING, Task

@@ -13,8 +13,8 @@ import jinja2
 from markupsafe import Markup
 from starlette.concurrency import run_in_threadpool
 
-from fabric_fl.analyses.participant_flow import NOT_RECORDED, ROUNDING
 from fabric_fl.data.labels import spoken
+from fabric_fl.data.participant_flow import NOT_RECORDED, ROUNDING
 from fabric_fl.ledger.display_names import all_of, capitalised, date_in_words, in_words, listed, organisations
 from fabric_fl.reporting.actions import revoke
 from fabric_fl.reporting.caveat import NOT_PROVEN

@@ -9,12 +9,12 @@ from typing import Any
 
 from fabric_fl.analyses.kinds.comparative import Comparing
 from fabric_fl.analyses.kinds.sentences import p_text, who, with_level
-from fabric_fl.analyses.participant_flow import ROUNDING, Flow
 from fabric_fl.analyses.presentation import Analysis
 from fabric_fl.analyses.report import Report, measured, p_value
 from fabric_fl.analyses.report import ratio as short
 from fabric_fl.data.formats.export import csv_line
 from fabric_fl.data.labels import spoken
+from fabric_fl.data.participant_flow import ROUNDING, Flow
 from fabric_fl.ledger.display_names import capitalised, listed
 
 _UNBROKEN = re.compile(r"[-\d][^a-z]*( to [^a-z]*)?")

@@ -12,7 +12,6 @@ from typing import Any
 
 import yaml
 
-from fabric_fl.analyses.questions.site_column_check import NamedError, require_unnamed
 from fabric_fl.data import DataSpec, SchemaError
 from fabric_fl.data.schemafile import schema_of
 from fabric_fl.errors import FabricFLError
@@ -27,6 +26,7 @@ from fabric_fl.ledger.coin_selection import entries_covering
 from fabric_fl.ledger.differencing import ShownError
 from fabric_fl.ledger.mirror import MirrorContract, Snapshot, mirrored_ledger
 from fabric_fl.tasks.masking_check import require_hidden
+from fabric_fl.tasks.site_column_check import NamedError, require_unnamed
 from fabric_fl.tasks.taskfields import FIELDS, HEAVIEST, RECOMMENDED_SCORING
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode import canonical

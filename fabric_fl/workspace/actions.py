@@ -428,7 +428,7 @@ def forget_patient(ledger: FLLedger, private: Path, name: str) -> Done[None]:
         private: The organisation's private folder.
         name: The patient's name or number in the tables' column `group`.
     """
-    from fabric_fl.analyses.jobs.table_copies import forget_patient as forget
+    from fabric_fl.jobs.table_copies import forget_patient as forget
 
     tasks = forget(ledger, private, name)
     kept = f"The patient is deleted from what is kept of {listed(tasks)}."

@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from fabric_fl._command_text import command_line
-from fabric_fl.analyses.jobs.plan_check import require_plan
 from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.data.formats.sniff import holds_arrays
 from fabric_fl.ledger import FLLedger, LedgerRefused
@@ -18,6 +17,7 @@ from fabric_fl.ledger.display_names import distinct, listed
 from fabric_fl.ledger.masked_weights import MaskedTasks
 from fabric_fl.reporting.model_quality import terms_of
 from fabric_fl.reporting.withdrawal_text import REFUSED
+from fabric_fl.tabular.plan_check import require_plan
 from fabric_fl.tasks.taskgroup import COUNTS, Question, name_of
 from fabric_fl.workspace.approval_text import Basis, statement
 from fabric_fl.workspace.approvals import Answer, ApprovalMissing, Approvals, Asked, Decision, Declaring

@@ -13,7 +13,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self
 
-from fabric_fl.analyses.text.linked_notice import ANY_TWO
 from fabric_fl.analyses.text.plan_text import curves_told
 from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.data.labels import spoken
@@ -22,6 +21,7 @@ from fabric_fl.data.schema import Number
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.display_names import all_of, called, capitalised, listed, named
 from fabric_fl.ledger.masked_weights import MaskedTasks
+from fabric_fl.reporting.linked_notice import ANY_TWO
 from fabric_fl.reporting.task_text import sentences, thousands
 from fabric_fl.reporting.visibility import ALONE, SEVERAL, TWO, who_learns
 from fabric_fl.tasks.declarations import plain_digest

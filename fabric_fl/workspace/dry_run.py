@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.jobs.disclosure_preview import OwnPart, own_part
 from fabric_fl.analyses.jobs.model_kind import describe_study
-from fabric_fl.analyses.jobs.plan_check import require_planned_model
 from fabric_fl.data import DataSpec
 from fabric_fl.data.counts import Counts
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.models.description import ModelRequest
 from fabric_fl.learning.registry import kind_of
+from fabric_fl.tabular.plan_check import require_planned_model
 from fabric_fl.tasks.taskgroup import COUNTS, CURVES, counts_id, curves_id, name_of
 from fl_chaincode.records import Task
 

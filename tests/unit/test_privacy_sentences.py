@@ -19,7 +19,7 @@ SAID = [
     TESTS.parent / "fabric_fl" / f"{name}.py"
     for name in (
         *(f"reporting/{name}" for name in ("visibility", "withdrawal_text", "caveat", "disclosure_log")),
-        "analyses/text/linked_notice",
+        "reporting/linked_notice",
         "workspace/approval_text",
     )
 ]

@@ -10,9 +10,9 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.analyses.regression.design_matrix import level_name
-from fabric_fl.data.parsing.chunk import missing_in
 from fabric_fl.data.schema import CELLS, Column, Number
 from fabric_fl.data.table import Table
+from fabric_fl.data.values import missing_in
 
 Integers = npt.NDArray[np.int64]
 

@@ -24,10 +24,10 @@ from fabric_fl.analyses.regression.design_matrix import Float64, in_units, level
 from fabric_fl.analyses.regression.shared import VERSION
 from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.stats.min_cell_size import GroupCounts, People, of_enough_people
-from fabric_fl.data.parsing.chunk import Mask
 from fabric_fl.data.random_rounding import running
 from fabric_fl.data.schema import CELLS, Column, Number
 from fabric_fl.data.table import Table
+from fabric_fl.data.values import Mask
 
 OF_PATIENTS = 3
 """The version that counts patients instead of records, and whose cells lie where people are (`cells.py`)."""

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import numpy as np
 
-from fabric_fl.data.parsing.chunk import missing_in
 from fabric_fl.data.schema import Number, YesNo
 from fabric_fl.data.table import Table
+from fabric_fl.data.values import missing_in
 
 
 def one_per_patient(table: Table, by: str, stop: str | None = None) -> Table:

@@ -23,8 +23,8 @@ from fabric_fl.analyses.regression.likelihood import parts
 from fabric_fl.analyses.regression.shared import VERSION
 from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.stats.min_cell_size import GroupCounts, People
-from fabric_fl.data.parsing.chunk import Mask
 from fabric_fl.data.table import Table
+from fabric_fl.data.values import Mask
 
 
 class Description(MultiRoundStudy):

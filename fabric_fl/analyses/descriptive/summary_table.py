@@ -10,13 +10,13 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.analyses.multiround import Reader
-from fabric_fl.analyses.participant_flow import Flow
 from fabric_fl.analyses.regression.column_selection import BASE, KEPT, PLACES, SAME, Design, Verdicts
 from fabric_fl.analyses.regression.design_matrix import Float64, level_name, levels
 from fabric_fl.analyses.report import Report, measured
-from fabric_fl.data.parsing.chunk import Mask
+from fabric_fl.data.participant_flow import Flow
 from fabric_fl.data.schema import Column, Number, YesNo
 from fabric_fl.data.spec import DataSpec
+from fabric_fl.data.values import Mask
 
 
 @dataclass(frozen=True)

@@ -17,12 +17,12 @@ from fabric_fl._text import in_words
 from fabric_fl.analyses.boosting.trees import Trees
 from fabric_fl.analyses.computation import Study
 from fabric_fl.analyses.jobs.model_kind import study_of
-from fabric_fl.analyses.participant_flow import OwnFlow
 from fabric_fl.analyses.registry import analysis_of
 from fabric_fl.data import Table, TableError
-from fabric_fl.data.parsing.chunk import Mask, missing_in
+from fabric_fl.data.participant_flow import OwnFlow
 from fabric_fl.data.random_rounding import chance_of
 from fabric_fl.data.schema import Category, Number, YesNo
+from fabric_fl.data.values import Mask, missing_in
 from fabric_fl.data.words import heading
 from fabric_fl.learning.disclosure.cohort_difference import Choice, Difference
 from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard

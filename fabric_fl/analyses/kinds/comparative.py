@@ -13,13 +13,13 @@ from fabric_fl.analyses.findings import ColumnFindings, Findings
 from fabric_fl.analyses.kinds.data_checks import no_outcome, several_rows
 from fabric_fl.analyses.kinds.headline import FEW, Measure, Wording
 from fabric_fl.analyses.kinds.sentences import COUNTED_TWICE, both_ways, names, no_cause, p_text
-from fabric_fl.analyses.participant_flow import Flow
 from fabric_fl.analyses.presentation import Analysis, Context, Headline
 from fabric_fl.analyses.report import Report, counted, measured
 from fabric_fl.analyses.stats.sequential_testing import SIGNIFICANT, Look
 from fabric_fl.data.analysis_plan import BEFORE_RANDOMISATION, COMPETING_EVENTS, FIRST_DAY
 from fabric_fl.data.clarifications import Question
 from fabric_fl.data.labels import spoken
+from fabric_fl.data.participant_flow import Flow
 from fabric_fl.data.schema import Number
 from fabric_fl.data.table import Table
 

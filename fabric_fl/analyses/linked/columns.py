@@ -17,10 +17,10 @@ from fabric_fl.analyses.linked.record_linkage import Key, alike
 from fabric_fl.analyses.linked.regressions import apart, singles_out
 from fabric_fl.analyses.options import Options
 from fabric_fl.analyses.regression.design_matrix import Float64, Predictors, complete, in_units, predictors
-from fabric_fl.data.parsing.chunk import Integers, missing_in
 from fabric_fl.data.schema import Number, YesNo
 from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.table import Table
+from fabric_fl.data.values import Integers, missing_in
 
 LINEAR, LOGISTIC = "linear", "logistic"
 _BITS = {LINEAR: 16, LOGISTIC: 13}

@@ -31,8 +31,8 @@ from fabric_fl.analyses.regression.univariable import Crude
 from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.stats.min_cell_size import People, of_enough_people
 from fabric_fl.analyses.survival.risksets import check_periods
-from fabric_fl.data.parsing.chunk import Mask
 from fabric_fl.data.table import Table
+from fabric_fl.data.values import Mask
 
 
 class FederatedRegression(SharedRegression):

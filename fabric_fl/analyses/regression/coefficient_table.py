@@ -11,7 +11,6 @@ import numpy as np
 
 from fabric_fl.analyses.computation import Model
 from fabric_fl.analyses.findings import ALIKE, ALMOST_THE_SAME, Findings
-from fabric_fl.analyses.participant_flow import Flow
 from fabric_fl.analyses.regression.baseline import characteristics
 from fabric_fl.analyses.regression.contrasts import Row
 from fabric_fl.analyses.regression.design_matrix import Factor, Float64, Predictors, Term, level_name
@@ -23,6 +22,7 @@ from fabric_fl.analyses.regression.results import findings_of
 from fabric_fl.analyses.regression.shared import SharedRegression
 from fabric_fl.analyses.report import Report, counted, equals_p, measured, p_value, ratio
 from fabric_fl.analyses.stats.distributions import chi_squared_p, f_p, normal_p, quantile, t_p
+from fabric_fl.data.participant_flow import Flow
 from fabric_fl.data.schema import Number
 
 BETWEEN = "between organisations"

@@ -19,11 +19,11 @@ from fabric_fl.analyses.encoding import Integers
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.regression.design_matrix import Factor, Predictors, Term, levels, predictors
 from fabric_fl.analyses.stats.min_cell_size import GroupCounts, People
-from fabric_fl.data.parsing.chunk import Mask
-from fabric_fl.data.parsing.distinct import distinct
+from fabric_fl.data.distinct import distinct
 from fabric_fl.data.schema import Category
 from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.table import Table
+from fabric_fl.data.values import Mask
 
 KEPT, BASE, FEW, PLACES, SAME, PARTS = range(6)
 """What became of a column: it is kept, its category's largest level, of too few people, at too few organisations,

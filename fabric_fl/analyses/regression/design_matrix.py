@@ -19,10 +19,10 @@ import numpy.typing as npt
 
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.data.counts import Counts
-from fabric_fl.data.parsing.chunk import Mask, missing_in
 from fabric_fl.data.schema import Category, Column, Number, Schema
 from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.table import Table
+from fabric_fl.data.values import Mask, missing_in
 
 Float64 = npt.NDArray[np.float64]
 

@@ -14,10 +14,10 @@ from fabric_fl.analyses.regression.column_selection import BASE, KEPT, Design, V
 from fabric_fl.analyses.regression.design_matrix import Factor, Float64, Predictors, Term, level_name, levels
 from fabric_fl.analyses.stats.inference import as_ratio, wald, with_interval
 from fabric_fl.analyses.survival.kaplanmeier import NOT_KNOWN
-from fabric_fl.data.parsing.chunk import missing_in
 from fabric_fl.data.schema import CELLS, Column, Number
 from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.table import Table
+from fabric_fl.data.values import missing_in
 
 NO_GROUP = -1
 

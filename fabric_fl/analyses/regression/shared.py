@@ -17,7 +17,6 @@ from fabric_fl.analyses.computation import STEP, Model
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.multiround import BITS, MultiRoundStudy, Reader
 from fabric_fl.analyses.options import Options
-from fabric_fl.analyses.participant_flow import MISSING, TOO_SMALL, Exclusion, Flow
 from fabric_fl.analyses.regression.column_selection import KEPT, Design, Verdicts
 from fabric_fl.analyses.regression.contrasts import Contrasts, Row
 from fabric_fl.analyses.regression.design_matrix import Float64, Predictors, Term, levels
@@ -40,8 +39,9 @@ from fabric_fl.analyses.regression.stages import Known, Stages
 from fabric_fl.analyses.regression.univariable import Alone, Crude
 from fabric_fl.analyses.stats.sweep import sweep
 from fabric_fl.analyses.survival.risksets import check_start
-from fabric_fl.data.parsing.chunk import Mask
+from fabric_fl.data.participant_flow import MISSING, TOO_SMALL, Exclusion, Flow
 from fabric_fl.data.schema import Column
+from fabric_fl.data.values import Mask
 
 VERSION = 2
 """Of the options in a task's record. A release that changes the bytes of a round raises it, and keeps this class."""

@@ -23,8 +23,8 @@ from fabric_fl.analyses.regression.group_contrasts import Compared, Means, Setti
 from fabric_fl.analyses.regression.local_sums import OwnFit, by_person, mean_and_weight
 from fabric_fl.analyses.regression.stages import Known, symmetric, triangle, triangle_size
 from fabric_fl.analyses.stats.min_cell_size import are_enough, size_flags, smallest_group
-from fabric_fl.data.parsing.chunk import Mask
 from fabric_fl.data.table import Table
+from fabric_fl.data.values import Mask
 
 ROUNDING = 1 / 12
 """The variance that rounding to a whole number adds."""

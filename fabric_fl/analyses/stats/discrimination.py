@@ -15,7 +15,7 @@ import numpy as np
 
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.regression.design_matrix import Float64
-from fabric_fl.data.parsing.chunk import Mask
+from fabric_fl.data.values import Mask
 from fl_chaincode.args import two_digits
 from fl_chaincode.training.model_validations import FEWEST, PAIRS, SHARES
 

@@ -15,9 +15,9 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.analyses.encoding import Integers
-from fabric_fl.data.parsing.chunk import Mask
 from fabric_fl.data.random_rounding import Chance, nobody_or_three, round_to_base_3
 from fabric_fl.data.table import Table
+from fabric_fl.data.values import Mask
 
 _SOME, _MANY = 32, 40  # the bits from which a number for a group holds how many organisations have enough people
 

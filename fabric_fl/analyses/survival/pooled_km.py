@@ -17,15 +17,15 @@ from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.legacy.survival import Survival
 from fabric_fl.analyses.multiround import MultiRoundStudy
 from fabric_fl.analyses.options import Options
-from fabric_fl.analyses.participant_flow import Flow
 from fabric_fl.analyses.regression.column_selection import BASE, KEPT, Design, Verdicts
 from fabric_fl.analyses.regression.design_matrix import Factor, Float64, complete
 from fabric_fl.analyses.regression.shared import VERSION
 from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.stats.min_cell_size import People
-from fabric_fl.data.parsing.chunk import Integers, missing_in
+from fabric_fl.data.participant_flow import Flow
 from fabric_fl.data.schema import Column, Number
 from fabric_fl.data.table import Table
+from fabric_fl.data.values import Integers, missing_in
 
 
 class Grouped(MultiRoundStudy):

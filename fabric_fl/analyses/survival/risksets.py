@@ -18,9 +18,9 @@ import numpy.typing as npt
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.regression.design_matrix import Float64
 from fabric_fl.analyses.regression.local_sums import by_person
-from fabric_fl.data.parsing.chunk import Mask
 from fabric_fl.data.schema import Number, Schema
 from fabric_fl.data.table import Table
+from fabric_fl.data.values import Mask
 
 Integers = npt.NDArray[np.int64]
 

@@ -30,9 +30,9 @@ from fabric_fl.analyses.regression.standardisation import ROUNDING
 from fabric_fl.analyses.stats.min_cell_size import are_enough, size_flags, smallest_group
 from fabric_fl.analyses.survival.risksets import FROM_THE_START, Integers, KaplanMeier, Observed, RiskSets
 from fabric_fl.analyses.survival.time_grid import Steps, Timeline
-from fabric_fl.data.parsing.chunk import Mask
 from fabric_fl.data.random_rounding import Chance, levels_in_threes
 from fabric_fl.data.table import Table
+from fabric_fl.data.values import Mask
 
 
 def curve_sizes(times: int, settings: int, subgroups: int = 0, columns: int = 0) -> tuple[dict[str, int], ...]:

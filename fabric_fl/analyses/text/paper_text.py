@@ -10,13 +10,13 @@ import datetime
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from fabric_fl.analyses.participant_flow import Flow
 from fabric_fl.analyses.presentation import Analysis, Context, Headline
 from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.stats.sequential_testing import Look
 from fabric_fl.analyses.text.methods import methods
 from fabric_fl.data import DataSpec
 from fabric_fl.data.labels import spoken
+from fabric_fl.data.participant_flow import Flow
 from fabric_fl.data.schema import Column, Number
 from fabric_fl.ledger.display_names import listed
 from fl_chaincode.records import Head, Task

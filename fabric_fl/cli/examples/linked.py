@@ -6,7 +6,6 @@ import sys
 from pathlib import Path
 
 from fabric_fl.analyses.report import Report
-from fabric_fl.analyses.text.linked_notice import before_joining
 from fabric_fl.cli.examples.run import Tell, finished, network_in, running_processes
 from fabric_fl.cli.support.session import open_session
 from fabric_fl.coordinator import create_task, read_task_file
@@ -15,6 +14,7 @@ from fabric_fl.examples.pooled import Pooled
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.registry import part_of
 from fabric_fl.models import CommittedModels
+from fabric_fl.reporting.linked_notice import before_joining
 from fabric_fl.tasks.resolve import resolve
 
 

@@ -25,7 +25,7 @@ def require_files(*paths: Path | None) -> None:
         if path is None:
             continue
         if path.is_dir():
-            from fabric_fl.data.formats.packed import open_arrays
+            from fabric_fl.data.packed import open_arrays
 
             open_arrays(path)
             continue

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import numpy as np
 
-from fabric_fl.data.parsing.chunk import Integers
+from fabric_fl.data.values import Integers
 
 _WAITING = 1 << 16  # bytes that are written at once
 _AT_ONCE = 1 << 18  # values that are read at once

@@ -12,10 +12,10 @@ from typing import Any
 
 import numpy as np
 
+from fabric_fl.data.arrayfile import ArrayWriter
 from fabric_fl.data.errors import TableError
-from fabric_fl.data.formats.arrayfile import ArrayWriter
-from fabric_fl.data.formats.packed import GROUPS, TERMS, X, Y, is_folder, open_table
 from fabric_fl.data.options import ReadingOptions
+from fabric_fl.data.packed import GROUPS, TERMS, X, Y, is_folder, open_table
 from fabric_fl.data.reader import read_table
 from fabric_fl.data.schema import Schema
 from fabric_fl.data.spec import DataSpec

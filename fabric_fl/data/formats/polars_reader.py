@@ -16,9 +16,9 @@ import numpy as np
 import numpy.typing as npt
 import polars as pl
 
+from fabric_fl.data.distinct import distinct
 from fabric_fl.data.formats.source import Row, Stretch, Text, TypedCells
-from fabric_fl.data.parsing.chunk import Mask
-from fabric_fl.data.parsing.distinct import distinct
+from fabric_fl.data.values import Mask
 
 _CELLS = 500_000  # Cells that are converted at once, unless one block has more.
 _MOST_BLOCKS = 10

@@ -15,7 +15,7 @@ import numpy as np
 
 from fabric_fl.data.errors import MEANING, Problem
 from fabric_fl.data.parsing.categories import OTHER, is_code
-from fabric_fl.data.parsing.chunk import Integers, missing_in
+from fabric_fl.data.values import Integers, missing_in
 
 _SHORT = re.compile(r"-?[0-9]{1,2}")
 """Such a code tells nothing of anybody, and may stand in a log."""

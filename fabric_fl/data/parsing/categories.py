@@ -8,9 +8,9 @@ from datetime import date, time, timedelta
 import numpy as np
 
 from fabric_fl.data.formats.source import TypedCells
-from fabric_fl.data.parsing.chunk import Block, Integers, smallest_type
 from fabric_fl.data.parsing.units import Quantity
 from fabric_fl.data.schema import Category, Column, YesNo
+from fabric_fl.data.values import Block, Integers, smallest_type
 from fabric_fl.data.words import ERRORS, NO, YES, folded, with_ascii_digits, without_zeros, word_of
 
 _MEMORY = 20_000  # cells whose reading is remembered

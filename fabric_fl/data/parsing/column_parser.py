@@ -16,7 +16,6 @@ from fabric_fl.data.formats.source import Columns, Row, Stretch, TypedCells
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.parsing.booleans import Meanings
 from fabric_fl.data.parsing.categories import WordCells, missing_words
-from fabric_fl.data.parsing.chunk import Block, Integers
 from fabric_fl.data.parsing.dates import ORDERS, YEAR_FIRST, DateCells
 from fabric_fl.data.parsing.header import SINCE, UNTIL, VALUE, Place
 from fabric_fl.data.parsing.numbers import MARKS, POINT, Glance, NumberCells
@@ -26,6 +25,7 @@ from fabric_fl.data.quality.rounding_loss import Rounded
 from fabric_fl.data.schema import Category, Column, Group, Number, YesNo
 from fabric_fl.data.schemafile import units_of
 from fabric_fl.data.subject_ids import ROUNDED, GroupCells
+from fabric_fl.data.values import Block, Integers
 from fabric_fl.data.words import NOTHING as NO_VALUE
 from fabric_fl.data.words import folded, without_zeros
 

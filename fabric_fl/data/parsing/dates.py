@@ -11,8 +11,8 @@ import numpy.typing as npt
 
 from fabric_fl.data.clarifications import DAY_NUMBERS, ORDER, PARTIAL_DATES, Question
 from fabric_fl.data.options import ReadingOptions
-from fabric_fl.data.parsing.chunk import Block, smallest_type
 from fabric_fl.data.schema import Number
+from fabric_fl.data.values import Block, smallest_type
 from fabric_fl.data.words import folded, with_ascii_digits, without_zeros, word_of
 
 DAY_FIRST, MONTH_FIRST = "day-first", "month-first"

@@ -18,9 +18,9 @@ import numpy.typing as npt
 
 from fabric_fl.data.clarifications import CLOCK, FLAGS, PERCENT, Question
 from fabric_fl.data.formats.source import TypedCells
-from fabric_fl.data.parsing.chunk import Block, Integers, Mask, smallest_type
 from fabric_fl.data.parsing.units import SECONDS, Conversion, Quantity, conversions, find_unit, unit_key
 from fabric_fl.data.schema import Number
+from fabric_fl.data.values import Block, Integers, Mask, smallest_type
 from fabric_fl.data.words import folded, minus_first, with_ascii_digits, word_of
 
 POINT, COMMA = ".", ","

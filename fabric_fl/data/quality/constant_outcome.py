@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import numpy as np
 
-from fabric_fl.data.parsing.chunk import missing_in
 from fabric_fl.data.schema import YesNo
 from fabric_fl.data.table import Table
+from fabric_fl.data.values import missing_in
 
 
 def one_answer(table: Table) -> str | None:

@@ -9,9 +9,9 @@ from fractions import Fraction
 import numpy as np
 
 from fabric_fl.data.clarifications import UNIT, Question
-from fabric_fl.data.parsing.chunk import Integers, missing_in
 from fabric_fl.data.parsing.units import conversions, offered_units
 from fabric_fl.data.schema import LEAST, Number
+from fabric_fl.data.values import Integers, missing_in
 
 _CODES = (
     "9 77 88 98 99 99.9 777 888 997 998 999 999.9 7777 8888 9998 9999 99999 999999 9999999 "

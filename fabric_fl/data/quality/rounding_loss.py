@@ -9,8 +9,8 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.data.formats.column_buffer import Parts
-from fabric_fl.data.parsing.chunk import missing_in
 from fabric_fl.data.schema import Number
+from fabric_fl.data.values import missing_in
 
 _KEPT = 20_000  # values that are looked at
 _SHARE = 0.05  # of the values must change, or it is a few cells that are odd

@@ -16,13 +16,13 @@ from fabric_fl.data.clarifications import REPEATED_ROWS, ROWS, Question
 from fabric_fl.data.errors import Problem, TableError
 from fabric_fl.data.formats.source import Row, Stretch
 from fabric_fl.data.options import ReadingOptions
-from fabric_fl.data.parsing.chunk import Mask, missing_in
 from fabric_fl.data.parsing.header import Header
 from fabric_fl.data.parsing.numbers import COMMA, POINT, number_in
 from fabric_fl.data.read_report import Findings
 from fabric_fl.data.schema import Schema
 from fabric_fl.data.subject_ids import Unnamed, are_repeated
 from fabric_fl.data.table import Table
+from fabric_fl.data.values import Mask, missing_in
 from fabric_fl.data.words import heading, word_of
 
 MOST_COUNTED = 10_000_000

@@ -8,9 +8,9 @@ from itertools import combinations
 
 import numpy as np
 
-from fabric_fl.data.parsing.chunk import missing_in
 from fabric_fl.data.schema import Category, Column, YesNo
 from fabric_fl.data.table import Table
+from fabric_fl.data.values import missing_in
 
 TOGETHER = 3
 """Properties that are looked at together."""

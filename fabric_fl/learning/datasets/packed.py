@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from fabric_fl.data import TableError
-from fabric_fl.data.formats.packed import holds_table, is_folder, open_arrays
+from fabric_fl.data.packed import holds_table, is_folder, open_arrays
 from fabric_fl.learning.datasets.examples import Examples
 from fabric_fl.learning.errors import DataError
 

@@ -10,7 +10,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl._text import in_words
-from fabric_fl.data.parsing.chunk import Mask
+from fabric_fl.data.values import Mask
 from fabric_fl.learning.disclosure.record_hashes import Hashes, RecordHashes, numbered
 
 

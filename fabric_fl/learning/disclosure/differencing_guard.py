@@ -17,8 +17,8 @@ from typing import Self
 import numpy as np
 
 from fabric_fl._text import in_words
-from fabric_fl.analyses.participant_flow import OwnFlow
 from fabric_fl.data import Table
+from fabric_fl.data.participant_flow import OwnFlow
 from fabric_fl.learning.disclosure.cohort_difference import Choice, Difference, exclusion, lots
 from fabric_fl.learning.disclosure.cohort_match import Verdict
 from fabric_fl.learning.disclosure.history_store import Earlier, Notes

@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Protocol, Self
 
 from fabric_fl.data import DataSpec
-from fabric_fl.data.parsing.chunk import Mask
 from fabric_fl.data.schema import LEAST
+from fabric_fl.data.values import Mask
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 from fabric_fl.learning.disclosure.populations import Patients, patients_of

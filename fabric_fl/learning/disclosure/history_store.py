@@ -15,10 +15,10 @@ from typing import Any
 
 import numpy as np
 
-from fabric_fl.analyses.participant_flow import OwnFlow
 from fabric_fl.data import DataSpec, Table
-from fabric_fl.data.parsing.chunk import Mask
+from fabric_fl.data.participant_flow import OwnFlow
 from fabric_fl.data.population import Population
+from fabric_fl.data.values import Mask
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.disclosure.cohort_match import PatientNumbers
 from fabric_fl.learning.disclosure.record_hashes import Keyed, RecordHashes

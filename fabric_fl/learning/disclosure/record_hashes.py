@@ -14,9 +14,9 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.data import Table
-from fabric_fl.data.parsing.chunk import Integers, Mask, missing_in
-from fabric_fl.data.parsing.distinct import distinct
+from fabric_fl.data.distinct import distinct
 from fabric_fl.data.schema import Category, Column, Number
+from fabric_fl.data.values import Integers, Mask, missing_in
 from fabric_fl.data.words import heading
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.privacy.keys import own_key

@@ -12,7 +12,7 @@ from typing import Any
 
 import numpy as np
 
-from fabric_fl.data.formats.arrayfile import ArrayFile, ArrayWriter
+from fabric_fl.data.arrayfile import ArrayFile, ArrayWriter
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import Examples
 from fabric_fl.learning.errors import DataError

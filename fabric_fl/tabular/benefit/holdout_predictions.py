@@ -12,8 +12,8 @@ import numpy.typing as npt
 from fabric_fl.aggregation import ModelBlob
 from fabric_fl.analyses.stats.paired_test import Differences
 from fabric_fl.data import DataSpec
-from fabric_fl.data.parsing.chunk import Mask
 from fabric_fl.data.subject_ids import rank
+from fabric_fl.data.values import Mask
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.metrics import to_probabilities, truth_of

@@ -5,10 +5,10 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import dataclass
 
-from fabric_fl.analyses.participant_flow import Flow
 from fabric_fl.analyses.presentation import Headline, Picture
 from fabric_fl.analyses.text.headline import analysis_in
 from fabric_fl.analyses.text.methods import methods
+from fabric_fl.data.participant_flow import Flow
 from fabric_fl.errors import FabricFLError
 from fabric_fl.reporting.revoked import RevokedData, revoked_data
 from fabric_fl.tabular.benefit.creation import why_no_benefit

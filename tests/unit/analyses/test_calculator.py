@@ -12,7 +12,7 @@ from studies import schema, tables_of
 from fabric_fl.analyses.calculator import calculator_of
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.registry import analysis_of
-from fabric_fl.data.parsing.chunk import missing_in
+from fabric_fl.data.values import missing_in
 
 COUNTED = SCHEMA.replace("target: diabetes", "target: days")
 STUDIES = {

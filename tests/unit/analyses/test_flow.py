@@ -8,10 +8,10 @@ import pytest
 from studies import run, schema, tables_of, told_in_threes
 
 from fabric_fl.analyses.jobs.model_kind import requested_study
-from fabric_fl.analyses.participant_flow import MISSING, NOT_RECORDED, PROTECTED, Exclusion, Flow, OwnFlow
 from fabric_fl.analyses.registry import new_study
 from fabric_fl.analyses.report import Report
 from fabric_fl.cli.results import as_json
+from fabric_fl.data.participant_flow import MISSING, NOT_RECORDED, PROTECTED, Exclusion, Flow, OwnFlow
 from fabric_fl.data.random_rounding import chance_of
 from fabric_fl.web import tables
 

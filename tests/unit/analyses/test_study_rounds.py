@@ -10,7 +10,6 @@ from studytask import ARRESTS, Study
 from fabric_fl.aggregation import encode
 from fabric_fl.analyses.jobs.model_kind import study_of
 from fabric_fl.analyses.jobs.trainer import SumsTrainer
-from fabric_fl.analyses.questions.site_column_check import NamedError, require_unnamed
 from fabric_fl.analyses.regression.client import FederatedRegression
 from fabric_fl.analyses.regression.fit import fit_of
 from fabric_fl.audit import replay
@@ -20,6 +19,7 @@ from fabric_fl.data import DataSpec, read_table
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning import DataError, ModelError, TrainingTask
 from fabric_fl.tabular.counts_task import counting_spec, describe_counts
+from fabric_fl.tasks.site_column_check import NamedError, require_unnamed
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # of the programs that are compared with
 

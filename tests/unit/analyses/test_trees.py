@@ -9,7 +9,7 @@ from fabric_fl.analyses.boosting.trees import BITS, Trees, without_privacy
 from fabric_fl.analyses.boosting.xgboost import to_xgboost
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.regression.design_matrix import in_units
-from fabric_fl.data.parsing.chunk import missing_in
+from fabric_fl.data.values import missing_in
 
 pytestmark = pytest.mark.filterwarnings("ignore")
 

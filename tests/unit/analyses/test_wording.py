@@ -21,13 +21,13 @@ from fabric_fl.analyses.findings import (
     Subgroups,
     Time,
 )
-from fabric_fl.analyses.participant_flow import MISSING, Exclusion, Flow
 from fabric_fl.analyses.presentation import Context
 from fabric_fl.analyses.registry import analysis_of
 from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.stats.sequential_testing import pocock
 from fabric_fl.data import DataSpec
 from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.data.participant_flow import MISSING, Exclusion, Flow
 
 SCHEMA = """columns:
 - {name: died, kind: yes-no}

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from fabric_fl.data.parsing.distinct import distinct
+from fabric_fl.data.distinct import distinct
 
 
 def columns(kind):

@@ -5,11 +5,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from fabric_fl.analyses.jobs.plan_check import PlanError, require_plan
 from fabric_fl.analyses.registry import new_study
 from fabric_fl.analyses.text.plan_text import planned
 from fabric_fl.data import DataSpec
 from fabric_fl.data.counts import width
+from fabric_fl.tabular.plan_check import PlanError, require_plan
 from fabric_fl.tasks.taskfile import TaskFileError, read_task_file
 from fabric_fl.tasks.taskgroup import COUNTS
 from fabric_fl.workspace.approval_text import statement

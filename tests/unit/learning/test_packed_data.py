@@ -16,9 +16,9 @@ from fabric_fl.analyses.jobs.trainer import SumsTrainer
 from fabric_fl.analyses.registry import study_class
 from fabric_fl.cli import main
 from fabric_fl.data import DataSpec, TableError, read_schema, read_table
+from fabric_fl.data.arrayfile import ArrayFile, ArrayWriter
 from fabric_fl.data.counts import count
 from fabric_fl.data.formats import delimited
-from fabric_fl.data.formats.arrayfile import ArrayFile, ArrayWriter
 from fabric_fl.data.formats.packing import pack_table
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning import DataError, NumpyTrainer, TrainingTask, describe_mlp

@@ -17,7 +17,6 @@ from studytask import Study
 
 from fabric_fl.analyses.jobs.disclosure_preview import own_part
 from fabric_fl.analyses.jobs.model_kind import numbers_of
-from fabric_fl.analyses.text.linked_notice import ANY_TWO
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.cli.support.dataset import trainer_for
 from fabric_fl.coordinator import counted, create_task, read_task_file
@@ -25,6 +24,7 @@ from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.learning import LogTrainer, TrainingTask
 from fabric_fl.models import CommittedModels
 from fabric_fl.reporting.disclosure_log import departed
+from fabric_fl.reporting.linked_notice import ANY_TWO
 from fabric_fl.reporting.visibility import who_reads
 from fabric_fl.tabular.local_table import OwnTable
 from fabric_fl.tasks.taskgroup import Question

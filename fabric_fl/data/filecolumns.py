@@ -7,8 +7,8 @@ from typing import Any
 
 import numpy as np
 
-from fabric_fl.data.formats.arrayfile import ArrayFile
-from fabric_fl.data.parsing.chunk import Integers
+from fabric_fl.data.arrayfile import ArrayFile
+from fabric_fl.data.values import Integers
 
 _AT_ONCE = 1 << 16  # records
 _KEPT = 1 << 26  # bytes of columns that are read together, because whoever asks for one asks for the next one

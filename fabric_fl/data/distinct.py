@@ -7,7 +7,7 @@ from typing import NamedTuple
 import numpy as np
 import numpy.typing as npt
 
-from fabric_fl.data.parsing.chunk import Integers, missing_in
+from fabric_fl.data.values import Integers, missing_in
 
 _COUNTERS_PER_ROW = 4  # Values that are spread more widely than this are sorted, so that memory grows with the rows.
 

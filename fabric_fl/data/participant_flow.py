@@ -19,10 +19,10 @@ from typing import Any, Self
 
 import numpy as np
 
-from fabric_fl.data.parsing.chunk import Mask
 from fabric_fl.data.random_rounding import Chance, round_to_base_3
 from fabric_fl.data.schema import LEAST, YesNo
 from fabric_fl.data.table import Table
+from fabric_fl.data.values import Mask
 
 TOO_SMALL, MISSING, HELD_OUT, PROTECTED, SEVERAL = "too small", "missing", "held out", "protected", "several"
 """The reasons for an exclusion. `SEVERAL` stands for reasons that had fewer than ten people in an organisation."""

@@ -15,9 +15,9 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from fabric_fl.data.arrayfile import ArrayFile
 from fabric_fl.data.errors import TableError
-from fabric_fl.data.formats.arrayfile import ArrayFile
-from fabric_fl.data.formats.filecolumns import FileColumns
+from fabric_fl.data.filecolumns import FileColumns
 from fabric_fl.data.schema import Schema
 from fabric_fl.data.schemafile import read_schema
 from fabric_fl.data.table import Table

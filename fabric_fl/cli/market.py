@@ -33,9 +33,11 @@ def market() -> None:
 @with_output
 def offer(amount: int, price: int, currency: str, terms: str, request_id: str, profile: Path, out: Output) -> None:
     """Offer AMOUNT tokens for PRICE in the smallest unit of CURRENCY, as in 40 1000 EUR for ten euros."""
+    from fabric_fl.workspace import trading
+
     with open_session(profile) as session:
-        record = wallet_of(session).offer(amount, price, currency, terms, request_id)
-    out.text(_told(record), record.to_json())
+        done = trading.make_offer(wallet_of(session), amount, price, currency, terms, request_id)
+    out.text(done.said, done.record.to_json())
 
 
 @market.command()
@@ -46,9 +48,11 @@ def offer(amount: int, price: int, currency: str, terms: str, request_id: str, p
 @with_output
 def take(seller: str, offer: str, reference: str, profile: Path, out: Output) -> None:
     """Take SELLER's OFFER, to be paid under REFERENCE, such as the number of an invoice."""
+    from fabric_fl.workspace import trading
+
     with open_session(profile) as session:
-        record = session.ledger.take_offer(seller, offer, reference)
-    out.text(_told(record), record.to_json())
+        done = trading.take_offer(session.ledger, seller, offer, reference)
+    out.text(done.said, done.record.to_json())
 
 
 @market.command()
@@ -57,9 +61,11 @@ def take(seller: str, offer: str, reference: str, profile: Path, out: Output) ->
 @with_output
 def withdraw(offer: str, profile: Path, out: Output) -> None:
     """Withdraw your OFFER, if nobody has taken it."""
+    from fabric_fl.workspace import trading
+
     with open_session(profile) as session:
-        record = session.ledger.withdraw_offer(offer)
-    out.text(_told(record), record.to_json())
+        done = trading.withdraw_offer(session.ledger, offer)
+    out.text(done.said, done.record.to_json())
 
 
 @market.command()
@@ -69,9 +75,11 @@ def withdraw(offer: str, profile: Path, out: Output) -> None:
 @with_output
 def confirm(offer: str, reference: str, profile: Path, out: Output) -> None:
     """Confirm that the money for your OFFER has arrived under REFERENCE. The buyer then gets the tokens."""
+    from fabric_fl.workspace import trading
+
     with open_session(profile) as session:
-        record = session.ledger.confirm_offer(offer, reference)
-    out.text(_told(record), record.to_json())
+        done = trading.confirm_offer(session.ledger, offer, reference)
+    out.text(done.said, done.record.to_json())
 
 
 @market.command()
@@ -81,10 +89,11 @@ def confirm(offer: str, reference: str, profile: Path, out: Output) -> None:
 @with_output
 def cancel(seller: str, offer: str, profile: Path, out: Output) -> None:
     """Ask to cancel SELLER's OFFER after it was taken. It is cancelled when both buyer and seller have asked."""
+    from fabric_fl.workspace import trading
+
     with open_session(profile) as session:
-        record = session.ledger.cancel_offer(seller, offer)
-    asked = f" Asked for by {', '.join(record.cancelled_by)}." if record.ended_by is None else ""
-    out.text(_told(record) + asked, record.to_json())
+        done = trading.cancel_offer(session.ledger, seller, offer)
+    out.text(done.said, done.record.to_json())
 
 
 @market.command()
@@ -125,10 +134,12 @@ def list_(seller: str | None, buyer: str | None, status: str | None, profile: Pa
 @with_output
 def volumes(profile: Path, out: Output) -> None:
     """Show the volume of trades, by currency and by each provider's services."""
+    from fabric_fl.ledger.money import in_major_units
+
     with open_session(profile) as session:
         sums = session.ledger.volumes()
     rows: list[tuple[object, ...]] = [
-        ("tokens", currency, traded["trades"], traded["tokens"], traded["money"])
+        ("tokens", currency, traded["trades"], traded["tokens"], in_major_units(int(traded["money"]), currency))
         for currency, traded in sorted(sums["offers"].items())
     ]
     rows += [
@@ -140,13 +151,9 @@ def volumes(profile: Path, out: Output) -> None:
 
 
 def _row(offer: Offer) -> tuple[object, ...]:
+    from fabric_fl.ledger.money import in_major_units
+
     return (
-        *(offer.seller, offer.request_id, offer.amount, offer.price, offer.currency),
+        *(offer.seller, offer.request_id, offer.amount, in_major_units(offer.price, offer.currency), offer.currency),
         *(offer.status, offer.buyer, offer.reference, offer.ended_by),
     )
-
-
-def _told(offer: Offer) -> str:
-    from fabric_fl.workspace.actions import offer_told
-
-    return offer_told(offer)

@@ -32,9 +32,11 @@ def orders() -> None:
 @with_output
 def place(provider: str, service: str, quantity: int, job: str, request_id: str, profile: Path, out: Output) -> None:
     """Order QUANTITY units of PROVIDER's SERVICE for JOB at its present price, and lock the tokens."""
+    from fabric_fl.workspace import trading
+
     with open_session(profile) as session:
-        record = wallet_of(session).order(provider, service, quantity, job, request_id)
-    out.text(_told(record), record.to_json())
+        done = trading.place_order(wallet_of(session), provider, service, quantity, job, request_id)
+    out.text(done.said, done.record.to_json())
 
 
 @orders.command()
@@ -43,9 +45,11 @@ def place(provider: str, service: str, quantity: int, job: str, request_id: str,
 @with_output
 def confirm(order: str, profile: Path, out: Output) -> None:
     """Confirm that your ORDER was carried out. This pays the provider."""
+    from fabric_fl.workspace import trading
+
     with open_session(profile) as session:
-        record = session.ledger.confirm_order(order)
-    out.text(_told(record), record.to_json())
+        done = trading.confirm_order(session.ledger, order)
+    out.text(done.said, done.record.to_json())
 
 
 @orders.command()
@@ -55,9 +59,11 @@ def confirm(order: str, profile: Path, out: Output) -> None:
 @with_output
 def refund(buyer: str, order: str, profile: Path, out: Output) -> None:
     """Refund BUYER's ORDER, as its provider."""
+    from fabric_fl.workspace import trading
+
     with open_session(profile) as session:
-        record = session.ledger.refund_order(buyer, order)
-    out.text(_told(record), record.to_json())
+        done = trading.refund_order(session.ledger, buyer, order)
+    out.text(done.said, done.record.to_json())
 
 
 @orders.command()
@@ -96,9 +102,3 @@ def _row(order: Order) -> tuple[object, ...]:
         *(order.buyer, order.request_id, order.provider, order.service, order.quantity),
         *(order.amount, order.status, order.ended_by, order.job),
     )
-
-
-def _told(order: Order) -> str:
-    from fabric_fl.workspace.actions import order_told
-
-    return order_told(order)

@@ -9,6 +9,7 @@ import click
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.payment import with_request_id
 from fabric_fl.cli.support.session import open_session, with_profile
+from fabric_fl.errors import FabricFLError
 
 _COLUMNS = ("PROVIDER", "VERSION", "SERVICE", "TOKENS", "DESCRIPTION")
 
@@ -26,10 +27,15 @@ def prices() -> None:
 @with_output
 def publish(services: tuple[str, ...], description: str, request_id: str, profile: Path, out: Output) -> None:
     """Replace the organisation's price list: tokens for one unit of each SERVICE, as in gpu-hour=3."""
-    listed = dict(_price(service) for service in services)
+    from fabric_fl.workspace import trading
+
+    try:
+        listed = trading.parse_prices(services)
+    except FabricFLError as error:
+        raise click.BadParameter(error.message) from error
     with open_session(profile) as session:
-        record = session.ledger.publish_prices(request_id, listed, description)
-    out.text(f"Price list {record.version} of {record.provider} published.", record.to_json())
+        done = trading.publish_prices(session.ledger, listed, description, request_id)
+    out.text(done.said, done.record.to_json())
 
 
 @prices.command()
@@ -48,10 +54,3 @@ def show(provider: str | None, profile: Path, out: Output) -> None:
         for service, price in sorted(prices.services.items())
     ]
     out.table(_COLUMNS, rows, [prices.to_json() for prices in price_lists])
-
-
-def _price(text: str) -> tuple[str, int]:
-    service, _, price = text.partition("=")
-    if not service or not price.isascii() or not price.isdigit():
-        raise click.BadParameter(f"{text!r} is not of the form gpu-hour=3")
-    return service, int(price)

@@ -58,9 +58,11 @@ def issue(to: str, amount: int, request_id: str, profile: Path, out: Output) -> 
 @with_output
 def transfer(to: str, amount: int, request_id: str, profile: Path, out: Output) -> None:
     """Pay AMOUNT of your organisation's tokens to TO."""
+    from fabric_fl.workspace import trading
+
     with open_session(profile) as session:
-        record = wallet_of(session).transfer(to, amount, request_id)
-    out.text(f"{amount} tokens paid to {to} (request {request_id}).", record.to_json())
+        done = trading.transfer(wallet_of(session), to, amount, request_id)
+    out.text(done.said, done.record.to_json())
 
 
 @tokens.command()

@@ -28,62 +28,96 @@ class Wallet:
 
     def transfer(self, to: str, tokens: int, request_id: str | None = None) -> Transfer:
         """Pay tokens to another organisation."""
-        name, earlier = self._request(Transfer, request_id)
-        return self._pay(tokens, earlier, lambda entries: self.ledger.transfer(name, entries, to, tokens))
+        return self._pay(
+            Transfer, request_id, tokens, lambda name, entries: self.ledger.transfer(name, entries, to, tokens)
+        )
 
     def transfer_from(self, owner: str, to: str, tokens: int, request_id: str | None = None) -> Spending:
         """Pay with the tokens of an owner that has allowed it."""
-        name, earlier = self._request(Spending, request_id)
         return self._pay(
-            tokens, earlier, lambda entries: self.ledger.transfer_from(name, owner, entries, to, tokens), owner
+            Spending,
+            request_id,
+            tokens,
+            lambda name, entries: self.ledger.transfer_from(name, owner, entries, to, tokens),
+            owner,
         )
 
-    def order(self, provider: str, service: str, quantity: int, job: str, request_id: str | None = None) -> Order:
-        """Order units of a provider's service at its present price, and lock what they cost."""
-        name, earlier = self._request(Order, request_id)
+    def order(
+        self,
+        provider: str,
+        service: str,
+        quantity: int,
+        job: str,
+        request_id: str | None = None,
+        *,
+        version: int | None = None,
+    ) -> Order:
+        """Order units of a provider's service, and lock what they cost.
+
+        With the `version` of a price list, the order is rejected if the provider has published another one since.
+        Without it, the present price applies.
+        """
         listed = self.ledger.prices(provider)
-        version = earlier["version"] if earlier else listed.version
+        if version is None:
+            earlier = self._earlier(Order, request_id)
+            version = earlier["version"] if earlier else listed.version
         return self._pay(
-            listed.services.get(service, 0) * quantity,
-            earlier,
-            lambda entries: self.ledger.place_order(
+            Order,
+            request_id,
+            max(1, listed.services.get(service, 0) * quantity),  # The contract needs an entry to say what is wrong.
+            lambda name, entries: self.ledger.place_order(
                 name, entries, provider=provider, service=service, version=version, quantity=quantity, job=job
             ),
         )
 
     def offer(self, tokens: int, price: int, currency: str, terms: str = "", request_id: str | None = None) -> Offer:
         """Offer tokens for a price in the currency's smallest unit, and lock them."""
-        name, earlier = self._request(Offer, request_id)
         return self._pay(
+            Offer,
+            request_id,
             tokens,
-            earlier,
-            lambda entries: self.ledger.make_offer(
+            lambda name, entries: self.ledger.make_offer(
                 name, entries, amount=tokens, price=price, currency=currency, terms=terms
             ),
         )
 
-    def _request(self, kind: type[Record], request_id: str | None) -> tuple[str, dict[str, Any] | None]:
-        """Return a request's name, and the record that an earlier request of that name has left."""
+    def _earlier(self, kind: type[Record], request_id: str | None) -> dict[str, Any] | None:
+        """Return the record that an earlier request of this name has left."""
         if request_id is None:
-            return uuid.uuid4().hex, None
+            return None
         try:
-            return request_id, self.ledger.record(kind.key_of(self.msp_id, request_id))
+            return self.ledger.record(kind.key_of(self.msp_id, request_id))
         except LedgerRefused as error:
             if error.code != "FL-RECORD-UNKNOWN":
                 raise
-            return request_id, None
+            return None
 
     def _pay(
-        self, tokens: int, earlier: dict[str, Any] | None, pay: Callable[[tuple[str, ...]], T], owner: str | None = None
+        self,
+        kind: type[Record],
+        request_id: str | None,
+        tokens: int,
+        pay: Callable[[str, tuple[str, ...]], T],
+        owner: str | None = None,
     ) -> T:
-        """Return what `pay` returns for entries that cover the tokens. A repetition names the same entries again."""
-        if earlier is not None:
-            return pay(tuple(earlier["inputs"]))
-        owner = owner or self.msp_id
+        """Return what `pay` returns for the request's name and entries that cover the tokens.
+
+        A repetition names the same entries again.
+        """
+        name, owner = uuid.uuid4().hex if request_id is None else request_id, owner or self.msp_id
 
         def covered(entries: tuple[str, ...]) -> T:
             if tokens > 0 and not entries:  # The contract would only say that a list is empty.
                 raise LedgerRefused("FL-TOKEN-FUNDS", f"{owner} has no tokens, and {tokens} are needed")
-            return pay(entries)
+            return pay(name, entries)
 
-        return pay_from(self.ledger, owner, tokens, covered)
+        earlier = self._earlier(kind, request_id)
+        if earlier is None:
+            try:
+                return pay_from(self.ledger, owner, tokens, covered)
+            except LedgerRefused:
+                # The same request may have been committed meanwhile, as after a double click.
+                earlier = self._earlier(kind, request_id)
+                if earlier is None:
+                    raise
+        return pay(name, tuple(earlier["inputs"]))

@@ -39,6 +39,7 @@ from fabric_fl.web.views.participate import Participating, part_routes
 from fabric_fl.web.views.setup import start_routes
 from fabric_fl.web.views.task_details import detail_routes
 from fabric_fl.web.views.tasks import task_routes
+from fabric_fl.web.views.trading import trade_route
 from fabric_fl.web.views.users import people_routes
 from fabric_fl.web.views.validation import check_routes
 from fabric_fl.workspace.folder import Desk
@@ -100,6 +101,7 @@ def create_app(
         *([] if desk is None else approval_routes(service, people, pages, rules, organisation, desk, taking)),
         *([] if taking is None else part_routes(service, pages, organisation, taking)),
         *network_routes(service, pages),
+        trade_route(service, pages, organisation),
         *task_routes(service, pages, rules, desk, parts),
         *detail_routes(service, pages),
         device_route(pages, organisation),

@@ -16,6 +16,7 @@ from starlette.concurrency import run_in_threadpool
 from fabric_fl.data.labels import spoken
 from fabric_fl.data.participant_flow import NOT_RECORDED, ROUNDING
 from fabric_fl.ledger.display_names import all_of, capitalised, date_in_words, in_words, listed, organisations
+from fabric_fl.ledger.money import money
 from fabric_fl.reporting.actions import revoke
 from fabric_fl.reporting.caveat import NOT_PROVEN
 from fabric_fl.reporting.disclosure_log import on_days
@@ -73,7 +74,7 @@ def environment() -> jinja2.Environment:
             filters.measured,
         ),
         *(filters.moment, filters.named, filters.pay_rule, filters.pretty, filters.round_state),
-        *(all_of, in_words, listed, role_name, spoken),
+        *(all_of, in_words, listed, money, role_name, spoken),
         *(date_in_words, organisations, sentences, filters.signed, thousands, filters.tone, filters.wait_for),
     )
     made.globals |= {"not_proven": NOT_PROVEN, "not_recorded": NOT_RECORDED, "rounding": ROUNDING}

@@ -12,6 +12,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.budgets import spent_of
 from fabric_fl.ledger.display_names import called, is_direction_mark, listed, organisations
+from fabric_fl.ledger.money import money
 from fabric_fl.reporting.budgets import meaning
 from fabric_fl.reporting.withdrawal_text import after_revocation, after_withdrawal
 from fabric_fl.tasks.taskgroup import Question
@@ -156,7 +157,7 @@ def offer_told(offer: Offer) -> str:
     """Return how an offer of tokens stands."""
     buyer = " by " + called(offer.buyer) + f", reference {offer.reference}" if offer.buyer else ""
     stands = f"Offer {offer.request_id} of " + called(offer.seller) + f" is {offer.status}" + buyer
-    return stands + f": {offer.amount} tokens for {offer.price} {offer.currency}."
+    return stands + f": {offer.amount} tokens for {money(offer.price, offer.currency)}."
 
 
 def start(ledger: FLLedger, task: str) -> Done[Round]:

@@ -21,11 +21,13 @@ from starlette.routing import Route
 
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.display_names import called
+from fabric_fl.ledger.money import to_minor_units
+from fabric_fl.ledger.wallet import Wallet
 from fabric_fl.web.auth.roles import for_role, held, require_signing
 from fabric_fl.web.auth.sessions import Person
 from fabric_fl.web.backend import Members, Organisation
 from fabric_fl.web.state import Service
-from fabric_fl.workspace import actions
+from fabric_fl.workspace import actions, trading
 from fabric_fl.workspace.actions import Done
 from fabric_fl.workspace.users import ADMINISTRATOR, APPROVER, ASKER, DATA_MANAGER, UserStore
 from fl_chaincode.records import Motion, Participant, Task
@@ -59,10 +61,12 @@ class Given:
         text = self._fields.get(name, "").strip()
         if not text:
             message = f"the field {name.replace('_', ' ')} is empty"
-            raise FabricFLError(
-                message, code="FL-PAGE-FIELD", remedy="Go back, fill it in, and press the button again."
-            )
+            raise FabricFLError(message, code="FL-PAGE-FIELD", remedy="Fill it in, and send the form again.")
         return text
+
+    def verbatim(self, name: str) -> str:
+        """Return a field with the spaces around it, for a text that must equal one on the ledger."""
+        return self._fields.get(name, "")
 
     def optional(self, name: str) -> str | None:
         """Return a field; None where nothing stands in it."""
@@ -77,8 +81,22 @@ class Given:
         text = self.text(name)
         if not (text.isascii() and text.isdigit() and len(text) < 16):
             message = f"{text} is not a whole number, which {name.replace('_', ' ')} needs"
-            raise FabricFLError(message, code="FL-PAGE-FIELD", remedy="Go back, and write it with digits only.")
+            raise FabricFLError(
+                message, code="FL-PAGE-FIELD", remedy="Write it with digits only, and send the form again."
+            )
         return int(text)
+
+    def currency(self, name: str) -> str:
+        """Return a field that holds a currency's code, in capitals.
+
+        Raises:
+            FabricFLError: It does not.
+        """
+        text = self.text(name)
+        if not (text.isascii() and text.isalpha() and len(text) == 3):
+            message = f"{text} is not the code of a currency"
+            raise FabricFLError(message, code="FL-PAGE-FIELD", remedy="Write its three letters, such as EUR or USD.")
+        return text.upper()
 
     def several(self, name: str) -> tuple[str, ...]:
         """Return everything that was ticked, or is named with spaces between."""
@@ -172,7 +190,56 @@ def _leave(own: Organisation) -> Done[Participant]:
     return actions.withdraw(own.connected.ledger, own.connected.msp_id, own.private, OWN_STORE)
 
 
+def _wallet(own: Organisation) -> Wallet:
+    return Wallet(own.connected.ledger, own.connected.msp_id)
+
+
+_TRADING: Mapping[str, Callable[[Organisation, Given], Done[Any]]] = {
+    "transfer": lambda own, given: trading.transfer(
+        _wallet(own), given.text("to"), given.number("amount"), given.text("request_id")
+    ),
+    "publish_prices": lambda own, given: trading.publish_prices(
+        own.connected.ledger,
+        trading.parse_prices(given.several("services")),
+        given.optional("description") or "",
+        given.text("request_id"),
+    ),
+    "place_order": lambda own, given: trading.place_order(
+        _wallet(own),
+        given.text("provider"),
+        given.text("service"),
+        given.number("quantity"),
+        given.text("job"),
+        given.text("request_id"),
+        version=given.number("version"),
+    ),
+    "confirm_order": lambda own, given: trading.confirm_order(own.connected.ledger, given.text("order")),
+    "refund_order": lambda own, given: trading.refund_order(
+        own.connected.ledger, given.text("buyer"), given.text("order")
+    ),
+    "make_offer": lambda own, given: trading.make_offer(
+        _wallet(own),
+        given.number("amount"),
+        to_minor_units(given.text("price"), given.currency("currency")),
+        given.currency("currency"),
+        given.optional("terms") or "",
+        given.text("request_id"),
+    ),
+    "take_offer": lambda own, given: trading.take_offer(
+        own.connected.ledger, given.text("seller"), given.text("offer"), given.text("reference")
+    ),
+    "withdraw_offer": lambda own, given: trading.withdraw_offer(own.connected.ledger, given.text("offer")),
+    "confirm_offer": lambda own, given: trading.confirm_offer(
+        own.connected.ledger, given.text("offer"), given.verbatim("reference")
+    ),
+    "cancel_offer": lambda own, given: trading.cancel_offer(
+        own.connected.ledger, given.text("seller"), given.text("offer")
+    ),
+}
+"""The uses of tokens. `views.trading` shows a review before each."""
+
 DECISIONS: Mapping[str, Decision] = {
+    **{name: Decision(ADMINISTRATOR, carry_out) for name, carry_out in _TRADING.items()},
     "vote": Decision(
         ADMINISTRATOR,
         lambda own, given: actions.vote(

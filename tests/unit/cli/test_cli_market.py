@@ -81,15 +81,15 @@ def test_a_disputed_order_is_ended_by_the_vote_that_completes_a_majority(call, r
 def test_tokens_are_offered_taken_and_paid_for(call, rich):
     make = ("market", "offer", 40, 1000, "EUR", "--terms", "by transfer", "--request-id", "s1")
     for _ in range(2):
-        assert call(*make).stdout == "Offer s1 of Org1MSP is open: 40 tokens for 1000 EUR.\n"
+        assert call(*make).stdout == "Offer s1 of Org1MSP is open: 40 tokens for 10.00 EUR.\n"
     taken = call("market", "take", "Org1MSP", "s1", "invoice 7", organisation=2)
-    assert taken.stdout == "Offer s1 of Org1MSP is taken by Org2MSP, reference invoice 7: 40 tokens for 1000 EUR.\n"
+    assert taken.stdout == "Offer s1 of Org1MSP is taken by Org2MSP, reference invoice 7: 40 tokens for 10.00 EUR.\n"
     wrong = call("market", "confirm", "s1", "invoice 8")
     assert wrong.stderr.startswith("error FL-OFFER-REFERENCE: ")
     assert "is settled" in call("market", "confirm", "s1", "invoice 7").stdout
     row = call("market", "list", "--status", "settled", "--buyer", "Org2MSP").stdout.splitlines()[1]
-    assert row.split() == ["Org1MSP", "s1", "40", "1000", "EUR", "settled", "Org2MSP", "invoice", "7", "confirmation"]
-    assert call("market", "volumes").stdout.splitlines()[1].split() == ["tokens", "EUR", "1", "40", "1000"]
+    assert row.split() == ["Org1MSP", "s1", "40", "10.00", "EUR", "settled", "Org2MSP", "invoice", "7", "confirmation"]
+    assert call("market", "volumes").stdout.splitlines()[1].split() == ["tokens", "EUR", "1", "40", "10.00"]
 
 
 def test_an_offer_is_withdrawn_cancelled_by_both_or_decided_by_vote(call, rich):

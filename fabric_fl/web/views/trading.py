@@ -1,0 +1,349 @@
+"""The forms with which an administrator uses the organisation's tokens: fill in, review, confirm.
+
+These pages only read. The button of a review calls the decision of the same name in `views.actions`. A review's
+address contains the ID of its request, so pressing twice, reloading or going back pays once.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from urllib.parse import urlencode
+
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import RedirectResponse, Response
+from starlette.routing import Route
+
+from fabric_fl._command_text import command_line
+from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.display_names import called, listed
+from fabric_fl.ledger.mirror import mirrored_ledger
+from fabric_fl.ledger.money import money, to_minor_units
+from fabric_fl.reporting.task_text import thousands
+from fabric_fl.web.auth.roles import for_role, require_signing
+from fabric_fl.web.backend import Organisation
+from fabric_fl.web.frame import Pages
+from fabric_fl.web.queries.records import find_record
+from fabric_fl.web.rendering import StillPage
+from fabric_fl.web.state import Service
+from fabric_fl.web.views.actions import Given
+from fabric_fl.workspace.trading import parse_prices
+from fabric_fl.workspace.users import ADMINISTRATOR
+from fl_chaincode.codec import Record
+from fl_chaincode.records import ACTIVE, Offer, Order, Publication, Transfer
+
+_FINAL = "This cannot be undone."
+
+
+@dataclass(frozen=True)
+class Field:
+    """One input of a form.
+
+    Attributes:
+        kind: "text", "number", "decimal", or "member" for a list of the other organisations.
+        longest: The most characters that the contract accepts.
+    """
+
+    name: str
+    label: str
+    kind: str = "text"
+    hint: str = ""
+    default: str = ""
+    longest: int = 200
+    is_required: bool = True
+
+
+@dataclass(frozen=True)
+class Review:
+    """What a person reads before confirming.
+
+    Attributes:
+        question: What will happen, as a question.
+        effects: What follows from it.
+        button: The text of the button that confirms.
+        command: The arguments of the command that does the same.
+        spends: Tokens that leave the organisation's balance.
+        fixed: Fields from the ledger that the button also sends, so that it acts only on what the person has read.
+    """
+
+    question: str
+    effects: str
+    button: str
+    command: tuple[str | int, ...]
+    spends: int = 0
+    fixed: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class Trade:
+    """One use of tokens.
+
+    Attributes:
+        review: Returns the review, given the ledger, the organisation's MSP ID and the fields.
+        about: The fields that the link to the form has set.
+        fields: What the person types.
+        record: The kind of record that its request creates; None if it changes an existing order or offer.
+    """
+
+    title: str
+    review: Callable[[FLLedger, str, Given], Review]
+    about: tuple[str, ...] = ()
+    fields: tuple[Field, ...] = ()
+    record: type[Record] | None = None
+
+
+def _tokens(amount: int) -> str:
+    return "1 token" if amount == 1 else f"{thousands(amount)} tokens"
+
+
+def _positive(given: Given, name: str) -> int:
+    number = given.number(name)
+    if not number:
+        raise FabricFLError(f"the {name} is 0", code="FL-PAGE-FIELD", remedy="Enter at least 1.")
+    return number
+
+
+def _transfer(ledger: FLLedger, _: str, given: Given) -> Review:
+    to, amount = ledger.participant(given.text("to")).msp_id, _positive(given, "amount")
+    question = f"Pay {_tokens(amount)} to " + called(to) + "?"
+    return Review(question, _FINAL, f"Pay {_tokens(amount)}", ("tokens", "transfer", to, amount), amount)
+
+
+def _publish_prices(_: FLLedger, __: str, given: Given) -> Review:
+    entries, description = given.several("services"), given.optional("description") or ""
+    prices = [f"{_tokens(price)} for one {service}" for service, price in parse_prices(entries).items()]
+    return Review(
+        f"Ask {listed(prices)}?",
+        "This replaces your organisation's price list. Orders that have been placed keep their price.",
+        "Publish the prices",
+        ("prices", "publish", *entries, *(("--description", description) if description else ())),
+    )
+
+
+def _place_order(ledger: FLLedger, _: str, given: Given) -> Review:
+    prices, service = ledger.prices(given.text("provider")), given.text("service")
+    quantity, job = _positive(given, "quantity"), given.text("job")
+    if service not in prices.services:
+        message = f"the provider no longer lists a price for {service}"
+        raise FabricFLError(message, code="FL-PRICE-UNKNOWN", remedy="Choose a service on the page Tokens.")
+    cost = quantity * prices.services[service]
+    return Review(
+        f"Order {thousands(quantity)} {service} from " + called(prices.provider) + f" for {_tokens(cost)}?",
+        f"All members can read the job: “{job}”. The tokens are locked, and the provider gets them when you confirm "
+        "that the job is done. Only the provider or a majority of the members can refund them.",
+        "Place the order",
+        ("orders", "place", prices.provider, service, quantity, job),
+        cost,
+        {"version": str(prices.version)},
+    )
+
+
+def _confirm_order(ledger: FLLedger, me: str, given: Given) -> Review:
+    order = ledger.order(me, given.text("order"))
+    return Review(
+        f"Pay {_tokens(order.amount)} to " + called(order.provider) + f" for {order.quantity} {order.service}?",
+        f"You confirm that the job “{order.job}” is done. The provider gets the locked tokens. {_FINAL}",
+        f"Pay {_tokens(order.amount)}",
+        ("orders", "confirm", order.request_id),
+    )
+
+
+def _refund_order(ledger: FLLedger, _: str, given: Given) -> Review:
+    order = ledger.order(given.text("buyer"), given.text("order"))
+    return Review(
+        f"Return {_tokens(order.amount)} to " + called(order.buyer) + "?",
+        f"Your organisation will not be paid for the job “{order.job}”. {_FINAL}",
+        "Refund the order",
+        ("orders", "refund", order.buyer, order.request_id),
+    )
+
+
+def _make_offer(_: FLLedger, __: str, given: Given) -> Review:
+    amount, currency, terms = _positive(given, "amount"), given.currency("currency"), given.optional("terms") or ""
+    price = to_minor_units(given.text("price"), currency)
+    return Review(
+        f"Offer {_tokens(amount)} for {money(price, currency)} in total?",
+        "The tokens are locked, and you can withdraw the offer until a member accepts it. The money is paid outside "
+        "the ledger. The buyer gets the tokens when you confirm that it has arrived.",
+        "Make the offer",
+        ("market", "offer", amount, price, currency, *(("--terms", terms) if terms else ())),
+        amount,
+    )
+
+
+def _take_offer(ledger: FLLedger, _: str, given: Given) -> Review:
+    offer, reference = ledger.offer(given.text("seller"), given.text("offer")), given.text("reference")
+    terms = f" The seller's terms are: “{offer.terms}”." if offer.terms else ""
+    return Review(
+        f"Buy {_tokens(offer.amount)} from " + called(offer.seller) + f" for {money(offer.price, offer.currency)}?",
+        f"Pay the money outside the ledger, under the reference “{reference}”.{terms} Your organisation gets the "
+        "tokens when the seller confirms that the money has arrived.",
+        "Accept the offer",
+        ("market", "take", offer.seller, offer.request_id, reference),
+    )
+
+
+def _withdraw_offer(ledger: FLLedger, me: str, given: Given) -> Review:
+    offer = ledger.offer(me, given.text("offer"))
+    return Review(
+        f"Withdraw the offer of {_tokens(offer.amount)} for {money(offer.price, offer.currency)}?",
+        "The tokens return to your organisation's balance.",
+        "Withdraw the offer",
+        ("market", "withdraw", offer.request_id),
+    )
+
+
+def _confirm_offer(ledger: FLLedger, me: str, given: Given) -> Review:
+    offer = ledger.offer(me, given.text("offer"))
+    if offer.buyer is None or offer.reference is None:
+        raise FabricFLError("no member has accepted this offer", code="FL-OFFER-STATUS", remedy="Wait for a buyer.")
+    return Review(
+        f"Have you received {money(offer.price, offer.currency)} from " + called(offer.buyer) + "?",
+        f"The payment's reference is “{offer.reference}”. The buyer gets the locked tokens. {_FINAL}",
+        f"Release {_tokens(offer.amount)}",
+        ("market", "confirm", offer.request_id, offer.reference),
+        fixed={"reference": offer.reference},
+    )
+
+
+def _cancel_offer(ledger: FLLedger, _: str, given: Given) -> Review:
+    offer = ledger.offer(given.text("seller"), given.text("offer"))
+    return Review(
+        f"Ask to cancel the sale of {_tokens(offer.amount)} for {money(offer.price, offer.currency)}?",
+        "The tokens return to the seller when both buyer and seller have asked. The ledger returns no money.",
+        "Ask to cancel",
+        ("market", "cancel", offer.seller, offer.request_id),
+    )
+
+
+_AMOUNT = Field("amount", "Tokens", "number")
+_PUBLIC = "All members can read it."
+TRADES: Mapping[str, Trade] = {
+    "transfer": Trade("Transfer tokens", _transfer, (), (Field("to", "To", "member"), _AMOUNT), Transfer),
+    "publish_prices": Trade(
+        "Publish prices",
+        _publish_prices,
+        fields=(
+            Field("services", "Prices", hint="Tokens for one unit, such as gpu-hour=3 cpu-hour=1", longest=2000),
+            Field("description", "Description", hint=_PUBLIC, longest=1000, is_required=False),
+        ),
+        record=Publication,
+    ),
+    "place_order": Trade(
+        "Order compute",
+        _place_order,
+        ("provider", "service"),
+        (Field("quantity", "Quantity", "number"), Field("job", "Job", hint=f"What it is for. {_PUBLIC}")),
+        Order,
+    ),
+    "confirm_order": Trade("Pay for an order", _confirm_order, ("order",)),
+    "refund_order": Trade("Refund an order", _refund_order, ("buyer", "order")),
+    "make_offer": Trade(
+        "Offer tokens for money",
+        _make_offer,
+        fields=(
+            _AMOUNT,
+            Field("price", "Price", "decimal", "For all of them, such as 10.00"),
+            Field("currency", "Currency", default="EUR", longest=3),
+            Field("terms", "Terms", hint=f"How the money is to be paid. {_PUBLIC}", longest=1000, is_required=False),
+        ),
+        record=Offer,
+    ),
+    "take_offer": Trade(
+        "Accept an offer",
+        _take_offer,
+        ("seller", "offer"),
+        (Field("reference", "Payment reference", hint=f"Such as an invoice number. {_PUBLIC}", longest=140),),
+    ),
+    "withdraw_offer": Trade("Withdraw an offer", _withdraw_offer, ("offer",)),
+    "confirm_offer": Trade("Confirm a payment", _confirm_offer, ("offer",)),
+    "cancel_offer": Trade("Cancel a sale", _cancel_offer, ("seller", "offer")),
+}
+"""By the names of their decisions."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class TradePage(StillPage):
+    """The form for one use of tokens, or its review."""
+
+    template = "trade.html"
+
+    decision: str
+    """The name of the decision."""
+    trade: Trade
+    """Its title and fields."""
+    entered: Mapping[str, str]
+    """The fields that are filled in."""
+    balance: int
+    """This organisation's unlocked tokens."""
+    members: tuple[str, ...]
+    """The other active organisations."""
+    review: Review | None
+    """What will happen; None until the fields are valid."""
+    command: str
+    """The command that does the same; "" without a review."""
+    problem: FabricFLError | None
+    """Why the fields are not valid."""
+    is_done: bool
+    """Whether the ledger already has this request."""
+
+
+def trade_route(service: Service, pages: Pages, organisation: Organisation) -> Route:
+    """Return the address of the forms and their reviews."""
+    me = service.caller.msp_id
+
+    def show(request: Request) -> Response:
+        require_signing(organisation)
+        decision, query = request.path_params["decision"], request.query_params
+        if decision not in TRADES:
+            raise HTTPException(404)
+        trade = TRADES[decision]
+        typed = [each.name for each in trade.fields]
+        entered = {name: query[name] for name in (*trade.about, *typed) if name in query}
+        is_filled = "edit" not in query and all(each.name in entered for each in trade.fields if each.is_required)
+        request_id = query.get("request_id", "") if trade.record else ""
+        if is_filled and trade.record and not request_id:
+            return RedirectResponse(f"?{urlencode(entered | {'request_id': secrets.token_hex(6)})}", 303)
+        review, problem = None, None
+        with service.reading() as reading:
+            ledger = mirrored_ledger(reading, service.caller)
+            balance = ledger.balance(me)
+            members = tuple(
+                each.msp_id for each in ledger.participants() if each.status == ACTIVE and each.msp_id != me
+            )
+            is_done = bool(trade.record and request_id and find_record(reading, trade.record, me, request_id))
+            if is_filled and not is_done:
+                try:
+                    review = _affordable(trade.review(ledger, me, Given(entered)), balance)
+                except FabricFLError as error:
+                    if not trade.fields:
+                        raise
+                    problem = error
+        named = ("--request-id", request_id) if request_id else ()
+        page = TradePage(
+            decision=decision,
+            trade=trade,
+            entered=entered | ({"request_id": request_id} if request_id else {}),
+            balance=balance,
+            members=members,
+            review=review,
+            command=command_line(*map(str, review.command), *named) if review else "",
+            problem=problem,
+            is_done=is_done,
+        )
+        return pages.show(request, page, 422 if problem else 200)
+
+    return Route("/tokens/{decision}", for_role(ADMINISTRATOR, show))
+
+
+def _affordable(review: Review, balance: int) -> Review:
+    if review.spends > balance:
+        raise FabricFLError(
+            f"this needs {_tokens(review.spends)}, and your organisation has {thousands(balance)}",
+            code="FL-TOKEN-FUNDS",
+            remedy="Enter a smaller number.",
+        )
+    return review

@@ -1,0 +1,99 @@
+"""What people do with their organisation's tokens. A command and a page's button call the same function here.
+
+A function that takes a `request_id` acts once, however often it is called with the same one. The others are
+repeatable too, because the contract returns an order or offer that already has the wanted state.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.display_names import called, organisations
+from fabric_fl.ledger.wallet import Wallet
+from fabric_fl.workspace.actions import Done, offer_told, order_told
+from fl_chaincode.records import Offer, Order, Publication, Transfer
+
+
+def transfer(wallet: Wallet, to: str, amount: int, request_id: str) -> Done[Transfer]:
+    """Pay tokens to another organisation."""
+    record = wallet.transfer(to, amount, request_id)
+    return Done(f"{amount} tokens paid to " + called(to) + f" (request {request_id}).", record)
+
+
+def parse_prices(entries: Iterable[str]) -> dict[str, int]:
+    """Return the tokens for one unit of each service, from entries such as "gpu-hour=3".
+
+    Raises:
+        FabricFLError: An entry has another form.
+    """
+    prices = {}
+    for entry in entries:
+        service, _, price = entry.partition("=")
+        if not (service and price.isascii() and price.isdigit() and len(price) < 17):
+            raise FabricFLError(
+                f"{entry!r} is not of the form gpu-hour=3",
+                code="FL-MARKET-PRICES",
+                remedy="Write each service's name, an equals sign and a whole number of tokens, without spaces.",
+            )
+        prices[service] = int(price)
+    return prices
+
+
+def publish_prices(ledger: FLLedger, prices: Mapping[str, int], description: str, request_id: str) -> Done[Publication]:
+    """Replace the organisation's price list."""
+    record = ledger.publish_prices(request_id, prices, description)
+    return Done(f"Price list {record.version} of " + called(record.provider) + " published.", record)
+
+
+def place_order(
+    wallet: Wallet, provider: str, service: str, quantity: int, job: str, request_id: str, *, version: int | None = None
+) -> Done[Order]:
+    """Order compute and lock what it costs; see `Wallet.order`."""
+    return _order(wallet.order(provider, service, quantity, job, request_id, version=version))
+
+
+def confirm_order(ledger: FLLedger, order: str) -> Done[Order]:
+    """Confirm that the organisation's order was carried out, which pays the provider."""
+    return _order(ledger.confirm_order(order))
+
+
+def refund_order(ledger: FLLedger, buyer: str, order: str) -> Done[Order]:
+    """Return an order's tokens to its buyer, as its provider."""
+    return _order(ledger.refund_order(buyer, order))
+
+
+def make_offer(wallet: Wallet, amount: int, price: int, currency: str, terms: str, request_id: str) -> Done[Offer]:
+    """Offer tokens for a price in the currency's minor unit, and lock them."""
+    return _offer(wallet.offer(amount, price, currency, terms, request_id))
+
+
+def take_offer(ledger: FLLedger, seller: str, offer: str, reference: str) -> Done[Offer]:
+    """Accept an offer, and name the reference under which the money will be paid."""
+    return _offer(ledger.take_offer(seller, offer, reference))
+
+
+def withdraw_offer(ledger: FLLedger, offer: str) -> Done[Offer]:
+    """Withdraw the organisation's offer, if nobody has taken it."""
+    return _offer(ledger.withdraw_offer(offer))
+
+
+def confirm_offer(ledger: FLLedger, offer: str, reference: str) -> Done[Offer]:
+    """Confirm that the money for the organisation's offer has arrived, which gives the buyer the tokens."""
+    return _offer(ledger.confirm_offer(offer, reference))
+
+
+def cancel_offer(ledger: FLLedger, seller: str, offer: str) -> Done[Offer]:
+    """Ask to cancel an offer that was taken. It is cancelled when both buyer and seller have asked."""
+    record = ledger.cancel_offer(seller, offer)
+    asked = " Asked for by " + organisations(record.cancelled_by) + "." if record.ended_by is None else ""
+    return Done(offer_told(record) + asked, record)
+
+
+def _order(record: Order) -> Done[Order]:
+    return Done(order_told(record), record)
+
+
+def _offer(record: Offer) -> Done[Offer]:
+    return Done(offer_told(record), record)

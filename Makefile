@@ -66,7 +66,8 @@ lint: $(STAMP) ## ruff and mypy
 	@$(BIN)/ruff format --check --quiet .
 	@$(BIN)/mypy
 
-network-up: $(STAMP) ## start the network of network/consortium.yaml (ENGINE=fabric|devnet forces one; FABRIC_RUNTIME=docker)
+network-up: $(STAMP) ## start the network of network/consortium.yaml (ENGINE=fabric downloads Fabric if needed; ENGINE=devnet; FABRIC_RUNTIME=docker)
+	@test "$$ENGINE" != fabric || $(BIN)/fabric-fl network install --if-missing
 	@$(BIN)/fabric-fl network up
 
 network-down: $(STAMP) ## stop the network; its state is kept

@@ -143,6 +143,13 @@ def _write_variables(path: Path, variables: Mapping[str, str]) -> None:
     path.write_text("".join(f"export {name}={shlex.quote(value)}\n" for name, value in variables.items()))
 
 
+def extend_path(folder: Path, programs: Sequence[str]) -> None:
+    """Make an organisation's `env` and `admin.env` add the folders of Fabric's programs to the end of PATH."""
+    for path in (folder / "env", folder / "admin.env") if programs else ():
+        lines = [line for line in path.read_text().splitlines() if not line.startswith("export PATH=")]
+        write_whole(path, "\n".join([*lines, f'export PATH="$PATH":{shlex.quote(":".join(programs))}', ""]))
+
+
 def peer_variables(folder: Path, own: Member, orderer: Server, channel: str) -> Mapping[str, str]:
     """Return the environment in which ``peer`` acts as an organisation's ordinary user."""
     return {

@@ -14,11 +14,11 @@ batch:
   preferred_bytes: 2097152
   timeout_ms: 0
 
-# Hyperledger Fabric and Fabric CA: which images Docker runs (FABRIC_RUNTIME=docker), and what the channel can do.
-# Programs that run without Docker must be of that major and minor version or newer.
-fabric:
-  version: 3.1.5
-  ca: 1.5.21
+# Any supported version of Fabric starts. Name the versions to choose what `fabric-fl network install` downloads, which
+# images Docker runs, and the channel's capabilities. Programs of an older minor version are then rejected.
+# fabric:
+#   version: 3.1.5
+#   ca: 1.5.21
 
 # Addresses are host:port and mean the same on every machine; localhost is for a network on one.
 # Port 0 takes any free one and keeps it.

@@ -2,6 +2,8 @@
 
 That file keeps the last run on each minor version of Fabric; FABRIC_BIN leads to the one that is tried. The README's
 table is made from it, so it names the commit and every check. `python tests/compatibility.py SUITE…` runs some suites.
+Each run records the digest of the contract that it tested. When the contract changes, the README must say that its runs
+are of an earlier one: `python tests/compatibility.py --readme` writes that.
 """
 
 from __future__ import annotations
@@ -24,6 +26,7 @@ sys.path.insert(0, str(ROOT / "tests" / "support"))
 from fabric_programs import MISSING  # noqa: E402 -- after its directory is known
 
 from fabric_fl.network.engine import FABRIC_PROGRAMS, find_program  # noqa: E402
+from fabric_fl.network.fabric.package import rules_digest  # noqa: E402
 from fabric_fl.network.fabric.tools import Tools  # noqa: E402
 
 RECORD = ROOT / "docs" / "compatibility.json"
@@ -49,8 +52,11 @@ SUITES = {
 def main() -> int:
     """Run all of it, or the suites that are named, and return the process's exit code.
 
-    With --table it prints the README's table instead.
+    With --table it prints the README's table instead, and with --readme it writes that table into the README.
     """
+    if sys.argv[1:] == ["--readme"]:
+        README.write_text(with_table(README.read_text(), table(json.loads(RECORD.read_text()))))
+        return 0
     if sys.argv[1:] == ["--table"]:
         print(table(json.loads(RECORD.read_text())), end="")
         return 0
@@ -83,7 +89,7 @@ def main() -> int:
 
 def made(asked: list[str]) -> dict[str, Any]:
     """Run suites on the programs that are found, and return what happened."""
-    before = tree()
+    before, contract = tree(), rules_digest()
     checks: list[dict] = []
     demos: dict[str, list[str]] = {}
     with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
@@ -98,6 +104,7 @@ def made(asked: list[str]) -> dict[str, Any]:
     return {
         "date": datetime.datetime.now(datetime.UTC).date().isoformat(),
         "commit": before[0],
+        "contract": contract,
         # also when somebody changed or committed something while this ran
         "uncommitted_changes": bool(before[1]) or tree() != before,
         "versions": versions(),
@@ -161,17 +168,29 @@ def table(record: dict[str, Any]) -> str:
     for name, supported in SUPPORTED.items():
         tested = dict.fromkeys(run["versions"][name] for run in runs)
         rows.append(f"| {name} | {', '.join(tested)} | {supported} |")
+    rows.append(
+        "| Downloading Fabric | from a mirror; not from the official host | Linux and macOS, x86-64 and ARM64 |"
+    )
     failures = [line for run in runs for line in said(run)]
     return "\n".join(
         [
             *rows,
             "",
             *([*failures, ""] if failures else []),
+            which_contract(runs, rules_digest()),
             "[docs/compatibility.json](docs/compatibility.json) has each check;",
             "[where the engines differ](docs/devnet.md#what-is-different) is written down.",
             "",
         ]
     )
+
+
+def which_contract(runs: list[dict[str, Any]], present: str) -> str:
+    """Return the README's sentence that says whether the runs tested the contract with the digest `present`."""
+    earlier = [run["versions"]["Hyperledger Fabric"] for run in runs if run.get("contract") != present]
+    if not earlier:
+        return "These runs tested the present contract."
+    return f"On Fabric {' and '.join(earlier)}, an earlier version of the contract was tested."
 
 
 def said(run: dict[str, Any]) -> list[str]:
@@ -236,8 +255,9 @@ def versions() -> dict[str, str]:
 
 
 def tree() -> tuple[str, str]:
-    """Return the commit and what differs from it; the record itself does not count."""
-    return git("rev-parse", "HEAD"), git("status", "--porcelain", "--", ".", f":!{RECORD.relative_to(ROOT)}")
+    """Return the commit and what differs from it; the files that a run writes do not count."""
+    written = [f":!{file.relative_to(ROOT)}" for file in (RECORD, README)]
+    return git("rev-parse", "HEAD"), git("status", "--porcelain", "--", ".", *written)
 
 
 def git(*arguments: str) -> str:

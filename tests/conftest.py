@@ -26,6 +26,9 @@ if TYPE_CHECKING:
 sys.dont_write_bytecode = False
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 
+# No test downloads Fabric from its publisher, not even one that runs a command which a page or a message shows.
+os.environ["FABRIC_FL_MIRROR"] = os.devnull
+
 # How long an example takes says how busy the machine is, and not that something is wrong.
 settings.register_profile(
     "test",

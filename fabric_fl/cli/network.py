@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import dataclasses
+import os
 import shlex
 import subprocess
 import sys
@@ -13,7 +15,10 @@ from fabric_fl import network as networks
 from fabric_fl.cli.support.output import Output, aligned, with_output
 from fabric_fl.cli.support.printed_commands import home_option, runnable, with_runnable
 from fabric_fl.network import Consortium, ExternalChaincode
+from fabric_fl.network.consortium import Versions
 from fabric_fl.network.directory import Home, shown
+from fabric_fl.network.engine import GET_FABRIC, find_program, missing_programs
+from fabric_fl.network.fabric import install as installation
 from fabric_fl.network.plan import Plan, load_asked
 
 _CONSORTIUM = Path("network/consortium.yaml")
@@ -91,11 +96,80 @@ def up(
     )
     profiles = [shown(profile) for profile in running.profiles()]
     next_commands = first_commands(profiles[0], running.consortium.channel) if profiles else []
+    if find_program("peer", os.environ, place) is None:
+        next_commands = [command for command in next_commands if "&& peer " not in command]
     value = {"home": str(running.home), "engine": running.plan.engine, "profiles": profiles, "next": next_commands}
     out.text(
         "\n".join([f"The network is up: {', '.join(profiles)}. Next:", *(f"  {command}" for command in next_commands)]),
         value,
     )
+    if running.plan.engine == "devnet" and "devnet" not in (engine, os.environ.get("ENGINE")):
+        click.echo(_way_to_fabric(place), err=True)
+
+
+def _way_to_fabric(place: Home) -> str:
+    """Return the last line of an `up` that ends in devnet although nobody asked for devnet."""
+    wipe = f"{place.command('network', 'down', '--wipe')}, which deletes this ledger"
+    fabric = place.command("network", "up", "--engine", "fabric")
+    if not missing_programs(os.environ, place):
+        return f"Hyperledger Fabric is installed, but this network began as devnet. Run {wipe}, then {fabric}."
+    return (
+        f"This is devnet, not Fabric. To change, run {wipe}, then `make network-up ENGINE=fabric`. "
+        f"Without make, {GET_FABRIC}."
+    )
+
+
+@network.command()
+@click.option("--fabric-version", help=f"Default: that of {_CONSORTIUM}, or {Versions().version}.")
+@click.option("--ca-version", help=f"Default: that of {_CONSORTIUM}, or {Versions().ca}.")
+@click.option(
+    "--from",
+    "source",
+    envvar="FABRIC_FL_MIRROR",
+    metavar="URL|FOLDER",
+    default=installation.OFFICIAL,
+    help="A mirror or a folder with the two archives; default: FABRIC_FL_MIRROR, or Hyperledger's releases on GitHub.",
+)
+@click.option("--sha256", "digests", multiple=True, help="The expected digest. Give it once for each archive.")
+@click.option("--if-missing", is_flag=True, help="Do nothing if the network's programs are found already.")
+@_home
+@with_output
+def install(
+    fabric_version: str | None,
+    ca_version: str | None,
+    source: str,
+    digests: tuple[str, ...],
+    if_missing: bool,
+    home: Path,
+    out: Output,
+) -> None:
+    """Download the programs of Hyperledger Fabric and Fabric CA into your cache, where `up` finds them."""
+    place = Home.at(home)
+    if if_missing and not missing_programs(os.environ, place):
+        if out.is_json:
+            out.value({"folder": None, "archives": []})
+        return
+    usual = _consortium(None, None, None).fabric or Versions()
+    versions = Versions(fabric_version or usual.version, ca_version or usual.ca)
+    click.echo(f"Installing Hyperledger Fabric {versions.version} and Fabric CA {versions.ca}.", err=True)
+    folder, downloads = installation.install(versions, source, digests=digests, progress=_progress_lines())
+    lines = [f"{each.location}\n  SHA-256 {each.sha256}\n  {each.assurance}" for each in downloads]
+    lines.append(f"Fabric's programs are in {folder}.")
+    if (peer := find_program("peer", os.environ, place)) is not None and peer.parent != folder:
+        lines.append(f"`up` prefers those in {peer.parent}. To use the new ones, set FABRIC_BIN to their folder.")
+    out.text("\n".join(lines), {"folder": str(folder), "archives": [dataclasses.asdict(each) for each in downloads]})
+
+
+def _progress_lines() -> installation.Progress:
+    """Return what prints a line when an archive begins to arrive, after every 10 MB, and at its end."""
+    printed: dict[str, int] = {}
+
+    def report(name: str, done: int, size: int | None) -> None:
+        if printed.get(name) != done // 10**7 or done == size:
+            printed[name] = done // 10**7
+            click.echo(f"{name}: {done / 1e6:.0f}{f' of {size / 1e6:.0f}' if size else ''} MB", err=True)
+
+    return report
 
 
 def first_commands(profile: str, channel: str) -> list[str]:

@@ -35,6 +35,11 @@ class Home:
         """Where Fabric's programs lay at the last `up`, written as in FABRIC_BIN, for shells that do not have it."""
         return self.root / "programs.txt"
 
+    def program_folders(self) -> list[str]:
+        """Return the folders that `programs` lists; none if the file does not exist."""
+        listed = self.programs.read_text(encoding="utf-8") if self.programs.exists() else ""
+        return [folder for folder in listed.split(os.pathsep) if folder]
+
     @property
     def logs(self) -> Path:
         return self.root / "logs"

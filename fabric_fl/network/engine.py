@@ -13,6 +13,7 @@ from fabric_fl.network.directory import Home
 from fabric_fl.network.docker.client import Docker
 from fabric_fl.network.errors import EngineError
 from fabric_fl.network.fabric.engine import FabricEngine
+from fabric_fl.network.fabric.install import installed
 from fabric_fl.network.plan import Plan
 from fabric_fl.network.program import Program
 from fabric_fl.network.runner import Runner
@@ -22,7 +23,7 @@ from hlf.osutil.atomic_write import write_whole
 FABRIC_PROGRAMS = ("peer", "orderer", "configtxgen", "osnadmin", "fabric-ca-server", "fabric-ca-client")
 # What is run once, and not by an image of Fabric's: its images hold the servers alone.
 CLIENT_PROGRAMS = ("peer", "configtxgen", "osnadmin")
-GET_FABRIC = "https://hyperledger-fabric.readthedocs.io/en/latest/install.html says how to get Hyperledger Fabric"
+GET_FABRIC = "`fabric-fl network install` downloads Hyperledger Fabric"
 
 
 class Engine(Protocol):
@@ -59,7 +60,7 @@ def choose_engine(
         home: The network that is to run, which may know from before where Fabric's programs lie.
 
     Raises:
-        EngineError: The engine or the runtime that was asked for is not there.
+        EngineError: The engine or the runtime that was asked for is not there. Setting FABRIC_BIN asks for Fabric.
     """
     if not portability.is_posix():
         raise EngineError(
@@ -76,44 +77,58 @@ def choose_engine(
         return DevnetEngine(), "devnet: the embedded ledger, one process without fault tolerance or decentralisation."
     if runtime == "docker":
         Docker.find(environ)
-    needed = CLIENT_PROGRAMS if runtime == "docker" else FABRIC_PROGRAMS
-    paths = {program: find_program(program, environ, home) for program in needed}
-    binaries = {program: path for program, path in paths.items() if path is not None}
-    missing = [program for program in paths if program not in binaries]
-    if not missing:
+    if not (missing := missing_programs(environ, home)):
+        binaries = {each: path for each in _needed(environ) if (path := find_program(each, environ, home))}
         where = f"its programs from {binaries['peer'].parent}"
         if runtime == "docker":
             return FabricEngine(binaries, runtime), f"Hyperledger Fabric in Docker containers, with {where}."
         return FabricEngine(binaries), f"Hyperledger Fabric, {where}."
-    if name == "fabric" or runtime == "docker":
-        containers = "; there are no images of these" if runtime == "docker" else ""
+    not_found = f"{', '.join(missing)} not found on PATH or in FABRIC_BIN"
+    if name == "fabric" or runtime == "docker" or environ.get("FABRIC_BIN"):
         raise EngineError(
-            f"{', '.join(missing)} not found on PATH or in FABRIC_BIN{containers}",
+            not_found + ("; there are no images of these" if runtime == "docker" else ""),
             remedy=f"{GET_FABRIC}; ENGINE=devnet starts the embedded ledger, which needs nothing.",
         )
+    if len(missing) == len(FABRIC_PROGRAMS):
+        not_found = "No Hyperledger Fabric was found on PATH or in FABRIC_BIN"
     return DevnetEngine(), (
-        "No Hyperledger Fabric was found on PATH or in FABRIC_BIN, so this is devnet: the same protocols from one "
-        f"process, without fault tolerance or decentralisation; {GET_FABRIC}."
+        f"{not_found}, so this is devnet: the same protocols from one process, without fault tolerance or "
+        "decentralisation."
     )
 
 
-def find_program(name: str, environ: Mapping[str, str], home: Home | None = None) -> Path | None:
-    """Return where a program of Fabric's lies.
+def missing_programs(environ: Mapping[str, str], home: Home | None = None) -> list[str]:
+    """Return the names of the programs that a Fabric network needs and that `find_program` does not find."""
+    return [name for name in _needed(environ) if find_program(name, environ, home) is None]
 
-    FABRIC_BIN (a colon-separated list) goes before PATH, and both before the place that `home` remembers.
+
+def _needed(environ: Mapping[str, str]) -> Sequence[str]:
+    return CLIENT_PROGRAMS if environ.get("FABRIC_RUNTIME") == "docker" else FABRIC_PROGRAMS
+
+
+def find_program(name: str, environ: Mapping[str, str], home: Home | None = None) -> Path | None:
+    """Return the absolute path of one of Fabric's programs, or None.
+
+    The order is: each folder of FABRIC_BIN or its `bin`, PATH, the folders that `home` remembers, and the last
+    `network install`.
     """
-    remembered = _remembered(home) if home is not None else ""
-    places = (environ.get("FABRIC_BIN", ""), environ.get("PATH", ""), remembered)
-    path = shutil.which(name, path=os.pathsep.join(places))
-    return Path(path) if path else None
+    named = _folders(environ.get("FABRIC_BIN", ""))
+    folders = [
+        *(each for folder in named for each in (folder, folder / "bin")),
+        *_folders(environ.get("PATH", "")),
+        *(home.program_folders() if home is not None else ()),
+        *filter(None, [installed(environ)]),
+    ]
+    path = shutil.which(name, path=os.pathsep.join(map(str, folders)))
+    return Path(path).absolute() if path else None
+
+
+def _folders(listed: str) -> list[Path]:
+    return [Path(folder) for folder in listed.split(os.pathsep) if folder]
 
 
 def remember_programs(home: Home, environ: Mapping[str, str] = os.environ) -> None:
     """Keep in which directories Fabric's programs lie, for commands on this network in a shell without FABRIC_BIN."""
     paths = (find_program(name, environ, home) for name in FABRIC_PROGRAMS)
-    directories = dict.fromkeys(str(path.absolute().parent) for path in paths if path is not None)
+    directories = dict.fromkeys(str(path.parent) for path in paths if path is not None)
     write_whole(home.programs, os.pathsep.join(directories))
-
-
-def _remembered(home: Home) -> str:
-    return home.programs.read_text(encoding="utf-8") if home.programs.exists() else ""

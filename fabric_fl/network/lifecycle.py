@@ -18,7 +18,7 @@ from fabric_fl.network.directory import Home
 from fabric_fl.network.doctor import jobs
 from fabric_fl.network.doctor.certificates import ending
 from fabric_fl.network.doctor.finding import Finding
-from fabric_fl.network.engine import choose_engine, remember_programs
+from fabric_fl.network.engine import choose_engine, find_program, remember_programs
 from fabric_fl.network.errors import ConsortiumError, PortTakenError
 from fabric_fl.network.membership.after_admission import welcome
 from fabric_fl.network.participantfile import write_participant_files
@@ -26,6 +26,7 @@ from fabric_fl.network.plan import ExternalChaincode, Plan, keep, load, settle
 from fabric_fl.network.program import ProcessStatus
 from fabric_fl.network.runner import runner_of
 from fabric_fl.network.supervision import STOP_SECONDS
+from hlf.clientfiles import extend_path
 from hlf.osutil.ports import claim, is_free
 
 _READY_SECONDS = 60.0
@@ -142,6 +143,9 @@ def up(
         chosen.bring_up(plan, place, programs, supervisor, tell)
         readiness.wait_until_ready(place, plan, timeout_s, supervisor.what_cannot_start, tell)
         readiness.found_consortium(place, plan)
+        if plan.engine == DEVNET and (peer := find_program("peer", environ)):  # devnet writes `env` without it
+            for organisation in plan.organisations:
+                extend_path(place.organisation(organisation.name), [str(peer.parent)])
         newcomers = [each for each in plan.organisations if before and each.msp_id not in before.msp_ids]
         if newcomers:
             tell(welcome(place, plan, newcomers))

@@ -84,7 +84,7 @@ def settle(home: Home, asked: Plan) -> Plan:
     if not _continues(known, asked):
         difference = "; ".join(_differences(known, asked))
         raise NetworkChangedError(
-            f"{shown(home.root)} holds another network: {difference}", remedy=_remedy(home, known)
+            f"{shown(home.root)} holds another network: {difference}", remedy=_remedy(home, known, asked)
         )
     decided = {organisation.name: organisation for organisation in plan.consortium.organisations}
     consortium = dataclasses.replace(
@@ -202,12 +202,13 @@ def _said(value: object) -> str:
     return str(value)
 
 
-def _remedy(home: Home, known: Plan) -> str:
+def _remedy(home: Home, known: Plan, asked: Plan) -> str:
     undo = "A network keeps the members and settings of its first `up`. Undo the change"
     if known.here:  # The directory holds a company's CA and keys, which the channel's other members rely on.
         return f"{undo}, then run {home.command('network', 'up')}."
     beside = Home(home.root.with_name(f"{home.root.name}-2"))
-    remedy = f"{undo}, or start a second network with {beside.command('network', 'up')}."
+    engine = () if asked.engine == known.engine else ("--engine", asked.engine)
+    remedy = f"{undo}, or start a second network with {beside.command('network', 'up', *engine)}."
     if known.engine == "devnet":
         wipe = home.command("network", "down", "--wipe")
         remedy += f" If the old one was only a trial, {wipe} permanently deletes its ledger, keys and models."

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 import subprocess
 
 import pytest
 from fabric_network import CHANNEL
+
+from fabric_fl.network.engine import find_program
 
 # The CLI reads nothing of it but does not start without it.
 CORE = "peer:\n  BCCSP:\n    Default: SW\n    SW:\n      Hash: SHA2\n      Security: 256\n"
@@ -16,7 +17,8 @@ CORE = "peer:\n  BCCSP:\n    Default: SW\n    SW:\n      Hash: SHA2\n      Secur
 
 def program(name):
     """Return where a program of Fabric's is, or None."""
-    return shutil.which(name, path=os.pathsep.join((os.environ.get("FABRIC_BIN", ""), os.environ.get("PATH", ""))))
+    path = find_program(name, os.environ)
+    return path and str(path)
 
 
 needs_fabric = [

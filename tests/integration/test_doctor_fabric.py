@@ -103,6 +103,7 @@ def test_what_is_wrong_with_a_network_that_is_down_is_found(
         (tmp_path / name).symlink_to(str(find_program(name, os.environ)))
     monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin:/bin")
     monkeypatch.setenv("FABRIC_BIN", "")
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     Home.at(home).programs.unlink()  # where it remembers them they still are
     assert shutil.which("fabric-ca-client") is None
 

@@ -292,7 +292,7 @@ def follow_the_readme(programs: Path, tmp_path: Path, *model: str) -> None:
     """All commands of the README's own task, as they stand; make's are replaced by what make would run."""
     commands = next(block for block in code_blocks(ROOT / "README.md") if "fabric-fl task create examples/" in block)
     made = {
-        "make network-up\n": "fabric-fl network up --engine devnet\n",
+        "make network-up ENGINE=fabric\n": "fabric-fl network up --engine devnet\n",
         ". .venv/bin/activate\n": "",
         "hospital-$n.npz &": "hospital-$n.npz >job-$n.txt &",  # lines stay whole
         "examples/prepare.py\n": f"examples/prepare.py {' '.join(model)}\n",

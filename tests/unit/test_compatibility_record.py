@@ -14,7 +14,7 @@ SCRIPT = Path(compatibility.__file__)
 
 
 def test_without_fabrics_programs_the_target_fails_with_one_sentence():
-    environment = {**os.environ, "PATH": "/nowhere", "FABRIC_BIN": ""}
+    environment = {**os.environ, "PATH": "/nowhere", "FABRIC_BIN": "", "XDG_CACHE_HOME": "/nowhere"}
 
     done = subprocess.run([sys.executable, SCRIPT], env=environment, capture_output=True, text=True, check=False)
 
@@ -49,7 +49,21 @@ def test_the_readmes_table_is_what_the_record_gives():
     record = json.loads(compatibility.RECORD.read_text())
     readme = compatibility.README.read_text()
 
-    assert compatibility.with_table(readme, compatibility.table(record)) == readme
+    assert compatibility.with_table(readme, compatibility.table(record)) == readme, (
+        "If the contract has changed, run `make test-fabric`, or `python tests/compatibility.py --readme` to say so."
+    )
+
+
+def test_the_table_says_when_the_contract_has_changed_since_a_run(monkeypatch):
+    older = {"Hyperledger Fabric": "2.5.16", "Fabric CA": "1.5.21", "Python": "3.11"}
+    record = {"runs": {"2.5": a_run(versions=older, contract="a"), "3.1": a_run(contract="a")}}
+    monkeypatch.setattr(compatibility, "rules_digest", lambda: "a")
+    assert "These runs tested the present contract." in compatibility.table(record)
+
+    monkeypatch.setattr(compatibility, "rules_digest", lambda: "b")
+    assert "On Fabric 2.5.16 and 3.1.5, an earlier version of the contract was tested." in compatibility.table(record)
+    record["runs"]["3.1"]["contract"] = "b"
+    assert "On Fabric 2.5.16, an earlier version of the contract was tested." in compatibility.table(record)
 
 
 def a_run(**fields):

@@ -21,7 +21,7 @@ def missing(
     environ: Mapping[str, str], needed: Sequence[str] = FABRIC_PROGRAMS, home: Home | None = None
 ) -> list[Finding]:
     """Find programs that are neither on PATH nor in FABRIC_BIN, nor where `home` remembers them."""
-    remedy = f"{GET_FABRIC}; put its bin directory on PATH or into FABRIC_BIN."
+    remedy = f"{GET_FABRIC}. If you have it already, put its bin directory on PATH or into FABRIC_BIN."
     return [
         Finding(f"the program {name} was not found", remedy)
         for name in needed

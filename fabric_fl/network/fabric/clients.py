@@ -10,7 +10,7 @@ from fabric_fl.network.fabric.caconfig import REGISTRAR
 from fabric_fl.network.fabric.enrolment import secret_of
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.topology import Topology
-from hlf.clientfiles import Authority, Member, Server, write_client_files
+from hlf.clientfiles import Authority, Member, Server, extend_path, write_client_files
 
 
 def write_folders(consortium: Consortium, topology: Topology, home: Home, own: Sequence[str]) -> None:
@@ -29,6 +29,7 @@ def write_folders(consortium: Consortium, topology: Topology, home: Home, own: S
             for orderer in sorted(topology.orderers, key=lambda each: each.organisation != name)
         ]
         write_client_files(home.organisation(name), members[names.index(name)], members, orderers, consortium.channel)
+        extend_path(home.organisation(name), home.program_folders())
 
 
 def _member(organisation: str, topology: Topology, layout: Layout, *, with_secret: bool) -> Member:

@@ -69,10 +69,21 @@ class FabricEngine:
             )
 
     def programs(self, plan: Plan, home: Home) -> list[Program]:
-        """Write Fabric's configuration and return all that must run."""
+        """Write Fabric's configuration and return all that must run.
+
+        Raises:
+            EngineError: The channel needs a newer Fabric.
+        """
         layout, topology = Layout.of(home), settled(plan.consortium, Layout.of(home))
         own = _own(plan, topology)
-        programs.write_configurations(own, layout, nodes_version(self._tools, plan.consortium, self.runtime))
+        version = nodes_version(self._tools, plan.consortium, self.runtime)
+        # The capability's name is plain text in the block. Without this check, the nodes would panic.
+        if version < (3, 0) and layout.genesis.exists() and b"\n\x04V3_0" in layout.genesis.read_bytes():
+            raise EngineError(
+                f"this channel was founded with Fabric 3, and cannot run on Fabric {version[0]}.{version[1]}",
+                remedy="Name a folder with Fabric 3 in FABRIC_BIN; `fabric-fl network install` downloads one.",
+            )
+        programs.write_configurations(own, layout, version)
         in_docker = self.runtime == "docker"
         binaries = {name: Path(name) for name in programs.SERVERS} if in_docker else self._binaries
         natively = [

@@ -5,8 +5,11 @@ import json
 import pytest
 from click.testing import CliRunner
 
+from fabric_fl import network
 from fabric_fl.cli import main
 from fabric_fl.cli.network import first_commands
+from fabric_fl.network.engine import FABRIC_PROGRAMS
+from fabric_fl.network.plan import Plan
 
 
 @pytest.fixture
@@ -37,12 +40,33 @@ def test_a_mistake_in_the_consortium_file_is_an_error_with_line_and_remedy(call,
 
 
 def test_the_fabric_engine_says_in_a_sentence_what_is_missing(call, tmp_path):
-    result = call("up", "--orgs", "2", ENGINE="fabric", PATH="", FABRIC_BIN="")
+    result = call("up", "--orgs", "2", ENGINE="fabric", PATH="", FABRIC_BIN="", XDG_CACHE_HOME=str(tmp_path))
 
     assert result.exit_code == 1
     assert result.stderr.startswith("error FL-NETWORK-ENGINE: peer, orderer, configtxgen, osnadmin, fabric-ca-server")
     assert "peer, orderer, configtxgen, osnadmin, fabric-ca-server, fabric-ca-client not found" in result.stderr
     assert not (tmp_path / ".network").exists()
+
+
+@pytest.mark.parametrize(
+    ("programs", "variables", "last_line"),
+    [
+        ((), {}, "`make network-up ENGINE=fabric`. Without make, `fabric-fl network install` downloads"),
+        (FABRIC_PROGRAMS, {}, "Hyperledger Fabric is installed, but this network began as devnet."),
+        ((), {"ENGINE": "devnet"}, "fabric-fl coordinator serve"),
+    ],
+)
+def test_a_devnet_that_nobody_asked_for_ends_with_the_way_to_fabric(
+    call, tmp_path, monkeypatch, programs, variables, last_line
+):
+    running = network.RunningNetwork(tmp_path / ".network", Plan("devnet", network.Consortium.default(1)))
+    monkeypatch.setattr(network, "up", lambda *_, **__: running)
+    for name in programs:
+        (tmp_path / name).touch(0o755)
+
+    result = call("up", PATH=str(tmp_path), FABRIC_BIN="", XDG_CACHE_HOME=str(tmp_path), **variables)
+
+    assert last_line in result.output.splitlines()[-1]
 
 
 @pytest.mark.parametrize("chaincode", ["fl", "fl@org1", "fl@=host:1", "@org1=host:1", "fl@org1="])

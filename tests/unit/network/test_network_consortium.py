@@ -1,14 +1,13 @@
 """consortium.yaml: what is accepted, and where each mistake is found."""
 
 import json
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fabric_fl.network import Address, Consortium, ConsortiumError, Versions, load_consortium
+from fabric_fl.network import Address, Consortium, ConsortiumError, load_consortium
 
 ROOT = Path(__file__).parents[3]
 GOOD = """\
@@ -38,7 +37,7 @@ def load(tmp_path):
 def test_the_file_in_the_repository_is_the_default_of_three_organisations():
     read = load_consortium(ROOT / "network" / "consortium.yaml")
 
-    assert read == replace(Consortium.default(3), fabric=Versions())
+    assert read == Consortium.default(3)
 
 
 def test_who_has_written_no_other_ports_than_the_customary_ones_has_decided_for_none(load):

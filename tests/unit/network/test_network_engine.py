@@ -1,9 +1,12 @@
 """Where Fabric's programs are found, also in a shell that was not told."""
 
+import subprocess
+
 import pytest
 
 from fabric_fl.network.directory import Home
 from fabric_fl.network.engine import FABRIC_PROGRAMS, choose_engine, find_program, remember_programs
+from hlf.clientfiles import extend_path
 
 
 @pytest.fixture
@@ -29,6 +32,33 @@ def test_the_environment_goes_before_what_a_network_remembers(installed):
     home = Home.at(installed)
     remember_programs(home, {"PATH": str(installed / "old")})
     assert find_program("peer", {"FABRIC_BIN": str(installed / "new")}, home) == installed / "new" / "peer"
+
+
+def test_fabric_bin_may_be_relative_and_may_name_the_unpacked_archive(installed, monkeypatch):
+    monkeypatch.chdir(installed)
+    (installed / "old").rename(installed / "bin")
+    for named in ("bin", ".", str(installed)):
+        assert find_program("peer", {"FABRIC_BIN": named}) == installed / "bin" / "peer"
+
+
+def test_the_present_folder_is_not_searched_unless_it_is_named(installed, monkeypatch):
+    monkeypatch.chdir(installed / "old")
+    assert find_program("peer", {"PATH": "/nowhere"}) is None
+
+
+def test_env_puts_the_programs_on_path_once(installed):
+    for name in ("env", "admin.env"):
+        (installed / name).write_text("export CHANNEL=fl\n")
+    (installed / "new").rename(installed / "it's new")
+    for folder in ("old", "it's new"):
+        extend_path(installed, [str(installed / folder)])
+
+    script = ". ./env && echo $CHANNEL && command -v peer"
+    done = subprocess.run(
+        ["/bin/sh", "-c", script], cwd=installed, env={"PATH": "/no"}, capture_output=True, check=True
+    )
+
+    assert done.stdout.decode().splitlines() == ["fl", str(installed / "it's new" / "peer")]
 
 
 def test_programs_that_are_gone_are_not_found(installed):

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 import yaml
+from fabric_protos.common import configuration_pb2
 
 from fabric_fl.network import Address, Batch, Consortium, EngineError, ExternalChaincode, Plan, Versions
 from fabric_fl.network.directory import Home
@@ -256,6 +257,14 @@ def test_programs_older_than_the_consortiums_version_are_refused(of_fabric_2_5_9
     with pytest.raises(EngineError, match=r"peer is from Fabric 2\.5, consortium\.yaml asks for 3\.1\.5") as refused:
         of_fabric_2_5_9.check(Plan("fabric", replace(Consortium.default(1), fabric=Versions("3.1.5", "1.5.21"))))
     assert "fabric.version" in refused.value.remedy
+
+
+def test_a_channel_of_fabric_3_is_not_started_with_older_programs(of_fabric_2_5_9, home):
+    Layout.of(home).genesis.parent.mkdir(parents=True, exist_ok=True)
+    capabilities = configuration_pb2.Capabilities(capabilities={"V3_0": configuration_pb2.Capability()})
+    Layout.of(home).genesis.write_bytes(capabilities.SerializeToString())
+    with pytest.raises(EngineError, match=r"founded with Fabric 3, and cannot run on Fabric 2\.5"):
+        of_fabric_2_5_9.programs(Plan("fabric", Consortium.default(1)), home)
 
 
 def test_the_ports_file_of_a_smaller_network_is_completed_not_replaced(home):

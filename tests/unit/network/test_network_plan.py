@@ -206,7 +206,11 @@ def test_fabric_without_one_of_its_programs_is_refused_with_what_is_missing(tmp_
 
     with pytest.raises(EngineError, match=r"^FL-NETWORK-ENGINE: peer not found on PATH or in FABRIC_BIN\n"):
         choose_engine(None, {"ENGINE": "fabric", **environ})
-    assert choose_engine(None, environ)[0].name == "devnet"
+    with pytest.raises(EngineError, match="peer not found"):
+        choose_engine(None, environ)  # FABRIC_BIN asks for Fabric, too
+    engine, notice = choose_engine(None, {"PATH": str(tmp_path)})
+    assert engine.name == "devnet"
+    assert notice.startswith("peer not found on PATH or in FABRIC_BIN, so this is devnet")
 
 
 def test_fabric_is_taken_where_all_its_programs_are_found(tmp_path):

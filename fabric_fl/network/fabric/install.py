@@ -1,0 +1,307 @@
+"""Download the release archives of Hyperledger Fabric and Fabric CA, and unpack them into the user's cache."""
+
+from __future__ import annotations
+
+import gzip
+import hashlib
+import http.client
+import io
+import os
+import platform
+import re
+import shutil
+import subprocess
+import tarfile
+import tempfile
+import urllib.error
+import urllib.request
+import zlib
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path, PurePosixPath
+from typing import BinaryIO
+
+from fabric_fl.network.consortium import Versions
+from fabric_fl.network.errors import EngineError
+from hlf.osutil import http_client, portability
+from hlf.osutil.atomic_write import write_whole
+
+OFFICIAL = "https://github.com/hyperledger"
+Progress = Callable[[str, int, int | None], None]
+"""Receives an archive's name, the bytes that have arrived, and its size if that is known."""
+
+_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "arm64": "arm64"}
+_PROGRAMS = {
+    "fabric": ("peer", "orderer", "configtxgen", "osnadmin"),
+    "fabric-ca": ("fabric-ca-server", "fabric-ca-client"),
+}
+_SHA256 = re.compile("[0-9a-f]{64}")
+_CURRENT = "current"  # the file that names the folder of the last installation
+_PARTIAL = "partial-"
+_CHUNK = 1 << 18
+_SECONDS = 60.0
+_TRY_AGAIN = "Nothing was installed. Try again, or name a mirror or a folder with --from or FABRIC_FL_MIRROR."
+
+
+@dataclass(frozen=True)
+class Archive:
+    """One release archive.
+
+    Attributes:
+        project: fabric or fabric-ca.
+        version: The release, such as 3.1.5.
+        system: The operating system and processor, such as linux-amd64.
+    """
+
+    project: str
+    version: str
+    system: str
+
+    @property
+    def name(self) -> str:
+        return f"hyperledger-{self.project}-{self.system}-{self.version}.tar.gz"
+
+    def locations(self, source: str) -> list[str]:
+        """Return where to look, in order. A mirror has the archive at its top, or under the publisher's path."""
+        root = source.rstrip("/")
+        released = f"{root}/{self.project}/releases/download/v{self.version}/{self.name}"
+        return [released] if source == OFFICIAL else [f"{root}/{self.name}", released]
+
+
+@dataclass(frozen=True)
+class Download:
+    """An archive that has arrived.
+
+    Attributes:
+        location: Its address or path.
+        sha256: Its digest.
+        checked_against: "--sha256", or the file with the digest that it matches; None if no digest was available.
+    """
+
+    location: str
+    sha256: str
+    checked_against: str | None
+
+    @property
+    def assurance(self) -> str:
+        """The sentence that says what vouches for the archive."""
+        if self.checked_against is not None:
+            return f"It matches {self.checked_against}."
+        voucher = "only TLS" if self.location.startswith("https://") else "nothing"
+        return f"There is no digest to compare it with, so {voucher} vouches for it."
+
+
+def installed(environ: Mapping[str, str]) -> Path | None:
+    """Return the folder with the programs of the last installation, or None."""
+    cache = _cache(environ)
+    if cache is None:
+        return None
+    try:
+        return cache / (cache / _CURRENT).read_text(encoding="utf-8") / "bin"
+    except (OSError, ValueError):
+        return None
+
+
+def archives(versions: Versions) -> list[Archive]:
+    """Return the two archives for this system.
+
+    Raises:
+        EngineError: There are none for this system, or a version is not valid.
+    """
+    name, machine = platform.system(), platform.machine()
+    if name not in ("Linux", "Darwin") or machine not in _ARCHITECTURES:
+        raise _failure(
+            f"Fabric's releases cannot run a network on {name} {machine}",
+            "Use Linux or macOS on x86-64 or ARM64, or build the programs and name their folder in FABRIC_BIN.",
+        )
+    if not all(re.fullmatch(r"\d+\.\d+\.\d+", version) for version in (versions.version, versions.ca)):
+        raise _failure(
+            f"Fabric {versions.version} with CA {versions.ca} is not a pair of releases",
+            f"Write each version in full, such as {Versions().version} and {Versions().ca}.",
+        )
+    if versions.minor < (2, 5):
+        raise _failure(f"Fabric {versions.version} is too old", "Fabric 2.5 or newer is required.")
+    system = f"{name.lower()}-{_ARCHITECTURES[machine]}"
+    return [Archive("fabric", versions.version, system), Archive("fabric-ca", versions.ca, system)]
+
+
+def install(
+    versions: Versions,
+    source: str,
+    *,
+    digests: Collection[str] = (),
+    environ: Mapping[str, str] = os.environ,
+    progress: Progress = lambda *_: None,
+) -> tuple[Path, list[Download]]:
+    """Install both archives or neither, and return the programs' folder and what was downloaded.
+
+    Args:
+        versions: The releases of Fabric and Fabric CA.
+        source: `OFFICIAL`, the address of a mirror, or a folder.
+        digests: SHA-256 digests. If there are any, each archive must have one of them.
+        environ: Says where the user's cache is.
+        progress: Called while an archive arrives.
+
+    Raises:
+        EngineError: An archive is missing, damaged or unsafe, or the cache cannot be written (FL-NETWORK-INSTALL).
+    """
+    wanted = archives(versions)
+    if "://" in source and not re.match("https?://[^/@]+(/|$)", source):
+        raise _failure(
+            "the mirror's address is not valid", "Give a folder, or an http(s) address without a user and password."
+        )
+    cache = _cache(environ)
+    if cache is None:
+        raise _failure("you have no home folder", "Set XDG_CACHE_HOME to a folder for Fabric's programs.")
+    target = cache / f"{versions.version}-ca-{versions.ca}"
+    downloads = []
+    try:
+        with _work_folder(cache) as work:
+            for archive in wanted:
+                downloads.append(_download(archive, source, work / archive.name, digests, progress))
+                _unpack(work / archive.name, work / "new")
+                _check_programs(archive, work / "new" / "bin")
+            if target.exists():
+                target.rename(work / "old")
+            (work / "new").rename(target)
+            write_whole(cache / _CURRENT, target.name)
+    except OSError as error:
+        raise _failure(
+            f"cannot write to {cache}: {error.strerror or error}",
+            "Free some space, or set XDG_CACHE_HOME to another folder.",
+        ) from error
+    return target / "bin", downloads
+
+
+def _cache(environ: Mapping[str, str]) -> Path | None:
+    if parent := environ.get("XDG_CACHE_HOME"):
+        return Path(parent).absolute() / "fabric-fl" / "fabric"
+    return Path(environ["HOME"]) / ".cache" / "fabric-fl" / "fabric" if environ.get("HOME") else None
+
+
+@contextmanager
+def _work_folder(cache: Path) -> Iterator[Path]:
+    """Yield a temporary folder in the cache, to one installation at a time."""
+    cache.mkdir(parents=True, exist_ok=True)
+    with (cache / ".lock").open("w") as lock:
+        portability.lock(lock, wait=True)
+        for leftover in cache.glob(f"{_PARTIAL}*"):  # of an installation that was killed
+            shutil.rmtree(leftover)
+        with tempfile.TemporaryDirectory(prefix=_PARTIAL, dir=cache) as work:
+            yield Path(work)
+
+
+def _download(archive: Archive, source: str, file: Path, digests: Collection[str], progress: Progress) -> Download:
+    locations = archive.locations(source)
+    with file.open("wb") as target:
+        for location in locations:
+            if _copy(location, target, lambda done, size: progress(archive.name, done, size)):
+                break
+        else:
+            raise _failure(
+                f"there is no {' and no '.join(locations)}", "Check the versions, and the mirror if you named one."
+            )
+    with file.open("rb") as content:
+        digest = hashlib.file_digest(content, "sha256").hexdigest()
+    expected, against = {each.lower() for each in digests}, "--sha256" if digests else None
+    beside = io.BytesIO()
+    # Fabric's releases have no such file, but a mirror may.
+    if not digests and source != OFFICIAL and _copy(f"{location}.sha256", beside):
+        expected, against = set(_SHA256.findall(beside.getvalue().decode("latin-1").lower())), f"{location}.sha256"
+    if against is not None and digest not in expected:
+        raise _failure(
+            f"the SHA-256 of {archive.name} is {digest}, which does not match {against}",
+            "Nothing was installed. Give --sha256 once for each of the two archives. If the expected digest is "
+            "correct, the archive is damaged or was replaced: do not use it.",
+        )
+    return Download(location, digest, against)
+
+
+def _copy(location: str, target: BinaryIO, progress: Callable[[int, int | None], None] = lambda *_: None) -> bool:
+    """Copy a file from an address or a path; return False if there is no such file."""
+    with _reading(location):
+        opened = _open(location)
+    if opened is None:
+        return False
+    stream, size = opened
+    done = 0
+    with stream:
+        while True:
+            with _reading(location):
+                chunk = stream.read(_CHUNK)
+            if not chunk:
+                break
+            done += target.write(chunk)
+            progress(done, size)
+    if size is not None and done != size:
+        raise _failure(f"{location} ended after {done:,} of {size:,} bytes")
+    return True
+
+
+def _open(location: str) -> tuple[BinaryIO, int | None] | None:
+    """Return a file's content and size, or None if there is no such file."""
+    if "://" not in location:
+        path = Path(location)
+        return (path.open("rb"), path.stat().st_size) if path.is_file() else None
+    try:
+        answer = http_client.open_url(urllib.request.Request(location), _SECONDS)  # noqa: S310 -- http or https
+    except urllib.error.HTTPError as error:
+        error.close()
+        if error.code == http.HTTPStatus.NOT_FOUND:
+            return None
+        raise
+    if location.startswith("https://") and not answer.url.startswith("https://"):
+        answer.close()
+        raise _failure(f"{location} redirects to an address without TLS")
+    return answer, answer.length
+
+
+@contextmanager
+def _reading(location: str) -> Iterator[None]:
+    try:
+        yield
+    except (OSError, ValueError, http.client.HTTPException) as error:
+        raise _failure(
+            f"{location} cannot be read: {http_client.reason(error) or error}",
+            http_client.trusting(error) or _TRY_AGAIN,
+        ) from error
+
+
+def _unpack(file: Path, folder: Path) -> None:
+    """Unpack plain files below `folder`. Fabric's archives hold nothing else, so links and devices are rejected."""
+    try:
+        with tarfile.open(file, "r:gz") as archive:
+            for member in archive:
+                name = PurePosixPath(member.name)
+                if name.is_absolute() or ".." in name.parts or not (member.isfile() or member.isdir()):
+                    raise _failure(f"{file.name} contains {member.name!r}, which is not a plain file inside it")
+                if (content := archive.extractfile(member)) is not None:
+                    (folder / name).parent.mkdir(parents=True, exist_ok=True)
+                    with (folder / name).open("wb") as target:
+                        shutil.copyfileobj(content, target)
+                    (folder / name).chmod(0o755 if member.mode & 0o100 else 0o644)
+        # tarfile stops before the end of the compressed stream, where its checksum is.
+        with gzip.open(file) as whole:
+            whole.seek(0, os.SEEK_END)
+    except (tarfile.TarError, gzip.BadGzipFile, zlib.error, EOFError) as error:
+        raise _failure(f"{file.name} is damaged, or is not an archive: {error}") from error
+
+
+def _check_programs(archive: Archive, folder: Path) -> None:
+    programs = _PROGRAMS[archive.project]
+    if missing := [name for name in programs if not (folder / name).is_file()]:
+        raise _failure(f"{archive.name} has no {', '.join(f'bin/{name}' for name in missing)}")
+    try:
+        subprocess.run([folder / programs[0], "version"], capture_output=True, timeout=_SECONDS, check=True)
+    except (OSError, subprocess.SubprocessError) as error:
+        cause = getattr(error, "stderr", None)
+        raise _failure(
+            f"{programs[0]} of {archive.name} does not run on this system: "
+            f"{cause.decode(errors='replace').strip() if cause else error}",
+            "Nothing was installed. Try another release, or build the programs and name their folder in FABRIC_BIN.",
+        ) from error
+
+
+def _failure(message: str, remedy: str = _TRY_AGAIN) -> EngineError:
+    return EngineError(message, code="FL-NETWORK-INSTALL", remedy=remedy)

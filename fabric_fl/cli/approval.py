@@ -11,7 +11,7 @@ from fabric_fl._command_text import command_line
 from fabric_fl.cli.data import with_corrections, with_reading
 from fabric_fl.cli.support.files import new_file, require_files
 from fabric_fl.cli.support.output import Output, with_output
-from fabric_fl.cli.support.saved_data_args import share_or_file
+from fabric_fl.cli.support.saved_data_args import share_or_file, with_confirmed
 from fabric_fl.cli.support.session import open_session, with_profile
 
 if TYPE_CHECKING:
@@ -69,6 +69,7 @@ def ask(
 
     loaded, held_out = ConnectionProfile.load(profile), share_or_file(holdout)
     require_files(data or log, held_out if isinstance(held_out, Path) else None)
+    reading = with_confirmed(reading, data, task, profile)
     part = Part(loaded.participant, data or log, held_out, reading, is_log=log is not None)
     with open_session(profile) as session:
         asked = asked_for(Desk(loaded.folder), session.ledger, task, part, by, called)

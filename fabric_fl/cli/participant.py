@@ -21,7 +21,7 @@ from fabric_fl.cli.support.files import require_files
 from fabric_fl.cli.support.live_output import LiveLines
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.printed_commands import runnable
-from fabric_fl.cli.support.saved_data_args import OwnData, reading_in, share_or_file
+from fabric_fl.cli.support.saved_data_args import OwnData, reading_in, share_or_file, with_confirmed
 from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.errors import FabricFLError
 
@@ -168,7 +168,7 @@ def run(
 
     if sum(source is not None for source in (data, log, devices)) > 1:
         raise click.UsageError(_SOURCES)
-    reading = reading if reading_file is None else reading_in(reading_file)
+    reading = with_confirmed(reading, data, task, profile) if reading_file is None else reading_in(reading_file)
     file, held_out = data or log, share_or_file(holdout)
     own = None if file is None else OwnData(file, held_out, reading, is_log=log is not None)
     if log and isinstance(held_out, Path):

@@ -10,6 +10,8 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
+import click
+
 from fabric_fl.errors import FabricFLError
 from hlf.osutil.atomic_write import PRIVATE, write_whole
 
@@ -89,6 +91,23 @@ def reading_in(file: Path) -> ReadingOptions:
     except (OSError, ValueError, KeyError, TypeError) as error:
         remedy = "Match the table's columns again in the web interface, or pass options such as --column."
         raise FabricFLError(f"{file} has no reading options: {error}", code="FL-DATA-OPTION", remedy=remedy) from error
+
+
+def with_confirmed(
+    reading: ReadingOptions, table: Path | None, task: str | None, profile: Path | None
+) -> ReadingOptions:
+    """Return a command's reading options together with those that `data match` has stored for such a table."""
+    from fabric_fl.workspace.confirmed_matches import ConfirmedMatch
+    from fabric_fl.workspace.folder import Desk
+    from hlf.profile import ConnectionProfile
+
+    if table is None or not table.is_file() or task is None or profile is None:
+        return reading
+    completed = ConfirmedMatch(Desk(ConnectionProfile.load(profile).folder), task).complete(table, reading)
+    if sorted(completed.arguments()) == sorted(reading.arguments()):
+        return reading
+    click.echo(f"{table.name} is read with the options that were confirmed in `data match`.", err=True)
+    return completed
 
 
 def _shown(path: Path) -> str:

@@ -1,0 +1,91 @@
+"""The reading options that a person has confirmed with `data match`, which later commands then need not be given."""
+
+from __future__ import annotations
+
+import json
+import re
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from fabric_fl.data import ReadingOptions, Schema
+from fabric_fl.data.mapping.matching import own_columns
+from fabric_fl.data.options import column_of, meanings, reading_of
+from fabric_fl.errors import FabricFLError
+from fabric_fl.tasks.declarations import plain_digest
+from fabric_fl.tasks.taskgroup import counted_task
+from fabric_fl.workspace.folder import Desk
+from hlf.osutil.atomic_write import PRIVATE, write_whole
+
+
+class ConfirmedMatch:
+    """How an organisation reads its table for one task, and any other table with the same headers.
+
+    Args:
+        desk: The organisation's workspace.
+        task: ID of the task, or of its initial counts.
+    """
+
+    def __init__(self, desk: Desk, task: str) -> None:
+        self._desk, self._name = desk, re.sub("[^a-z0-9-]", "_", counted_task(task))
+
+    @property
+    def _file(self) -> Path:
+        return self._desk.parts / f"{self._name}.confirmed"
+
+    def save(self, table: Path, schema: Schema, reading: ReadingOptions) -> None:
+        """Store the options. Answers that are only about this table, such as its hidden rows, hold for no other."""
+        fields = {
+            "headers": _headers(table, reading),
+            "digest": plain_digest(table),
+            "same": reading.to_json(),
+            "other": reading.for_another_table(schema).to_json(),
+        }
+        write_whole(self._file, json.dumps(fields, ensure_ascii=False), mode=PRIVATE)
+
+    def forget(self) -> None:
+        """Delete the stored options."""
+        self._file.unlink(missing_ok=True)
+
+    def complete(self, table: Path, given: ReadingOptions) -> ReadingOptions:
+        """Return the given options with the confirmed ones added; unchanged if the table has other headers."""
+        with suppress(OSError, ValueError, KeyError, TypeError, FabricFLError):  # Reading the table names its faults.
+            fields = json.loads(self._file.read_text(encoding="utf-8"))
+            other = _merged(reading_of(fields["other"]), given)
+            if _headers(table, other) == fields["headers"]:
+                return _merged(reading_of(fields["same"]), given) if plain_digest(table) == fields["digest"] else other
+        return given
+
+
+def _headers(table: Path, reading: ReadingOptions) -> list[str]:
+    return sorted(column.header for column in own_columns(table, reading, 0))
+
+
+def _merged(confirmed: ReadingOptions, given: ReadingOptions) -> ReadingOptions:
+    """Return both options together. A column that is given another header loses what was confirmed about it."""
+    moved = {
+        column_of(meaning)
+        for header, said in given.columns.items()
+        if confirmed.columns.get(header) != said
+        for meaning in (*meanings(said), *meanings(confirmed.columns.get(header, "")))
+    }
+    kept = confirmed.without({*moved, *given.absent})
+    words = {*given.yes, *given.no}
+    return replace(
+        given,
+        columns={**kept.columns, **given.columns},
+        units={**kept.units, **given.units},
+        absent=(*kept.absent, *given.absent),
+        missing=(*(word for word in kept.missing if word not in given.missing), *given.missing),
+        decimal=given.decimal or kept.decimal,
+        dates=given.dates or kept.dates,
+        encoding=given.encoding or kept.encoding,
+        sheet=given.sheet or kept.sheet,
+        yes={name: said for name, said in kept.yes.items() if name not in words} | dict(given.yes),
+        no={name: said for name, said in kept.no.items() if name not in words} | dict(given.no),
+        levels={
+            name: {**kept.levels.get(name, {}), **given.levels.get(name, {})}
+            for name in {**kept.levels, **given.levels}
+        },
+        answers={**kept.answers, **given.answers},
+    )

@@ -208,7 +208,7 @@ MOVED = {
     "fabric_fl.jobs.leaving": "fabric_fl.jobs.erasure",
     "fabric_fl.jobs.loop": "fabric_fl.jobs.runner",
     "fabric_fl.jobs.masking": "fabric_fl.jobs.roles.masked_trainer",
-    "fabric_fl.jobs.member": "fabric_fl.jobs.organisation",
+    "fabric_fl.jobs.member": "fabric_fl.jobs.context",
     "fabric_fl.jobs.newcomers": "fabric_fl.jobs.unknown_stores",
     "fabric_fl.jobs.outage": "fabric_fl.jobs.retry",
     "fabric_fl.jobs.ownupdate": "fabric_fl.jobs.roles.update_file",

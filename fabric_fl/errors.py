@@ -7,6 +7,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     ├── AggregationError                 the updates cannot be aggregated
     ├── ApprovalError                    an approval cannot be requested, given or withdrawn
     ├── ApprovalMissing                  the task needs an approval, or was declined
+    ├── ApprovalsUnavailableError        the code that checks approvals cannot be loaded
     ├── BlobError                        a blob whose content is invalid
     ├── BlobStoreError                   a store failed
     │   ├── BlobCorruptError             it has other bytes under the digest
@@ -40,6 +41,8 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     ├── IdentityExists                   a key would be overwritten
     ├── JobRunningError                  another process takes part in the task from the same private folder
     ├── JournalError                     the private folder cannot be read or written
+    ├── KindOptionError                  a kind of model cannot be made with a task's options
+    │   └── StudyError                   an analysis cannot be run with these options or data
     ├── LearningError                    training or evaluation cannot continue
     │   ├── DataError                    the organisation's data do not fit
     │   │   └── SamePatientsError        the table may hold patients of another population
@@ -81,7 +84,6 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     │   └── CrossingFileError            a file of a linked analysis is not valid
     ├── ShownError                       a masked task would, with other tasks, reveal an organisation's update
     ├── SpentError                       the spent privacy budget is not known
-    ├── StudyError                       an analysis cannot be run with these options or data
     ├── TableError                       a table cannot be read, or does not fit the schema
     │   └── OpenQuestionError            its owner must answer a question first
     ├── TaskFileError                    a task file is not valid

@@ -15,6 +15,7 @@ import os
 import threading
 from collections.abc import Callable, Mapping
 from copy import deepcopy
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from types import TracebackType
@@ -22,15 +23,16 @@ from typing import TYPE_CHECKING, Any, Literal, Self
 
 from fabric_fl import notebook
 from fabric_fl.aggregation import AggregationWorker
-from fabric_fl.blobs import BlobReader, BlobStore
+from fabric_fl.blobs import BlobStore
 from fabric_fl.jobs import workflow
-from fabric_fl.jobs.context import Observer
-from fabric_fl.jobs.organisation import Follow, OrganisationContext, RunOptions
+from fabric_fl.jobs.approval_policy import ApprovalPolicy
+from fabric_fl.jobs.context import Follow, Observer, OrganisationContext, RunOptions
 from fabric_fl.jobs.preconditions import NotNamedError
-from fabric_fl.jobs.privacy_budget import Spending, SpentFile
+from fabric_fl.jobs.privacy_budget import SpentFile
 from fabric_fl.jobs.wait_notices import Listener
 from fabric_fl.learning import NoData, Trainer, TrainingTask
 from fabric_fl.learning.base_trainer import BaseTrainer
+from fabric_fl.learning.disclosure.rules import OwnRules
 from fabric_fl.learning.factory import trainer_for_task
 from fabric_fl.learning.torch.distributed import rank
 from fabric_fl.ledger import FLLedger, LedgerRefused
@@ -43,14 +45,9 @@ from fabric_fl.sdk.creation import Creator
 from fabric_fl.sdk.errors import UnknownNameError
 from fabric_fl.sdk.native_model import module_builder
 from fabric_fl.sdk.result import Result
-from fabric_fl.tabular import compare_job
-from fabric_fl.tabular.benefit.comparison import Comparison
-from fabric_fl.tabular.local_table import OwnRules, OwnTable
 from fabric_fl.tasks.resolve import msp_id_of
 from fabric_fl.tasks.taskfile import TaskFileError
 from fabric_fl.tasks.taskgroup import Question
-from fabric_fl.workspace.approvals import Approvals
-from fabric_fl.workspace.folder import Desk
 from fl_chaincode.records import Offer, Order, Task, Transfer
 from hlf.gateway import GatewayError
 from hlf.profile import ConnectionProfile, ProfileError
@@ -58,6 +55,9 @@ from hlf.profile import ConnectionProfile, ProfileError
 if TYPE_CHECKING:
     import pandas as pd
     from matplotlib.axes import Axes
+
+    from fabric_fl.tabular.benefit.comparison import Comparison
+    from fabric_fl.tabular.local_table import OwnTable
 
 __all__ = ["CommittedModel", "NotNamedError", "Participant", "connect"]
 
@@ -107,9 +107,6 @@ class Participant:
         rules: the privacy rules that an analysis must meet before the organisation joins it.
         spent: the file that records the spent privacy budgets. Without it, only the ledger records them.
         follow: provides a ledger that reads from the organisation's own copy, for tasks with `sending: sealed`.
-
-    Attributes:
-        profile: the organisation's folder; None if `connect` did not make this object.
     """
 
     def __init__(
@@ -133,37 +130,40 @@ class Participant:
     ) -> None:
         self.msp_id = msp_id
         self.ledger = ledger
-        self.profile: Path | None = None
-        self._needs_approval = False
-        on_wait, reader = on_wait or logger.warning, BlobReader(store, others, msp_id)
-        self.spending = Spending(msp_id, ledger, spent, on_wait)
-        self.creator = Creator(msp_id, ledger, store, reader, on_wait)
         self._resources = contextlib.ExitStack()
         self._made = contextlib.ExitStack()  # closes the trainer that `train` has made
         self._given: Trainer | None = None  # the trainer that this one has replaced
-        self._member = OrganisationContext(
+        self._member = member = OrganisationContext(
             msp_id,
             ledger,
             private,
             store,
             others,
-            reader,
             trainer=NoData() if trainer is None else trainer,
             worker=worker or self._resources.enter_context(AggregationWorker()),
             on_step=on_step or (lambda _step, _task, _round: None),
-            on_wait=on_wait,
+            notify=on_wait or logger.warning,
             masked_only=masked_only,
             keep=keep,
             is_dismissed=is_dismissed,
             rules=rules,
-            spending=self.spending,
-            require_no_refusal=self._require_no_refusal,
-            approval_of=self._approval_of,
-            create_if_counted=self.creator.create_if_counted,
+            spent=spent,
             follow=follow,
         )
+        self.spending = member.spending
+        self.creator = Creator(msp_id, ledger, store, member.reader, member.notify)
+        member.create_if_counted = self.creator.create_if_counted
         self._resources.push(self._made)
         self._wallet = Wallet(ledger, msp_id)
+
+    @property
+    def profile(self) -> Path | None:
+        """The organisation's folder, whose approvals its jobs obey; None if `connect` did not make this object."""
+        return self._member.approvals.profile
+
+    @profile.setter
+    def profile(self, folder: Path | None) -> None:
+        self._member.approvals = replace(self._member.approvals, profile=folder)
 
     @property
     def has_left(self) -> bool:
@@ -198,7 +198,7 @@ class Participant:
         with contextlib.ExitStack() as resources:
             opened = open_organisation(profile, resources)
             me = cls(**opened, trainer=trainer, on_step=on_step, masked_only=masked_only, on_wait=on_wait)
-            me.profile, me._needs_approval = profile.folder, profile.participant.approval
+            me._member.approvals = ApprovalPolicy(profile.folder, profile.participant.approval)
             me._resources.push(resources.pop_all())
         return me
 
@@ -284,7 +284,7 @@ class Participant:
             record = self.ledger.task(task)
         if not has_trainer:
             self._use_new(record, data, holdout, options, table)
-        return self._result(workflow.run(member, task, choices, with_benefit=True))
+        return self._result(workflow.run(member, task, choices, then=partial(self._report_benefit, stop)))
 
     def result(self, task: str) -> Result:
         """Return a task's last committed model, scores and history, without taking part.
@@ -451,10 +451,14 @@ class Participant:
         chosen = number_to_use(self.ledger, task) if number is None else number
         if not chosen:
             raise LedgerRefused("FL-MODEL-UNKNOWN", f"{task} has no common model yet")
-        return compare_job.compare(self._member, task, chosen)[0]
+        from fabric_fl.tabular.compare_job import compare
+
+        return compare(self._member, task, chosen)[0]
 
     def comparison(self, task: str) -> Comparison | None:
         """Return the stored result of `compare` for a task's best model, or None if there is none yet."""
+        from fabric_fl.tabular.benefit.comparison import Comparison
+
         kept = Comparison.kept(self._member.private, task)
         return kept if kept is not None and kept.model == number_to_use(self.ledger, task) else None
 
@@ -473,7 +477,9 @@ class Participant:
         Raises:
             LedgerRefused: there is no such task, or another task has the ID that the benefit's task needs.
         """
-        return workflow.benefit(self._member, task)
+        from fabric_fl.tabular.benefit.job import benefit
+
+        return benefit(self._member, task)
 
     def analysis_table(self, task: str) -> Any:
         """Return the table of an analysis as a pandas DataFrame with all digits.
@@ -522,7 +528,7 @@ class Participant:
         if task.id in self.creator.modules and data is not None:
             options = {"model": deepcopy(self.creator.modules[task.id]), **options}
         trainer = trainer_for_task(task, data, holdout, options)
-        if type(table) is OwnTable and isinstance(trainer, BaseTrainer):
+        if table is not None and isinstance(trainer, BaseTrainer) and type(trainer.table) is type(table):
             trainer.table = table
         self._made.close()
         self._made.callback(trainer.close)
@@ -572,15 +578,8 @@ class Participant:
         """Return the organisation's own table; None if its trainer has none."""
         return self._member.table
 
-    def _require_no_refusal(self, question: str) -> None:
-        if self.profile is not None:
-            Approvals(Desk(self.profile)).require_no_refusal(question)
+    def _report_benefit(self, stop: threading.Event | None, task: Task) -> None:
+        if task.data is not None:  # Only tasks on tables have a benefit.
+            from fabric_fl.tabular.benefit.job import report_benefit
 
-    def _approval_of(self, task: Task, given: str | None) -> str | None:
-        if self.profile is None or self.msp_id not in task.trainers or not self._needs_approval:
-            return given
-        from fabric_fl.workspace.sdk_approvals import (
-            approval_of,  # Few programs need what reads tables for an approval.
-        )
-
-        return approval_of(Desk(self.profile), task, self.table, given, self._member.on_wait)
+            report_benefit(self._member, task.id, stop)

@@ -24,6 +24,13 @@ class AddedKindError(FabricFLError):
     remedy = "Install the package that adds this kind, where this command runs; the task's creator can name it."
 
 
+class KindOptionError(FabricFLError):
+    """A kind of model cannot be made with the options that a task gives it."""
+
+    code = "FL-KIND-OPTION"
+    remedy = "Correct the task's `model`; `fabric-fl task fields KIND` lists the fields of a kind."
+
+
 class AddedKind(NamedTuple):
     """What an installed package adds.
 

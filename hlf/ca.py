@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import base64
 import datetime
-import importlib
 import ipaddress
 import logging
 import tempfile
@@ -23,7 +22,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from hlf.errors import FabricError
+from hlf.ca_errors import CAError, CAMissing, CAUnavailable
 from hlf.identity import Identity, SigningIdentity
 from hlf.osutil.pip_hint import package_command
 from hlf.profile import Authority
@@ -32,44 +31,6 @@ EXTRA = Path(__file__).with_name("ca.txt")
 """What the library is tested with, as a list for pip, which cannot meet the pins that it publishes."""
 
 __all__ = ["CAClient", "CAError", "CAMissing", "CAUnavailable", "Revocation"]
-
-
-class CAError(FabricError):
-    """The CA refused.
-
-    Attributes:
-        number: Fabric CA's own error code.
-    """
-
-    code = "FL-CA-REFUSED"
-    remedy = "The CA's log has more details."
-
-    def __init__(self, message: str, *, number: int = 0) -> None:
-        code, remedy = _REFUSALS.get(number, (None, None))
-        super().__init__(message, code=code, remedy=remedy)
-        self.number = number
-
-
-class CAUnavailable(FabricError):  # noqa: N818 -- the CA's state, in its own words
-    """The CA does not answer, or something else answers in its place."""
-
-    code = "FL-CA-UNAVAILABLE"
-    remedy = "Check that the CA runs, and that the profile's url and tlsCACerts are its own."
-
-
-class CAMissing(FabricError):  # noqa: N818 -- what is the matter
-    """The library that speaks to Fabric CA is not installed."""
-
-    code = "FL-CA-EXTRA"
-    remedy = "Install fabric-sdk-py."
-
-
-_REFUSALS: dict[int, tuple[str | None, str | None]] = {
-    20: ("FL-CA-AUTHENTICATION", "Check enrolment id and secret, or whether the certificate is expired or revoked."),
-    71: ("FL-CA-AUTHORIZATION", "Ask a registrar with the role, affiliation and attributes that this requires."),
-    73: ("FL-CA-LOCKED", "Too many wrong secrets: a registrar must set a new one."),
-    74: ("FL-CA-REGISTERED", "The identity exists already: enrol it, or choose another id."),
-}
 
 
 @dataclass(frozen=True)
@@ -100,8 +61,9 @@ class CAClient:
 
     def __init__(self, authority: Authority, msp_id: str, *, timeout: float = 10.0) -> None:
         try:
-            hfc = importlib.import_module("hfc.fabric_ca.caservice")
-            transport = importlib.import_module("hlf.catransport")
+            import hfc.fabric_ca.caservice as hfc
+
+            from hlf import catransport as transport
         except ModuleNotFoundError as error:
             raise CAMissing(
                 f"fabric-sdk-py is not installed (no module {error.name!r})",

@@ -13,7 +13,7 @@ from hfc.fabric_ca.caservice import CAClient, Enrollment
 from requests.auth import HTTPBasicAuth
 
 from hlf import signing
-from hlf.ca import CAError, CAUnavailable
+from hlf.ca_errors import CAError, CAUnavailable
 from hlf.osutil import http_client
 
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from fabric_fl.errors import FabricFLError
+from fabric_fl.plugins import KindOptionError
 
 
-class StudyError(FabricFLError):
+class StudyError(KindOptionError):
     """A regression, survival analysis or set of trees cannot be what the task's `model` says."""
 
     code = "FL-MODEL-STUDY"

@@ -1,7 +1,6 @@
-"""All kinds of analyses by their names in tasks. A new kind is its class and a line in `STUDIES`.
+"""Find the class of an analysis by its kind, which `learning.registry` or another package lists.
 
-Other packages add kinds by the entry point `fabric_fl.kinds`. Importing this module loads no kind: text such as
-``module:name`` is imported when it is needed.
+Importing this module loads no kind: text such as ``module:name`` is imported when it is needed.
 """
 
 from __future__ import annotations
@@ -12,29 +11,13 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from fabric_fl.analyses.errors import StudyError
+from fabric_fl.learning.registry import LINKED, STUDIES
 from fabric_fl.plugins import PACKAGE, AddedKindError, added_kind, require_package
 
 if TYPE_CHECKING:
     from fabric_fl.analyses.computation import Study
     from fabric_fl.analyses.presentation import Analysis
     from fabric_fl.data.spec import DataSpec
-
-STUDIES: Mapping[str, str] = {
-    "linear": "fabric_fl.analyses.kinds.regressions:Linear",
-    "logistic": "fabric_fl.analyses.kinds.regressions:Logistic",
-    "poisson": "fabric_fl.analyses.kinds.regressions:Poisson",
-    "cox": "fabric_fl.analyses.kinds.regressions:Cox",
-    "survival": "fabric_fl.analyses.kinds.survival:Survival",
-    "summary": "fabric_fl.analyses.kinds.summary:Summary",
-    "trees": "fabric_fl.analyses.kinds.trees:BoostedTrees",
-}
-"""The `Analysis` of each kind that adds up totals over each organisation's own records."""
-
-LINKED: Mapping[str, str] = {
-    "crossed-linear": "fabric_fl.analyses.kinds.linked:LinkedLinear",
-    "crossed-logistic": "fabric_fl.analyses.kinds.linked:LinkedLogistic",
-}
-"""The `Analysis` of each kind whose columns come from different organisations."""
 
 OTHERS = frozenset({"keras", "numpy-mlp", "torch", "counts", "worth", *LINKED})
 """Kinds of models that fabric-fl knows and that no `Study` computes: no package adds them."""
@@ -69,6 +52,15 @@ def analysis_of(kind: str, options: str | Mapping[str, Any], terms: DataSpec) ->
         return Undescribed(kind, fields, terms)
 
 
+def planned_analysis(kind: str, _options: str, terms: DataSpec) -> Analysis | None:
+    """Return the analysis that a task of initial counts prepares, as its plan says; None without one."""
+    if terms.plan is None:
+        return None
+    kind = str(terms.plan.model.get("kind", kind))
+    defaults = analysis_class(kind).defaults if kind in STUDIES else {}
+    return analysis_of(kind, {**defaults, **terms.plan.model}, terms)
+
+
 def _fields(options: str | Mapping[str, Any]) -> dict[str, Any]:
     try:
         fields = dict(json.loads(options) if isinstance(options, str) else options)
@@ -95,18 +87,6 @@ def as_study(made: Any) -> type[Study] | None:
     from fabric_fl.analyses.computation import Study
 
     return made if isinstance(made, type) and issubclass(made, Study) else None
-
-
-def is_study(kind: str, architecture: str) -> bool:
-    """Return whether a task's record describes a study.
-
-    Raises:
-        AddedKindError: Another package knows it, which is not installed here.
-    """
-    if kind in STUDIES or kind in OTHERS:
-        return kind in STUDIES
-    added = require_package(kind, architecture)
-    return added is not None and as_study(added.made) is not None
 
 
 def new_study(kind: str, fields: Mapping[str, Any], terms: DataSpec) -> Study:

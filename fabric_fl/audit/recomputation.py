@@ -26,9 +26,9 @@ from fabric_fl.aggregation import (
 from fabric_fl.aggregation.codec import DTYPES, model_header, state_header
 from fabric_fl.aggregation.header import Header
 from fabric_fl.aggregation.inputs import expected_header
-from fabric_fl.analyses.linked.tasks import pieces_of
 from fabric_fl.audit.finding import Finding
 from fabric_fl.blobs import BlobReader, BlobUnavailableError
+from fabric_fl.learning.registry import imported, kind_of, pieces_of
 from fabric_fl.ledger.status import SubmittedUpdate
 from fabric_fl.ledger.weights import Weights
 from fabric_fl.models import CommittedModels
@@ -235,24 +235,14 @@ def _committed(means: Means, record: Model) -> Files | Finding:
     return files
 
 
-def check_study(task: Task, before: Files | Finding, result: AggregationResult | Finding) -> Iterator[Finding]:
-    """Yield a finding if a round of a study holds something else than what follows from the one before.
+def check_by_kind(task: Task, before: Files | Finding, result: AggregationResult | Finding) -> Iterator[Finding]:
+    """Yield a finding if the task's kind says that a round's model cannot follow from the one before it.
 
-    The sum may be right all the same: then somebody has sent other trees than the others.
+    The sum may be right all the same: for example, an organisation may have sent other trees than the others.
     """
-    from fabric_fl.analyses.computation import Model as StudyModel
-    from fabric_fl.analyses.registry import read_study
-    from fabric_fl.data import DataSpec
-
-    if task.data is None or isinstance(before, Finding) or isinstance(result, Finding):
+    replay = kind_of(task.model.kind).replay
+    if not replay or task.data is None or isinstance(before, Finding) or isinstance(result, Finding):
         return
-
-    def numbers(file: BlobFile) -> StudyModel:
-        return read_model(file.path, file.digest, file.size, file.verified).tensors.flat()
-
-    study = read_study(task.model.kind, task.model.architecture, DataSpec.from_text(task.data))
-    base = numbers(before[0])
-    if not study.follows(base if base.any() else None, numbers(result.model)):
-        what = "trees" if task.model.kind == "trees" else "numbers"
-        message = f"the organisations did not write the same {what}, or not those that follow from the model before"
-        yield Finding("model", None, message)
+    models = (read_model(file.path, file.digest, file.size, file.verified) for file in (before[0], result.model))
+    if difference := imported(replay)(task, *models):
+        yield Finding("model", None, difference)

@@ -12,16 +12,16 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from fabric_fl.aggregation import AggregationResult, BlobError, Layout
-from fabric_fl.analyses.registry import is_study
 from fabric_fl.audit.budgets import check_budgets
 from fabric_fl.audit.checks import RoundRecords, check, check_missed, check_selection, check_standings, escrow
 from fabric_fl.audit.dissent import dissents
 from fabric_fl.audit.exchanges import check_exchanges
 from fabric_fl.audit.finding import Finding
-from fabric_fl.audit.recomputation import Means, Recomputation, Start, check_study
+from fabric_fl.audit.recomputation import Means, Recomputation, Start, check_by_kind
 from fabric_fl.audit.replay_result import RoundReplay, TaskReplay, UncommittedRound
 from fabric_fl.audit.round_context import Circumstances
 from fabric_fl.blobs import BlobReader
+from fabric_fl.learning.registry import require_kind
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.status import ScoredRound, SubmittedUpdate
 from fabric_fl.ledger.weights import Weights
@@ -91,7 +91,7 @@ class Replay:
         self._ledger = ledger
         self._directory = directory
         self._task = task = ledger.task(task_id)
-        self._is_study = is_study(task.model.kind, task.model.architecture)
+        require_kind(task.model.kind, task.model.architecture)
         models = CommittedModels(ledger, reader, task, patience=0)
         initial, layout = models.weights(0), _NO_LAYOUT
         try:
@@ -174,8 +174,7 @@ class Replay:
         recomputation = self._recomputation(round_, records.updates)
         outcome = recomputation.of((*record.included, *record.refused))
         findings += _result(record, outcome)
-        if self._is_study:
-            findings += check_study(self._task, self._start.of(round_.base), outcome)
+        findings += check_by_kind(self._task, self._start.of(round_.base), outcome)
         findings += dissents(round_, record, records.attested, recomputation, self._about)
         findings += check_exchanges(self._ledger, self._task, round_, records.updates, self._means)
         self._start = Start.after(self._means, record, outcome)

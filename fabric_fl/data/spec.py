@@ -15,13 +15,10 @@ import numpy.typing as npt
 from fabric_fl.data.analysis_plan import Plan, plan_of
 from fabric_fl.data.counts import Counts, constants, width
 from fabric_fl.data.errors import SchemaError, TableError
-from fabric_fl.data.formats.source import Layout
 from fabric_fl.data.linked_schema import Crossing, CrossingFileError, crossing_of
 from fabric_fl.data.options import ReadingOptions
-from fabric_fl.data.parsing.header import HeaderFinder
 from fabric_fl.data.policy import Policy, policy_of
 from fabric_fl.data.population import Population
-from fabric_fl.data.reader import read_table
 from fabric_fl.data.schema import Number, Schema, canonical
 from fabric_fl.data.schemafile import schema_of
 from fabric_fl.data.table import Table
@@ -161,6 +158,10 @@ class DataSpec:
         """
         names = list(record)
         row = [record[name] for name in names]
+        from fabric_fl.data.formats.source import Layout
+        from fabric_fl.data.parsing.header import HeaderFinder
+        from fabric_fl.data.reader import read_table
+
         options = _of_headers(reading or ReadingOptions(), names)
         unknown = HeaderFinder(self.schema, options).read(names).unused
         if unknown:

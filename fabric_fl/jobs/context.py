@@ -1,90 +1,209 @@
-"""One organisation's part in one task: what its trainer and its validator share."""
+"""The context of a job: what all jobs of an organisation share, and what the roles of one job add to that."""
 
 from __future__ import annotations
 
+import contextlib
 import logging
-import time
-from collections.abc import Callable, Collection
-from dataclasses import dataclass, field
+import threading
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import TYPE_CHECKING, Literal, cast
 
+from fabric_fl.aggregation import AggregationWorker
 from fabric_fl.blobs import BlobReader, BlobStore
+from fabric_fl.jobs.approval_policy import ApprovalPolicy
+from fabric_fl.jobs.dismissal import Dismissal
 from fabric_fl.jobs.journal import Journal
-from fabric_fl.jobs.privacy_budget import Spending
+from fabric_fl.jobs.privacy_budget import Spending, SpentFile
+from fabric_fl.jobs.retry import LedgerOutage
+from fabric_fl.jobs.wait_notices import Listener
 from fabric_fl.learning import Trainer, TrainingTask
-from fabric_fl.ledger import FLLedger
+from fabric_fl.learning.disclosure.rules import OwnRules
+from fabric_fl.learning.personalisation import OwnLayers, with_own_layers
+from fabric_fl.learning.registry import require_kind, trainer_in
+from fabric_fl.learning.trainer import abilities
+from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.weights import Weights
-from fabric_fl.models import CommittedModels
-from fl_chaincode.records import Task
+from fabric_fl.models import CommittedModel, CommittedModels
+from fabric_fl.reporting.withdrawal_text import who_left
+from fabric_fl.tasks.taskgroup import name_of
+from fl_chaincode.records import WITHDRAWN, Task
+from hlf.gateway import GatewayError
+
+if TYPE_CHECKING:
+    from fabric_fl.tabular.local_table import OwnTable
 
 logger = logging.getLogger(__name__)
 
 Observer = Callable[[str, str, int], None]
+Follow = Callable[[], contextlib.AbstractContextManager[FLLedger]]
 
 
-class PhaseTimer:
-    """How long a phase has lasted here. No rule of the ledger looks at a clock: a process votes when it has waited.
+@dataclass(frozen=True)
+class RunOptions:
+    """What the caller of `Participant.run` has chosen; the arguments are explained there."""
 
-    Args:
-        seconds: how long a phase may last before this process votes.
-    """
+    stop: threading.Event | None = None
+    accept: bool = False
+    without_noise: bool = False
+    progress: bool | None = None
+    approval: str | None = None
 
-    def __init__(self, seconds: float) -> None:
-        self._seconds = seconds
-        self._since: dict[tuple[object, ...], float] = {}
-
-    def over(self, *phase: object) -> bool:
-        """Return whether the phase has lasted longer than the patience, counted from the first time of asking."""
-        return self.elapsed(*phase) >= self._seconds
-
-    def elapsed(self, *phase: object) -> float:
-        """Return for how many seconds the phase has lasted, counted from the first time of asking."""
-        return time.monotonic() - self._since.setdefault(phase, time.monotonic())
-
-    def forget(self, but: Collection[object] = ()) -> None:
-        """Forget all phases but those of these rounds; called when a round ends, so that the memory stays small."""
-        self._since = {phase: since for phase, since in self._since.items() if phase and phase[0] in but}
+    @property
+    def is_stopped(self) -> bool:
+        return self.stop is not None and self.stop.is_set()
 
 
 @dataclass
-class JobContext:
-    """The means of taking part: identity, ledger, journal, stores, trainer.
+class OrganisationContext:
+    """One organisation as its jobs use it. `Participant` explains the fields that it has as arguments.
 
     Attributes:
-        msp_id: the organisation.
-        task: the task's specification.
-        observer: called after each step as (step, task, round).
-        accept: whether the organisation joins although it was told what speaks against the task: that its sums show
-            somebody's update together with others, or that a rehearsal with noise was in vain.
-        spending: its privacy budgets; None where the task takes nothing of them.
-        private: the organisation's private folder; without it nobody compares this task with earlier ones.
-        tell: is given what people should know at once.
-        approval: the digest of what somebody of the organisation has approved, which joins with it.
+        notify: Receives what the user should know at once; `on_wait` of `Participant`.
+        approvals: Whether its approvers allow a job.
+        create_if_counted: Creates a task that this program has asked for, once its initial counts are there.
+        follow: Lends a ledger that reads a task's status from the organisation's copy; None without a copy.
+        has_left: Whether the last job ended because the organisation left the network, or was dismissed.
     """
 
     msp_id: str
-    task: Task
     ledger: FLLedger
-    journal: Journal
+    private: Path
     store: BlobStore
-    reader: BlobReader
+    others: Mapping[str, BlobStore]
     trainer: Trainer
-    observer: Observer
-    accept: bool = False
-    spending: Spending | None = None
-    private: Path | None = None
-    tell: Callable[[str], None] = logger.warning
-    approval: str | None = None
-    training: TrainingTask = field(init=False)
-    models: CommittedModels = field(init=False)
-    weights: Weights = field(init=False)
+    worker: AggregationWorker
+    on_step: Observer
+    notify: Listener
+    masked_only: bool
+    keep: Literal["all", "horizon"]
+    is_dismissed: Callable[[], bool]
+    rules: OwnRules | None
+    spent: SpentFile | None
+    follow: Follow | None
+    approvals: ApprovalPolicy = field(default_factory=ApprovalPolicy)
+    create_if_counted: Callable[[str], object] = lambda _task: None
+    has_left: bool = False
 
     def __post_init__(self) -> None:
-        self.training = TrainingTask.from_spec(self.task)
-        self.models = CommittedModels(self.ledger, self.reader, self.task)
-        self.weights = Weights(self.ledger, self.task.id)
+        self.reader = BlobReader(self.store, self.others, self.msp_id)
+        self.spending = Spending(self.msp_id, self.ledger, self.spent, self.notify)
+        self.outage = LedgerOutage(self.ledger, self.notify)
+        self._sharers: list[str] = []
+        self.use(self.trainer)
+
+    @property
+    def table(self) -> OwnTable | None:
+        """The organisation's own table; None if its trainer has none."""
+        return abilities(self.trainer).table
+
+    def use(self, trainer: Trainer) -> None:
+        """Train with this trainer from now on, under the organisation's rules."""
+        self.trainer = trainer
+        if (keep_in := abilities(trainer).keep_in) is not None:
+            keep_in(self.private / ".training")  # no task has such an id
+        if self.table is not None:
+            self.table.belongs_to(self.private, self.rules)
+
+    def trainer_in(self, task: Task) -> Trainer:
+        """Return the trainer that a task's kind of model needs, with the organisation's data."""
+        require_kind(task.model.kind, task.model.architecture)
+        return trainer_in(task.model.kind, self.trainer, self.private)
+
+    def job(self, task: str, options: RunOptions | None = None) -> JobContext:
+        """Return the context of this organisation's job in a task."""
+        return JobContext(self, self.ledger.task(task), options or RunOptions())
+
+    def model(self, task: str, number: int | None = None) -> CommittedModel:
+        """Fetch a task's committed model by its number; the newest by default."""
+        number = self.ledger.latest_model(task).j if number is None else number
+        part = self.job(task)
+        return CommittedModel(part.task, number, part.models.record(number).digest, part.models.read(number))
+
+    def with_own_layers(self, model: CommittedModel) -> CommittedModel:
+        """Return a model with this organisation's own layers, if its task has any."""
+        return replace(model, weights=with_own_layers(model.task, model.weights, self.private))
+
+    def shares_store(self) -> bool:
+        """Return whether another organisation's blobs are in this one's store, too; then nothing may be deleted."""
+        owners = [other for other, store in self.others.items() if other != self.msp_id and store.is_same(self.store)]
+        if owners and owners != self._sharers:
+            self._sharers = owners
+            logger.warning("%s is the store of %s as well: nothing is deleted there", self.store, ", ".join(owners))
+        return bool(owners)
+
+    def dismissal(self) -> Dismissal:
+        """Return a watch for the moment at which this organisation leaves or is dismissed."""
+        return Dismissal(self._has_left_on_ledger, self.is_dismissed)
+
+    def leave(self, task: Task, how: str = "") -> None:
+        """Note and report that this organisation no longer has a part in a task."""
+        self.has_left = True
+        why = f"the channel has dismissed {self.msp_id}"
+        with contextlib.suppress(GatewayError, LedgerRefused):
+            if self.ledger.participant(self.msp_id).status == WITHDRAWN:
+                why = f"{self.msp_id} has withdrawn"
+        self.notify(f"{why}: its part in {name_of(task)} has ended{how}")
+
+    def _has_left_on_ledger(self) -> bool:
+        with contextlib.suppress(GatewayError, LedgerRefused):
+            return self.msp_id in who_left(self.ledger)
+        return False
+
+
+class JobContext:
+    """What the roles of one job share. It refers to the organisation's context, and copies nothing of it.
+
+    Attributes:
+        organisation: What all its jobs share.
+        task: The task's specification.
+        options: What the caller has chosen for this job.
+        ledger: The organisation's ledger, or while the job runs, one that reads from its local copy.
+        trainer: The organisation's trainer, or what the task's kind puts in its place.
+        approval: The digest of the approval with which the organisation joins.
+    """
+
+    def __init__(self, organisation: OrganisationContext, task: Task, options: RunOptions) -> None:
+        self.organisation, self.task, self.options = organisation, task, options
+        self.ledger = organisation.ledger
+        self.trainer = organisation.trainer_in(task)
+        if task.own is not None:
+            self.trainer = cast("Trainer", OwnLayers(self.trainer, task, self.private))
+        self.journal = Journal(self.private, task.id)
+        self.training = TrainingTask.from_spec(task)
+        self.models = CommittedModels(self.ledger, self.reader, task)
+        self.weights = Weights(self.ledger, task.id)
+        self.approval = options.approval
+
+    @property
+    def msp_id(self) -> str:
+        return self.organisation.msp_id
+
+    @property
+    def private(self) -> Path:
+        return self.organisation.private
+
+    @property
+    def store(self) -> BlobStore:
+        return self.organisation.store
+
+    @property
+    def reader(self) -> BlobReader:
+        return self.organisation.reader
+
+    @property
+    def spending(self) -> Spending | None:
+        """The organisation's privacy budgets; None if this task spends none of them."""
+        spends = self.task.privacy is not None and self.msp_id in self.task.trainers
+        return self.organisation.spending if spends else None
+
+    def notify(self, sentence: str) -> None:
+        """Pass on what the user should know at once."""
+        self.organisation.notify(sentence)
 
     def done(self, step: str, round_number: int) -> None:
-        """Tell the observer, and the log, that a step is complete and durable."""
+        """Report that a step is complete and durable, and stop if an approver has declined meanwhile."""
         logger.info("%s: %s round %d: %s", self.msp_id, self.task.id, round_number, step)
-        self.observer(step, self.task.id, round_number)
+        self.organisation.on_step(step, self.task.id, round_number)
+        self.organisation.approvals.require_no_refusal(name_of(self.task))

@@ -7,12 +7,9 @@ import logging
 from fabric_fl._command_text import command_line
 from fabric_fl.data import DataSpec
 from fabric_fl.errors import FabricFLError
-from fabric_fl.jobs.context import JobContext
-from fabric_fl.jobs.organisation import OrganisationContext
+from fabric_fl.jobs.context import JobContext, OrganisationContext
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import LedgerRefused
-from fabric_fl.tabular.counts_check import require_counted
-from fabric_fl.tabular.plan_check import require_plan
 from fabric_fl.tasks.taskgroup import BENEFIT, COUNTS, has_rounded_counts, name_of
 from fl_chaincode.records import WITHDRAWN, Task
 
@@ -26,17 +23,21 @@ class NotNamedError(FabricFLError):
     remedy = "Ask the task's creator, or only fetch its models: `fabric-fl models fetch TASK --out FILE`."
 
 
-def require_ready(member: OrganisationContext, part: JobContext, *, without_noise: bool) -> None:
+def require_ready(part: JobContext) -> None:
     """Raise an error that says why the organisation cannot, or must not, take part in a task."""
-    _require_part(member, part.task)
-    if not without_noise:
-        _require_noise(member, part.task)
+    member, task = part.organisation, part.task
+    _require_part(member, task)
+    if not part.options.without_noise:
+        _require_noise(member, task)
     if part.spending is not None:
         part.spending.recall()
-    if member.msp_id in part.task.trainers:
-        require_plan(member.ledger, part.task)
-        require_counted(member.ledger, part.task)
-        _require_fitting(member, part.task)
+    if member.msp_id in task.trainers and task.data is not None:
+        from fabric_fl.tabular.counts_check import require_counted
+        from fabric_fl.tabular.plan_check import require_plan
+
+        require_plan(member.ledger, task)
+        require_counted(member.ledger, task)
+        _require_fitting(member, task)
 
 
 def _require_part(member: OrganisationContext, task: Task) -> None:
@@ -88,7 +89,7 @@ def _require_fitting(member: OrganisationContext, task: Task) -> None:
         if kind_of(task.model.kind).results or has_rounded_counts(task.id):  # a study, or the counts before one
             told = table.rules.require_least(DataSpec.from_text(task.data).schema, name_of(task))
             if told:
-                member.on_wait(told)
+                member.notify(told)
 
 
 def _warn_undeclared(member: OrganisationContext, purpose: str) -> None:

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from fabric_fl.blobs import BlobStoreError, BlobUnavailableError, StoreWaitError
-from fabric_fl.jobs.context import PhaseTimer
+from fabric_fl.jobs.phase_timer import PhaseTimer
 from fabric_fl.ledger import FLLedger
 from hlf.gateway.errors import CommitError, GatewayError
 from hlf.gateway.retry import is_doubtful, is_outage

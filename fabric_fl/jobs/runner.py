@@ -6,13 +6,12 @@ import contextlib
 import logging
 import math
 from collections.abc import Mapping
-from dataclasses import replace
 from functools import partial
 
 from fabric_fl.blobs import BlobUnavailableError, StoreWaitError
 from fabric_fl.errors import FabricFLError
+from fabric_fl.jobs.context import OrganisationContext, RunOptions
 from fabric_fl.jobs.events import POLL_S, Wakeups
-from fabric_fl.jobs.organisation import OrganisationContext, RunOptions
 from fabric_fl.jobs.preconditions import require_ready
 from fabric_fl.jobs.retention import Horizon
 from fabric_fl.jobs.retry import Outage
@@ -46,17 +45,18 @@ class Job:
 
     def __init__(self, member: OrganisationContext, task: str, choices: RunOptions) -> None:
         self._member, self._choices = member, choices
-        part = member.participation(task, choices.accept)
-        require_ready(member, part, without_noise=choices.without_noise)
-        self._part = part = replace(part, approval=member.approval_of(part.task, choices.approval))
+        self._part = part = member.job(task, choices)
+        require_ready(part)
+        if member.msp_id in part.task.trainers:
+            part.approval = member.approvals.digest_for(part.task, member.table, choices.approval, member.notify)
         self._publisher = ModelPublisher(part)
         self._settler = SettlerRole(part)
         self._validator = ValidatorRole(part, member.worker, self._settler.openings, self._publisher)
         self._trainer = TrainerRole(part, self._publisher)
         self._horizon = Horizon(part, self._publisher) if member.keep == "horizon" else None
-        self._announcer = Announcer(member.ledger, member.msp_id, member.on_wait)
-        self._newcomers = Newcomers(lambda text: member.on_wait(with_names(text, member.ledger)))
-        self._store_outage = Outage(part.task.patience_s, member.on_wait)
+        self._announcer = Announcer(member.ledger, member.msp_id, member.notify)
+        self._newcomers = Newcomers(lambda text: member.notify(with_names(text, member.ledger)))
+        self._store_outage = Outage(part.task.patience_s, member.notify)
 
     def run(self) -> CommittedModel:
         """Take part until the task has ended or the job is stopped, and return the newest model."""
@@ -73,7 +73,7 @@ class Job:
         shown = in_cell() if self._choices.progress is None else self._choices.progress
         with Wakeups(ledger, task.id) as wakeups, TaskBar(shown=shown) as bar:
             while not self._choices.is_stopped:
-                member.require_no_refusal(name_of(task))
+                member.approvals.require_no_refusal(name_of(task))
                 known = None if status is None else wakeups.tell(status, member.msp_id)
                 if known is None:
                     wakeups.forget()
@@ -127,9 +127,9 @@ class Job:
     def _end(self, status: TaskStatus) -> None:
         self._part.journal.forget_masking()  # nothing is masked for this task any more
         if status.state == CANCELLED:
-            self._member.on_wait(_cancelled(status))
+            self._member.notify(_cancelled(status))
         elif unmeasured := stopped_unmeasured(status.task, status.head):
-            self._member.on_wait(unmeasured)
+            self._member.notify(unmeasured)
 
     def _published(self, number: int) -> CommittedModel:
         self._publisher.publish(number)  # committed just before all jobs were stopped, it is in no store yet

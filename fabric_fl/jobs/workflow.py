@@ -1,46 +1,45 @@
-"""The tasks of a question, one after the other: initial counts, the result, its curves, and the benefit."""
+"""Run the tasks of a question in order: its initial counts, the task itself, and those that follow it."""
 
 from __future__ import annotations
 
 import contextlib
 import threading
 import time
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
-from fabric_fl.analyses.questions.curves_task import curves_task
 from fabric_fl.data import DataSpec
-from fabric_fl.errors import FabricFLError
+from fabric_fl.jobs.context import OrganisationContext, RunOptions
 from fabric_fl.jobs.events import POLL_S
 from fabric_fl.jobs.lock import only_job
-from fabric_fl.jobs.organisation import OrganisationContext, RunOptions
 from fabric_fl.jobs.roles.masked_trainer import forget_ended_keys
 from fabric_fl.jobs.runner import Job
 from fabric_fl.jobs.table_copies import forget_ended_copies
 from fabric_fl.jobs.wait_notices import awaits_creation
-from fabric_fl.learning import LearningError, TrainingTask
-from fabric_fl.learning.trainer import optional_member
+from fabric_fl.learning.registry import imported, kind_of
+from fabric_fl.learning.trainer import abilities
 from fabric_fl.ledger import FLLedger
 from fabric_fl.models import CommittedModel
-from fabric_fl.tabular.benefit.creation import judging_task, why_no_benefit
-from fabric_fl.tabular.benefit.task import judged_number, prepare, worth_results
-from fabric_fl.tabular.compare_job import compare
-from fabric_fl.tabular.counts_creation import require_not_ended
-from fabric_fl.tabular.local_table import OwnTable
-from fabric_fl.tasks.taskgroup import Question
+from fabric_fl.tasks.taskgroup import Question, require_not_ended
 from fl_chaincode.records import Task
 from hlf.gateway import GatewayError
 
 
-def run(member: OrganisationContext, task: str, choices: RunOptions, *, with_benefit: bool = False) -> CommittedModel:
-    """Take part in a task, after its initial counts and before its curves and benefit. Return its newest model."""
+def run(
+    member: OrganisationContext, task: str, choices: RunOptions, then: Callable[[Task], None] | None = None
+) -> CommittedModel:
+    """Take part in a task, after its initial counts and before the tasks that follow it. Return its newest model.
+
+    `then` is called with the task when it has ended, in the process that sends the organisation's transactions.
+    """
     member.has_left = False
-    together = optional_member(member.trainer, "together")  # several processes that train as one
+    together = abilities(member.trainer).together  # several processes that train as one
     with contextlib.nullcontext(True) if together is None else together(f"{member.msp_id}/{task}") as sends:
         if sends:
             model = _run_as_only_job(member, task, choices)
-            if with_benefit and not (member.has_left or choices.is_stopped):
-                report_benefit(member, task, choices.stop)
+            if then is not None and not (member.has_left or choices.is_stopped):
+                then(model.task)
             return model
     return member.model(task)
 
@@ -67,7 +66,7 @@ def await_task(member: OrganisationContext, task: str, counts: Task, stop: threa
     create()
     if not member.has_left and find() is None:
         require_asked()
-        member.on_wait(awaits_creation(task, counts.sponsor, member.ledger))
+        member.notify(awaits_creation(task, counts.sponsor, member.ledger))
     while not member.has_left and find() is None:
         if dismissal.on_ledger():
             member.leave(counts)
@@ -77,42 +76,6 @@ def await_task(member: OrganisationContext, task: str, counts: Task, stop: threa
             require_asked()  # The creator may withdraw the question after reading the counts.
             create()
     return not member.has_left
-
-
-def benefit(member: OrganisationContext, task: str, stop: threading.Event | None = None) -> str:
-    """Take part in the task that measures a finished task's benefit, and return its sentence; "" if there is none."""
-    record = member.ledger.task(task)
-    if why := why_no_benefit(member.ledger, record):
-        member.on_wait(f"{task} has ended. {why}")
-        return ""
-    judging = member.outage.call_with_retry(partial(judging_task, member.ledger, member.store, record), stop)
-    if judging is None:
-        return ""
-    if member.msp_id in judging.trainers:
-        judged, held, table = None, None, member.table
-        if type(table) is OwnTable and record.data is not None:  # devices would have to train once more
-            try:
-                held = table.parts(DataSpec.from_text(record.data).schema)[1]
-                if held is not None:
-                    _, judged = compare(member, task, judged_number(judging))
-            except LearningError as error:
-                member.on_wait(f"Your organisation adds nothing to the combined benefit: {error.message}.")
-        if told := prepare(member.private, judging, judged, held):
-            member.on_wait(told)
-    model = run(member, judging.id, RunOptions(_Patience(member.ledger, judging, stop), progress=False))
-    if not model.number:
-        return ""
-    return worth_results(TrainingTask.from_spec(judging), model.weights).title
-
-
-def report_benefit(member: OrganisationContext, task: str, stop: threading.Event | None) -> None:
-    """Take part in a finished task's benefit, and report it or the reason why there is none."""
-    try:
-        sentence = benefit(member, task, stop)
-    except FabricFLError as error:  # the model itself is there
-        sentence = f"The benefit of {task} is not computed: {error.message}"
-    if sentence:
-        member.on_wait(sentence)
 
 
 def _run_as_only_job(member: OrganisationContext, task: str, choices: RunOptions) -> CommittedModel:
@@ -125,26 +88,23 @@ def _run_as_only_job(member: OrganisationContext, task: str, choices: RunOptions
     with only_job(member.private, task):
         try:
             model = member.outage.call_with_retry(take_part, choices.stop)
-            _draw_curves(member, model.task, choices)
+            _follow_up(member, model.task, choices)
         except KeyboardInterrupt as stopped:
             stopped.add_note(f"Nothing is lost: start the same program again, and it continues {task}.")
             raise stopped.with_traceback(None) from None  # the interrupted call would not help anybody
         return model
 
 
-def _draw_curves(member: OrganisationContext, task: Task, choices: RunOptions) -> None:
-    """Take part in the curves that a task's plan has beside its result, if the others do so, too."""
-    if member.msp_id not in (*task.trainers, *task.validators) or choices.is_stopped:
+def _follow_up(member: OrganisationContext, task: Task, choices: RunOptions) -> None:
+    """Take part in the further tasks of a task's plan."""
+    follow_up = kind_of(task.model.kind).follow_up
+    if not follow_up or member.msp_id not in (*task.trainers, *task.validators) or choices.is_stopped:
         return
-    try:
-        curves = member.outage.call_with_retry(partial(curves_task, member.ledger, member.store, task), choices.stop)
-        if curves is not None:
-            run(member, curves.id, replace(choices, stop=_Patience(member.ledger, curves, choices.stop), progress=None))
-    except FabricFLError as error:  # the result itself is there
-        member.on_wait(f"Your organisation does not take part in the survival curves of {task.id}: {error.message}")
+    if task.data is not None and DataSpec.from_text(task.data).plan is not None:
+        imported(follow_up)(member, task, choices)
 
 
-class _Patience(threading.Event):
+class JoinDeadline(threading.Event):
     """A stop signal that is set if trainers have still not joined after the task's `patience_s`."""
 
     def __init__(self, ledger: FLLedger, task: Task, also: threading.Event | None = None) -> None:

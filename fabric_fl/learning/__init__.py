@@ -18,11 +18,11 @@ from fabric_fl.learning.errors import (
 )
 
 if TYPE_CHECKING:
-    from fabric_fl.analyses.jobs.linked_trainer import NoData
     from fabric_fl.learning.import_allowlist import allowing
     from fabric_fl.learning.keras.trainer import KerasTrainer
     from fabric_fl.learning.models.description import ModelDescription
     from fabric_fl.learning.models.model_file import SavedModel
+    from fabric_fl.learning.no_data import NoData
     from fabric_fl.learning.numpy_trainer import NumpyTrainer, describe_mlp
     from fabric_fl.learning.tff.model import build_keras_model, describe_keras_model
     from fabric_fl.learning.tff.trainer import TFFTrainer
@@ -79,7 +79,7 @@ __getattr__ = loader(
         "KerasTrainer": "keras.trainer",
         "LogTrainer": ".tabular.offline_rl.fitted_q",
         "ModelDescription": "models.description",
-        "NoData": ".analyses.jobs.linked_trainer",
+        "NoData": "no_data",
         "NumpyTrainer": "numpy_trainer",
         "SavedModel": "models.model_file",
         "TFFTrainer": "tff.trainer",

@@ -6,16 +6,19 @@ import logging
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from numbers import Real
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from fabric_fl.data import ReadingOptions
+from fabric_fl.data.sources import is_table
 from fabric_fl.data.values import Mask
 from fabric_fl.learning.datasets.holdout import Share
 from fabric_fl.learning.datasets.packed import opened
 from fabric_fl.learning.disclosure.example_filter import Held, Parts
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.trainer import TrainingTask
-from fabric_fl.tabular.local_table import OwnTable, is_table
+
+if TYPE_CHECKING:
+    from fabric_fl.tabular.local_table import OwnTable
 
 logger = logging.getLogger(__name__)
 
@@ -40,8 +43,11 @@ class BaseTrainer(ABC):
     def __init__(self, data: Any, holdout: Any, reading: ReadingOptions | None) -> None:
         data, holdout = opened(data), opened(holdout)
         share = Share(float(holdout)) if isinstance(holdout, Real) else None
-        self.table = OwnTable(data, holdout if share is None else share.value, reading) if is_table(data) else None
-        if self.table is not None:
+        self.table: OwnTable | None = None
+        if is_table(data):
+            from fabric_fl.tabular import local_table
+
+            self.table = local_table.OwnTable(data, holdout if share is None else share.value, reading)
             return
         if share is None:
             self._hold(data, holdout)

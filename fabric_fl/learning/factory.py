@@ -10,13 +10,11 @@ from typing import Any
 
 import numpy as np
 
-from fabric_fl.analyses.jobs.linked_trainer import NoData
 from fabric_fl.data import DataSpec
-from fabric_fl.data.formats.sniff import holds_arrays
 from fabric_fl.learning.errors import DataError, OptionError
+from fabric_fl.learning.no_data import NoData
 from fabric_fl.learning.registry import imported, make_trainer, require_trainer
 from fabric_fl.learning.trainer import Trainer
-from fabric_fl.tabular.offline_rl.fitted_q import LogTrainer
 from fl_chaincode.records import Task
 
 _REMEDY = "Write the file with numpy.savez(file, x=features, y=labels)."
@@ -35,6 +33,8 @@ def trainer_for_task(task: Task, data: Any, holdout: Any, options: Mapping[str, 
             raise DataError("a holdout or an option was given, but no data", code="FL-DATA-EMPTY", remedy="Add data.")
         return NoData()
     if task.data is not None and DataSpec.from_text(task.data).policy is not None:
+        from fabric_fl.tabular.offline_rl.fitted_q import LogTrainer
+
         _require_options([LogTrainer], options)
         return LogTrainer(data, holdout)
     _require_options([imported(name) for name in require_trainer(task.model.kind).trainers], options)
@@ -49,6 +49,8 @@ def loaded(data: Any, *, held_out: bool = False) -> Any:
     """
     if not isinstance(data, str | os.PathLike):
         return data
+    from fabric_fl.data.formats.sniff import holds_arrays
+
     path = Path(data)
     try:
         return _arrays(path, held_out=held_out) if not path.is_dir() and holds_arrays(path) else path

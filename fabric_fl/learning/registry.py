@@ -1,13 +1,12 @@
-"""Kinds of models: all that is known of each, in one table.
+"""The table of model kinds, through which trainers, analyses and other packages plug into the core.
 
-A task names the kind of its model, and everything that depends on it asks here: reading a task file, training,
-predicting, exporting. So a new kind is an entry of `KINDS` and the module that it names. Studies have a table of their
-own, `STUDIES`: what is known of one follows from its class. Other packages add kinds by the entry point
-`fabric_fl.kinds`. Importing this loads none of these modules: text such as ``module:name`` is imported when it is
-needed.
+A task names the kind of its model, and everything that depends on the kind asks here: reading a task file, joining,
+training, aggregating, predicting and exporting. An entry names its code as ``module:name``, which is imported when it
+is needed. An analysis is listed by its class, here or by the entry point `fabric_fl.kinds` of another package, and
+`analyses.jobs.kinds` derives its `Kind` from that class.
 
-A sponsor may name a kind of its own that is not listed. Its task file then names the files of its model, and everybody
-takes part from a program, with a trainer that knows the kind.
+A task's creator may name a kind that is not listed. Its task file then names the files of its model, and every
+organisation takes part from a program, with a trainer that knows the kind.
 """
 
 from __future__ import annotations
@@ -15,18 +14,17 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable, Iterator, Mapping, MutableMapping
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from fabric_fl.analyses.registry import STUDIES, as_study, study_class
 from fabric_fl.learning.errors import LearningUnavailableError, ModelError
 from fabric_fl.plugins import AddedKindError, added_kind, require_package
 
 if TYPE_CHECKING:
-    from fabric_fl.analyses.computation import Study
     from fabric_fl.learning.trainer import Trainer
+    from fl_chaincode.records import Round, Task
 
 logger = logging.getLogger(__name__)
 
@@ -79,6 +77,19 @@ class Kind:
         module: Called as `module(task, model)` with the task's record; returns the model in its own library.
         arrays: Called as `arrays(task, model, x)`; returns the model's outputs for an array of features.
         counts: How everybody's data is told before a task: 1 says 0 where an organisation has few, 2 counts in threes.
+        role: Called as `role(job, masked_role)`; returns the `CustomRole` that acts in place of the trainer's role.
+        pieces: Called as `pieces(task, round)`; returns further inputs for aggregation and replay: by organisation, the
+            size of each secret share in its update.
+        is_planned: Called as `is_planned(task, options, spec)` before joining; returns whether the task's model has the
+            options of its plan. Without it, only the kinds are compared.
+        follow_up: Called as `follow_up(organisation, task, options)` when a task with a plan has ended; takes part in
+            the further tasks of that plan.
+        review: Called as `review(model, spec, place)` before a task is created; yields notes for its creator.
+        options: Called as `options(kind, fields, spec)`; raises `KindOptionError` if the fields do not fit the schema.
+        again: Called as `again(task, trainers)`; returns the `ModelDescription` of the same analysis for new records.
+        analysis: Called as `analysis(kind, architecture, spec)`; returns the `Analysis` that describes a task, or None.
+        replay: Called as `replay(task, before, after)` in an audit; returns why a round's model cannot follow from the
+            one before it, or "".
     """
 
     trainers: tuple[str, ...] = ()
@@ -102,6 +113,15 @@ class Kind:
     counts: int = 1
     module: str = ""
     arrays: str = ""
+    role: str = ""
+    pieces: str = ""
+    is_planned: str = ""
+    follow_up: str = "fabric_fl.analyses.jobs.curves:take_part_in_curves"
+    review: str = ""
+    options: str = ""
+    again: str = ""
+    analysis: str = ""
+    replay: str = ""
 
     @property
     def answers(self) -> bool:
@@ -123,69 +143,49 @@ SUMS: Mapping[str, Any] = {
 
 _HIDDEN = {"hidden": "the number of hidden units, or 0 for none; by default 16, and 0 with `privacy`"}
 _KERAS = Export("fabric_fl.learning.models.export:save_keras", ".keras")
-_FILE = {"file": Export("fabric_fl.learning.models.model_file:save_model", ".flmodel")}
+FILE_EXPORT = {"file": Export("fabric_fl.learning.models.model_file:save_model", ".flmodel")}
 """For `SavedModel.load`, whatever says something of single records."""
 
-_STUDY = Kind(
-    trainers=("fabric_fl.learning.numpy_trainer:NumpyTrainer",),  # has the table
-    adapter="fabric_fl.analyses.jobs.trainer:SumsTrainer",
-    describe="fabric_fl.analyses.jobs.model_kind:describe_study",
-    task={
-        **SUMS,
-        "quantisation": {"f": 13, "bound": 1 << 30},  # so that digits are exact, see analyses/sums.py
-        "masking": {"groups": 1},
-        "scoring": {"rule": "none"},
-    },
-    everybody=True,
-    holds_out=False,
-    continues=False,
-    results="fabric_fl.analyses.jobs.model_kind:study_results",
-    counts=2,
-)
-"""What all studies have in common: they are always masked, because sums tell more than the weights of a network."""
-
-_ITERATED: Mapping[str, Any] = {
-    "scoring": {"rule": "standing"},  # so that `step` is opened
-    "stop": {"metric": "step", "direction": "min", "target": 10, "patience": None, "min_delta": 0},
+MASKED_SUMS: Mapping[str, Any] = {
+    **SUMS,
+    "quantisation": {"f": 13, "bound": 1 << 30},  # so that digits are exact, see analyses/encoding.py
+    "masking": {"groups": 1},
+    "scoring": {"rule": "none"},
 }
-"""A study that ends when no coefficient moves by more than a hundred-thousandth of its standard error."""
+"""What a task fixes that adds up exact totals. It is always masked, because totals reveal more than weights do."""
 
-_MORE: Mapping[str, Mapping[str, Any]] = {
-    "trees": {
-        "holds_out": True,
-        "counts": 1,
-        "exports": _FILE | {"xgboost": Export("fabric_fl.analyses.jobs.model_kind:save_xgboost", ".json")},
-    }
+XGBOOST_EXPORT = {"xgboost": Export("fabric_fl.analyses.jobs.model_kind:save_xgboost", ".json")}
+
+STUDIES: Mapping[str, str] = {
+    "linear": "fabric_fl.analyses.kinds.regressions:Linear",
+    "logistic": "fabric_fl.analyses.kinds.regressions:Logistic",
+    "poisson": "fabric_fl.analyses.kinds.regressions:Poisson",
+    "cox": "fabric_fl.analyses.kinds.regressions:Cox",
+    "survival": "fabric_fl.analyses.kinds.survival:Survival",
+    "summary": "fabric_fl.analyses.kinds.summary:Summary",
+    "trees": "fabric_fl.analyses.kinds.trees:BoostedTrees",
 }
-"""What does not follow from a study's class."""
+"""The `Analysis` of each kind that adds up totals over each organisation's own records."""
 
+LINKED: Mapping[str, str] = {
+    "crossed-linear": "fabric_fl.analyses.kinds.linked:LinkedLinear",
+    "crossed-logistic": "fabric_fl.analyses.kinds.linked:LinkedLogistic",
+}
+"""The `Analysis` of each kind whose columns come from different organisations."""
 
-def _of_study(study: type[Study]) -> Kind:
-    """Return what is known of a study."""
-    from fabric_fl.analyses.computation import Study as AnyStudy
-
-    known = replace(_STUDY, fields=study.options, task={**_STUDY.task, **(_ITERATED if study.iterates else {})})
-    if study.outputs is AnyStudy.outputs:  # it says nothing of single records
-        return known
-    return replace(
-        known,
-        exports=_FILE,
-        outputs="fabric_fl.analyses.jobs.model_kind:study_outputs",
-        needs="fabric_fl.analyses.jobs.model_kind:study_needs",
-        reads="fabric_fl.analyses.jobs.model_kind:study_reads",
-    )
+_KIND_OF_ANALYSIS = "fabric_fl.analyses.jobs.kinds:kind_of_analysis"
 
 
 class _Kinds(MutableMapping[str, Kind]):
-    """The table. What is known of a study is read off its class when somebody first asks for it."""
+    """Kinds by name. An analysis is loaded when its kind is first asked for."""
 
-    def __init__(self, others: Mapping[str, Kind], studies: Iterable[str]) -> None:
-        self._known: dict[str, Kind | None] = {**others, **dict.fromkeys(studies)}
+    def __init__(self, others: Mapping[str, Kind], analyses: Iterable[str]) -> None:
+        self._known: dict[str, Kind | None] = {**others, **dict.fromkeys(analyses)}
 
     def __getitem__(self, name: str) -> Kind:
         known = self._known[name]
         if known is None:
-            known = self._known[name] = replace(_of_study(study_class(name)), **_MORE.get(name, {}))
+            known = self._known[name] = imported(_KIND_OF_ANALYSIS)(name)
         return known
 
     def __setitem__(self, name: str, kind: Kind) -> None:
@@ -217,7 +217,7 @@ _OTHERS: Mapping[str, Kind] = {
         keras="fabric_fl.learning.models.export:network_of_keras",
         module="fabric_fl.learning.models.export:keras_module",
         arrays="fabric_fl.learning.models.prediction:keras_arrays",
-        exports=_FILE
+        exports=FILE_EXPORT
         | {"keras": _KERAS, "tff": Export("fabric_fl.learning.models.tff_checkpoint:save_program_state", state=True)},
     ),
     "numpy-mlp": Kind(
@@ -230,7 +230,7 @@ _OTHERS: Mapping[str, Kind] = {
         outputs="fabric_fl.learning.models.prediction:mlp_outputs",
         keras="fabric_fl.learning.models.export:network_of_mlp",
         arrays="fabric_fl.learning.numpy_trainer:probabilities",
-        exports=_FILE | {"keras": _KERAS},
+        exports=FILE_EXPORT | {"keras": _KERAS},
     ),
     "torch": Kind(
         trainers=("fabric_fl.learning.torch.trainer:TorchTrainer",),
@@ -248,7 +248,7 @@ _OTHERS: Mapping[str, Kind] = {
         outputs="fabric_fl.learning.models.prediction:torch_outputs",
         module="fabric_fl.learning.torch.model:committed_module",
         arrays="fabric_fl.learning.torch.model:answers_of",
-        exports=_FILE
+        exports=FILE_EXPORT
         | {
             "torch": Export("fabric_fl.learning.torch.export:save_state", ".safetensors", code=True),
             "onnx": Export("fabric_fl.learning.torch.export:save_onnx", ".onnx", code=True),
@@ -257,6 +257,7 @@ _OTHERS: Mapping[str, Kind] = {
     "counts": Kind(
         trainers=("fabric_fl.learning.numpy_trainer:NumpyTrainer",),  # has the table, and needs no TensorFlow
         adapter="fabric_fl.tabular.counts_task:CountsTrainer",
+        analysis="fabric_fl.analyses.registry:planned_analysis",
         task={
             **SUMS,
             "rounds": 1,
@@ -270,7 +271,7 @@ _OTHERS: Mapping[str, Kind] = {
     "worth": Kind(
         trainers=("fabric_fl.learning.numpy_trainer:NumpyTrainer",),
         adapter="fabric_fl.tabular.benefit.task:WorthTrainer",
-        task={**_STUDY.task, "rounds": 1, "budget": 0},
+        task={**MASKED_SUMS, "rounds": 1, "budget": 0},
         everybody=True,
         holds_out=False,
         continues=False,
@@ -281,24 +282,7 @@ _OTHERS: Mapping[str, Kind] = {
 
 KINDS: MutableMapping[str, Kind] = _Kinds(_OTHERS, STUDIES)
 
-_CROSSED = replace(
-    _STUDY,
-    adapter="fabric_fl.analyses.jobs.linked_trainer:CrossingTrainer",
-    describe="fabric_fl.analyses.jobs.linked_trainer:describe_crossing",
-    fields={
-        "columns": "the columns of `data` to use; by default all",
-        "reference": "by column, the level with which the others are compared",
-    },
-    task={
-        **_STUDY.task,
-        "crossing": {"v": 1},
-        "rounds": 1,
-        "stop": None,
-        "budget": 0,
-    },
-    results="fabric_fl.analyses.jobs.linked_trainer:crossing_results",
-)
-CROSSED: Mapping[str, Kind] = {"crossed-linear": _CROSSED, "crossed-logistic": _CROSSED}
+CROSSED: Mapping[str, Kind] = _Kinds({}, LINKED)
 """What `linear` and `logistic` become where a task's columns are of different organisations."""
 
 _MISSING = {
@@ -330,12 +314,12 @@ def kind_of(name: str) -> Kind:
     except AddedKindError as error:  # `require_kind` refuses what needs it; a page of all tasks goes on without it
         logger.warning("%s", error.message)
         return Kind()
-    if added is None:
-        return Kind()
-    if isinstance(added.made, Kind):
-        return added.made
-    study = as_study(added.made)
-    return Kind() if study is None else _of_study(study)
+    return (None if added is None else _added_kind(name, added.made)) or Kind()
+
+
+def _added_kind(name: str, made: Any) -> Kind | None:
+    """Return the kind that a package's entry point leads to; None if it is neither a `Kind` nor an analysis."""
+    return made if isinstance(made, Kind) else imported(_KIND_OF_ANALYSIS)(name, made)
 
 
 def require_kind(name: str, architecture: str = "") -> None:
@@ -351,7 +335,7 @@ def require_kind(name: str, architecture: str = "") -> None:
     if name in KINDS or name in CROSSED:
         return
     added = require_package(name, architecture)
-    if added is not None and not isinstance(added.made, Kind) and as_study(added.made) is None:
+    if added is not None and _added_kind(name, added.made) is None:
         raise AddedKindError(
             f"the package {added.package} adds the kind {name}, which is neither a Study nor a Kind",
             remedy="Tell the package's author: docs/own-studies.md shows what the entry point must name.",
@@ -412,7 +396,8 @@ def _require_one_of(text: str, name: str, begins: str, everywhere: bool = False)
     known: tuple[str, ...] = imported(text) if text else (name,)
     if name in known:
         return
-    tables = {} if everywhere else {other: (entry.optimizers, entry.losses) for other, entry in KINDS.items()}
+    trained = () if everywhere else (other for other in KINDS if other not in STUDIES)
+    tables = {other: (KINDS[other].optimizers, KINDS[other].losses) for other in trained}
     others = [other for other, lists in tables.items() if any(name in imported(own) for own in lists if own)]
     raise ModelError(
         f"{begins} {' or '.join(known)}, not {name}",
@@ -470,9 +455,15 @@ def trainer_in(kind: str, trainer: Trainer, private: Path) -> Trainer:
     return adapted
 
 
+def pieces_of(task: Task, round_: Round) -> Mapping[str, Mapping[str, int]]:
+    """Return the sizes of the secret shares in each organisation's update; nothing if the task's kind has none."""
+    pieces = kind_of(task.model.kind).pieces
+    return imported(pieces)(task, round_) if pieces else {}
+
+
 def export_forms() -> dict[str, Export]:
     """Return all forms in which some kind of models is taken out, by name."""
-    listed = [*(kind.exports for kind in _OTHERS.values()), *(more["exports"] for more in _MORE.values())]
+    listed = [*(kind.exports for kind in _OTHERS.values()), XGBOOST_EXPORT]
     return {name: form for exports in listed for name, form in exports.items()}  # without loading a study
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import AbstractContextManager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field, fields, replace
 from decimal import Context, Decimal
 from pathlib import Path
 from types import MappingProxyType
@@ -181,7 +181,7 @@ class Trainer(Protocol):
 
 
 class OptionalMethods(Protocol):
-    """Methods and attributes that a trainer may have. Each is optional; `optional_member` looks it up.
+    """Methods and attributes that a trainer may have. Each is optional; `abilities` returns those of a trainer.
 
     Attributes:
         table: The organisation's own table, an `OwnTable`. Without it, there are no initial counts.
@@ -274,9 +274,35 @@ class CountingTrainer(Protocol):
         """See `OptionalMethods`."""
 
 
-def optional_member(trainer: Trainer, name: str) -> Any:
-    """Return a trainer's attribute of this name in `OptionalMethods`; None if it does not have it."""
-    return getattr(trainer, name, None)
+@dataclass(frozen=True)
+class Abilities:
+    """The optional members of one trainer, as `OptionalMethods` describes them. One that it lacks is None."""
+
+    table: OwnTable | None
+    adds_noise: bool | None
+    corrects_drift: bool | None
+    num_examples: Callable[[TrainingTask], int] | None
+    table_number: Callable[[TrainingTask, Mapping[str, int]], int] | None
+    answers_at_once: Callable[[TrainingTask, ModelBlob, int | None], bool] | None
+    select: Callable[[Callable[[Iterable[tuple[Array, Array]]], npt.NDArray[np.bool_]]], bool] | None
+    holdout_gradient: Callable[[TrainingTask, ModelBlob], Tensors] | None
+    holdout_answers: Callable[[TrainingTask, ModelBlob], tuple[Array, Array]] | None
+    module: Callable[[TrainingTask, ModelBlob], Any] | None
+    holdout_examples: Callable[[TrainingTask, ModelBlob], int] | None
+    together: Callable[[str], AbstractContextManager[bool]] | None
+    keep_in: Callable[[Path], None] | None
+    stay_in_process: Callable[[], None] | None
+
+
+def abilities(trainer: Trainer) -> Abilities:
+    """Return the optional methods and attributes that a trainer has."""
+    members: dict[str, Any] = {member.name: getattr(trainer, member.name, None) for member in fields(Abilities)}
+    if members["table"] is not None:
+        from fabric_fl.tabular.local_table import OwnTable
+
+        if not isinstance(members["table"], OwnTable):  # A custom trainer may use this name for something else.
+            members["table"] = None
+    return Abilities(**members)
 
 
 def training_seed(task: str, round: int, participant: str) -> int:  # noqa: A002 - the protocol's word

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from fabric_fl.analyses.registry import analysis_of
-from fabric_fl.learning.registry import kind_of
+from fabric_fl.learning.registry import imported, kind_of
 from fabric_fl.ledger.display_names import capitalised
 from fabric_fl.reporting.actions import learns_from_logs
 from fabric_fl.reporting.validators import together
@@ -48,13 +47,12 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
             f"Each update is weighted by its number of records, up to {_count(heaviest, 'time')} the median number."
         )
     analysis = None
-    if task.get("data"):
-        from fabric_fl.reporting.model_quality import (
-            terms_of,  # which loads numpy, and `task show` should not wait for that
-        )
+    known = kind_of(task["model"]["kind"])
+    if task.get("data") and known.analysis and known.results:
+        from fabric_fl.reporting.model_quality import terms_of  # It loads numpy, for which `task show` should not wait.
 
         terms = terms_of(task["data"])
-        analysis = terms and analysis_of(task["model"]["kind"], task["model"]["architecture"], terms)
+        analysis = terms and imported(known.analysis)(task["model"]["kind"], task["model"]["architecture"], terms)
     if kind_of(task["model"]["kind"]).results:
         work = [f"Each adds up its own records ({task['model']['kind']}). The result follows from the combined totals."]
     if task.get("crossing"):

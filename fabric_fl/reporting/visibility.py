@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fabric_fl.analyses.text.headline import analysis_in
-from fabric_fl.learning.registry import kind_of
+from fabric_fl.learning.registry import imported, kind_of
 from fabric_fl.ledger.display_names import organisations
 from fabric_fl.ledger.masked_weights import MaskedTasks
 from fabric_fl.reporting.masking_notice import privacy, readers_apart
+from fabric_fl.reporting.model_quality import terms_of
 from fabric_fl.tasks.taskgroup import COUNTS
 from fl_chaincode.records import Task
 from fl_chaincode.training.mask_groups import LEAST
@@ -41,7 +41,8 @@ def _clauses(task: Task, member: str | None, known: MaskedTasks | None) -> Itera
         if two:
             yield TWO, two
     else:
-        analysis = analysis_in(task)
+        describe, terms = kind_of(task.model.kind).analysis, terms_of(task.data)
+        analysis = imported(describe)(task.model.kind, task.model.architecture, terms) if describe and terms else None
         what = "counts" if counts and analysis is None else "totals"
         yield ALONE, f"members read only the combined {what} of " + organisations(task.trainers)
         yield from ((ALONE, clause) for clause in (analysis.reveals() if analysis else ()))

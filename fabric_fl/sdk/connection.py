@@ -8,11 +8,11 @@ from typing import Any
 
 from fabric_fl.jobs.privacy_budget import SpentFile
 from fabric_fl.jobs.stores import NamedStores, own_store
+from fabric_fl.learning.disclosure.rules import OwnRules
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.creators import SignedCall, signed_call
 from fabric_fl.ledger.mirror import Mirror
 from fabric_fl.ledger.mirror.cached_ledger import followed_ledger
-from fabric_fl.tabular.local_table import OwnRules
 from fl_chaincode.caller import Caller
 from hlf.gateway import connect as connect_gateway
 from hlf.gateway.membership import is_dismissed

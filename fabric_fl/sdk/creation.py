@@ -10,7 +10,6 @@ from typing import Any
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.learning.tff.unwrap import is_from
 from fabric_fl.ledger import FLLedger, LedgerRefused
-from fabric_fl.tabular.counts_creation import count_data
 from fabric_fl.tasks.arguments import draft_of
 from fabric_fl.tasks.create import checked_draft, create_task
 from fabric_fl.tasks.taskfile import TaskDraft
@@ -87,7 +86,11 @@ class Creator:
 
     def _create(self, draft: TaskDraft) -> Task | None:
         """Create a task; return None while the organisations count their records for it."""
-        ready = count_data(self._ledger, self._store, self._reader, draft)
+        ready: TaskDraft | None = draft
+        if "data" in draft.spec:
+            from fabric_fl.tabular.counts_creation import count_data
+
+            ready = count_data(self._ledger, self._store, self._reader, draft)
         try:
             return None if ready is None else create_task(self._ledger, self._store, self._msp_id, ready, self._notify)
         except LedgerRefused as error:

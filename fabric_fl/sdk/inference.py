@@ -9,14 +9,13 @@ from fabric_fl.learning import Trainer, TrainingTask
 from fabric_fl.learning.models.prediction import like_input, predict, predict_arrays, predict_table, takes_arrays
 from fabric_fl.learning.registry import part_of
 from fabric_fl.learning.torch.module_spec import KIND as TORCH
-from fabric_fl.learning.trainer import optional_member
+from fabric_fl.learning.trainer import abilities
 from fabric_fl.models import CommittedModel
-from fabric_fl.tabular.offline_rl.policy import decide
 
 
 def predictions(model: CommittedModel, record: Any, trainer: Trainer, module: Callable[[], Any]) -> Any:
     """Return what `Participant.predict` returns. `module` builds the model in its own library."""
-    task, table = TrainingTask.from_spec(model.task), optional_member(trainer, "table")
+    task, table = TrainingTask.from_spec(model.task), abilities(trainer).table
     if takes_arrays(task, record):
         own = {"net": module()} if task.kind == TORCH else {}  # which may have no factory
         return predict_arrays(task, model.weights, record, **own)
@@ -29,6 +28,8 @@ def predictions(model: CommittedModel, record: Any, trainer: Trainer, module: Ca
 
 def best_action(model: CommittedModel, state: Any) -> int:
     """Return the number of the best action in a state."""
+    from fabric_fl.tabular.offline_rl.policy import decide
+
     return decide(TrainingTask.from_spec(model.task), model.weights, state)
 
 

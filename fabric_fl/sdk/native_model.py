@@ -11,7 +11,7 @@ from fabric_fl.learning.import_allowlist import allowed
 from fabric_fl.learning.models.model_file import SavedModel
 from fabric_fl.learning.registry import imported, kind_of
 from fabric_fl.learning.torch.module_spec import KIND as TORCH
-from fabric_fl.learning.trainer import optional_member
+from fabric_fl.learning.trainer import abilities
 from fabric_fl.models import CommittedModel
 from fl_chaincode.records import Task
 
@@ -28,7 +28,7 @@ def module_builder(task: Task, trainer: Trainer, brought: Any = None) -> Callabl
         brought: The PyTorch module from which the task was created, if that happened in this process.
     """
     kind, factories = task.model.kind, allowed()
-    of_trainer = optional_member(trainer, "module") if kind == TORCH or not kind_of(kind).trainers else None
+    of_trainer = abilities(trainer).module if kind == TORCH or not kind_of(kind).trainers else None
 
     def build(model: CommittedModel) -> Any:
         with allowing(*factories):

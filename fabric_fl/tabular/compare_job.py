@@ -5,8 +5,8 @@ from __future__ import annotations
 import logging
 from dataclasses import replace
 
+from fabric_fl.jobs.context import OrganisationContext
 from fabric_fl.jobs.journal import JournalError, make_folder
-from fabric_fl.jobs.organisation import OrganisationContext
 from fabric_fl.learning import DataError, TrainingTask
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.tabular.benefit.comparison import Comparison, compared

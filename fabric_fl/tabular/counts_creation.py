@@ -14,8 +14,7 @@ from fabric_fl.ledger import FLLedger
 from fabric_fl.models import CommittedModels
 from fabric_fl.tabular.counts_task import counting_spec, describe_counts, totals_of
 from fabric_fl.tasks.taskfile import TaskDraft
-from fabric_fl.tasks.taskgroup import Question
-from fl_chaincode.records import CANCELLED, Task
+from fabric_fl.tasks.taskgroup import Question, require_not_ended
 
 
 def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: TaskDraft) -> TaskDraft | None:
@@ -54,23 +53,6 @@ def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: Ta
         return None
     totals = totals_of(CommittedModels(ledger, reader, task).read(newest.j), len(newest.included), schema)
     return draft.with_terms(replace(terms, counts=totals, counted=name))
-
-
-def require_not_ended(ledger: FLLedger, counting: Task) -> None:
-    """Reject a question that was ended or withdrawn before its task was created: it never will be.
-
-    Raises:
-        FabricFLError: FL-TASK-ENDED.
-    """
-    question = Question.of(ledger, counting)
-    if question.task is None and question.state == CANCELLED:
-        raise FabricFLError(
-            f"{question.name} was withdrawn: “{question.withdrawal}”"
-            if question.withdrawal
-            else f"{question.name} was ended before all organisations had shared their initial counts",
-            code="FL-TASK-ENDED",
-            remedy="Its creator can ask the question again under another ID.",
-        )
 
 
 def _scaled_by_schema(draft: TaskDraft, schema: Schema) -> bool:

@@ -24,7 +24,7 @@ from fabric_fl.learning.errors import DataError, ModelError
 from fabric_fl.learning.models.description import ModelDescription
 from fabric_fl.learning.privacy.keys import own_key
 from fabric_fl.learning.registry import KINDS
-from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, optional_member
+from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, abilities
 from fabric_fl.tabular.local_table import OwnTable, learns_from_logs
 from fabric_fl.tasks.taskgroup import COUNTS, counted_task, counts_id
 from hlf.osutil.atomic_write import write_whole
@@ -114,7 +114,7 @@ class CountsTrainer:
     """
 
     def __init__(self, trainer: Trainer, private: Path) -> None:
-        self._table: OwnTable | None = optional_member(trainer, "table")
+        self._table: OwnTable | None = abilities(trainer).table
         self._private = private
         self._folder = counts_folder(private)
 

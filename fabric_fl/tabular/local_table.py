@@ -6,7 +6,6 @@ import hashlib
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -14,23 +13,18 @@ import numpy as np
 
 from fabric_fl.data import ReadingOptions, Table, TableError, read_table
 from fabric_fl.data.counts import require_enough
-from fabric_fl.data.formats.source import frame_layout
 from fabric_fl.data.link_keys import patient_numbers, people_of
 from fabric_fl.data.quality.constant_outcome import one_answer
-from fabric_fl.data.schema import LEAST, Schema
+from fabric_fl.data.schema import Schema
 from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.subject_ids import HIGHEST
 from fabric_fl.data.values import Integers, Mask, missing_in
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import Examples
 from fabric_fl.learning.datasets.lazy_array import Rows
+from fabric_fl.learning.disclosure.rules import OwnRules
 from fabric_fl.learning.errors import DataError
 from fabric_fl.tabular.holdout_registry import FirstSchemas
-
-
-def is_table(data: Any) -> bool:
-    """Return whether it is a file, a packed table, a DataFrame or a cursor: what needs a schema to be trained on."""
-    return isinstance(data, str | Path) or frame_layout(data) is not None
 
 
 def learns_from_logs() -> DataError:
@@ -43,52 +37,6 @@ def learns_from_logs() -> DataError:
 
 
 logger = logging.getLogger(__name__)
-
-
-@dataclass(frozen=True)
-class OwnRules:
-    """What an organisation asks of studies before it takes part, as its participant.json says it.
-
-    Attributes:
-        least: It joins no study whose schema has a smaller `least`; None where that is only told.
-        alone: So many of its patients may be unique in their combination of properties; None for any number.
-        copies: Whether the private folder keeps the table of the last study, and of those that run.
-    """
-
-    least: int | None = None
-    alone: int | None = None
-    copies: bool = True
-
-    def require_least(self, schema: Schema, task: str) -> str:
-        """Return what to know of a study that tells of fewer people than usual; "" where it does not.
-
-        Raises:
-            DataError: It tells of fewer than the organisation allows (FL-DATA-LEAST).
-        """
-        if schema.least >= (self.least or LEAST):
-            return ""
-        if self.least is None:
-            return f"{task} has `least: {schema.least}` in its schema: its totals can describe fewer people than usual."
-        raise DataError(
-            f"{task} has `least: {schema.least}` in its schema, and your participant.json asks for {self.least}",
-            code="FL-DATA-LEAST",
-            remedy='Ask the creator for a larger `least`, or change "least" in participant.json. Nothing was sent.',
-        )
-
-    def require_alone(self, alone: int, task: str) -> None:
-        """Refuse a study in which more patients are alone in their combination than the organisation allows.
-
-        Raises:
-            DataError: FL-DATA-ALONE.
-        """
-        if self.alone is not None and alone > self.alone:
-            who = "1 of your patients is" if alone == 1 else f"{alone:,} of your patients are"
-            raise DataError(
-                f"{who} unique in their combination of properties in {task}, and your participant.json allows "
-                f"{self.alone or 'nobody'}",
-                code="FL-DATA-ALONE",
-                remedy='Ask the creator for fewer columns, or change "alone" in participant.json. Nothing was sent.',
-            )
 
 
 class OwnTable:
@@ -117,6 +65,11 @@ class OwnTable:
         self._whole: Table | None = None
         self._numbers: dict[str, tuple[int, Integers] | None] = {}
         self._parts: tuple[Table, Table | None] | None = None
+
+    def belongs_to(self, private: Path, rules: OwnRules | None) -> None:
+        """Apply an organisation's rules, and remember in its private folder which records were held out."""
+        self.rules = rules or self.rules
+        self.first = FirstSchemas(private)
 
     @property
     def source(self) -> tuple[Any, Any]:

@@ -5,12 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from fabric_fl.analyses.computation import FLOW
-from fabric_fl.analyses.jobs.model_kind import requested_study
-from fabric_fl.analyses.registry import STUDIES, read_study
 from fabric_fl.data import DataSpec
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.errors import FabricFLError
+from fabric_fl.learning.registry import imported, kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import date_in_words, organisations
 from fabric_fl.tasks.taskgroup import BENEFIT, COUNTS, CURVES, counted_task, follows_result, name_of
@@ -90,14 +88,6 @@ def _is_planned(model: Mapping[str, Any], task: Task, terms: DataSpec) -> bool:
     kind = str(model.get("kind"))
     if kind != task.model.kind.removeprefix("crossed-"):
         return False
-    if kind not in STUDIES or task.model.kind != kind:
-        return True
+    is_planned = kind_of(task.model.kind).is_planned
     options = {name: value for name, value in model.items() if name != "kind"}
-    planned = requested_study(kind, options, terms, len(task.trainers)).fields
-    computed = read_study(kind, task.model.architecture, terms).fields
-    return _without_version(planned) == _without_version(computed)
-
-
-def _without_version(fields: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a study's options without what says which version of its program computes it."""
-    return {name: value for name, value in fields.items() if name not in ("v", FLOW)}
+    return not is_planned or bool(imported(is_planned)(task, options, terms))

@@ -6,7 +6,7 @@ from collections.abc import Collection
 from typing import Any
 
 from fabric_fl.errors import FabricFLError
-from fabric_fl.learning.registry import kind_of
+from fabric_fl.learning.registry import imported, kind_of
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode.records import Head, Task
 from fl_chaincode.training.mask_groups import LEAST
@@ -80,8 +80,6 @@ def next_task(  # noqa: D417 - the rest says itself
 
 def _repeated(task: Task, name: str, without: Collection[str], including: Collection[str]) -> TaskDraft:
     """Return the same study for new patients: it begins from nothing, with what was counted for the first one."""
-    from fabric_fl.analyses.jobs.model_kind import describe_again
-
     trainers = sorted({*task.trainers, *including} - set(without))
     validators = [validator for validator in task.validators if validator not in without]
     if len(trainers) < LEAST or not validators:
@@ -90,7 +88,7 @@ def _repeated(task: Task, name: str, without: Collection[str], including: Collec
             code="FL-TASK-FEW",
             remedy="Name others: --with ORG.",
         )
-    model, blob = describe_again(task, len(trainers)).encoded()
+    model, blob = imported(kind_of(task.model.kind).again)(task, len(trainers)).encoded()
     spec: dict[str, Any] = task.to_json()
     spec |= {
         "id": name,

@@ -10,8 +10,6 @@ from pathlib import Path
 import numpy as np
 
 from fabric_fl.data import ReadingOptions
-from fabric_fl.data.formats.sniff import holds_arrays
-from fabric_fl.data.mapping.infer_schema import count_records
 from fabric_fl.data.packed import open_arrays
 from fabric_fl.learning import DataError
 from fabric_fl.learning.privacy.keys import declaring_key
@@ -105,6 +103,9 @@ def _digests(data: Path, key: bytes) -> tuple[str, str]:
 
 def count_examples(data: Path, reading: ReadingOptions | None) -> int:
     """Return how many examples a table, a packed folder or a file with arrays has."""
+    from fabric_fl.data.formats.sniff import holds_arrays
+    from fabric_fl.data.mapping.infer_schema import count_records
+
     if data.is_dir():
         return len(open_arrays(data).x)
     if not holds_arrays(data):

@@ -13,7 +13,6 @@ from fabric_fl.data import DataSpec
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.client import with_newest_masks
 from fabric_fl.reporting.series_names import following_name, newest_of
-from fabric_fl.tabular.counts_creation import count_data
 from fabric_fl.tasks.cancel import end_task
 from fabric_fl.tasks.create import create_task
 from fabric_fl.tasks.masking_check import require_hidden
@@ -100,6 +99,8 @@ def counted_again(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft:
     Raises:
         As `count_data`.
     """
+    from fabric_fl.tabular.counts_creation import count_data
+
     old = newest_of(ledger, draft.spec["id"])
     if old is None or old.data is None or "data" not in draft.spec:
         return count_data(ledger, store, reader, draft)

@@ -11,9 +11,6 @@ from pathlib import Path
 from typing import Any
 
 from fabric_fl.aggregation import BlobError, decode_model, digest
-from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.presentation import Analysis
-from fabric_fl.analyses.registry import STUDIES, analysis_of, new_study
 from fabric_fl.data import DataSpec
 from fabric_fl.data.analysis_plan import plan_of
 from fabric_fl.data.linked_schema import TRUSTED, read_parts
@@ -27,12 +24,14 @@ from fabric_fl.learning.models.description import ModelDescription, ModelRequest
 from fabric_fl.learning.registry import (
     CROSSED,
     KINDS,
+    STUDIES,
     Kind,
     imported,
     kind_of,
     require_kind,
     require_loss,
 )
+from fabric_fl.plugins import KindOptionError
 from fabric_fl.tasks.dp_calibration import read_privacy
 from fabric_fl.tasks.taskfields import FIELDS, HEAVIEST, RECOMMENDED_SCORING, with_defaults
 from fabric_fl.tasks.taskgroup import CURVES
@@ -200,8 +199,8 @@ def read_task(
         model, initial, request, follows = _model(asked, path, terms, trainers, private="privacy" in fields)
     else:
         (model, initial), request, follows = described.encoded(), None, described.task
-    if terms is not None and (analysis := analysis_of(model["kind"], model["architecture"], terms)):
-        notes = (*notes, *_open_questions(analysis, fields.get("plan", asked)))
+    if terms is not None and (review := kind_of(model["kind"]).review):
+        notes = (*notes, *imported(review)(model, terms, fields.get("plan", asked)))
     if terms is not None and terms.plan is not None and terms.plan.impossible and model["kind"] not in STUDIES:
         raise fields["plan"].error(f"a task of the kind {model['kind']} cannot exclude people: leave out `impossible`")
     if terms is not None and terms.policy is not None:
@@ -321,7 +320,7 @@ def _model(
         request = ModelRequest(kind, own_fields, terms, trainers, private)
         try:
             described = imported(known.describe)(request)
-        except StudyError as error:
+        except KindOptionError as error:
             raise given.error(error.message) from error
         return *described.encoded(), request, described.task
     if "kind" in names and known == Kind() and not set(names) & set(_FILES):
@@ -364,21 +363,6 @@ def _terms(fields: Mapping[str, Field], path: Path) -> DataSpec | None:
     return DataSpec(schema, crossing=crossing)
 
 
-def _open_questions(analysis: Analysis, place: Field) -> Iterator[str]:
-    """Yield a note for each question about the design that the plan does not answer.
-
-    Raises:
-        TaskFileError: An answer rules the analysis out.
-    """
-    try:
-        analysis.check_design()
-    except StudyError as error:
-        raise place.error(f"{error.message}. {error.remedy.rstrip('.')}") from error
-    for question in analysis.questions():
-        if question.key not in analysis.plan.design:
-            yield place.remark(f"{question.text} Answer in `plan`: `design: {{{question.key}: true}}` or `false`")
-
-
 def _planned(place: Field, terms: DataSpec | None, model: Field) -> DataSpec:
     """Return the terms with the plan that the file says; its model is that of the task."""
     if terms is None:
@@ -388,8 +372,8 @@ def _planned(place: Field, terms: DataSpec | None, model: Field) -> DataSpec:
         raise place.error(f"`about` names {plan.about!r}, which is not a column that predicts the target")
     if plan.curves:
         try:
-            new_study(CURVES, {"organisations": 1, **plan.curves}, terms)
-        except StudyError as error:
+            imported(kind_of(CURVES).options)(CURVES, {"organisations": 1, **plan.curves}, terms)
+        except KindOptionError as error:
             raise place.error(f"`curves`: {error.message}") from error
     return replace(terms, plan=replace(plan, model=model.json()))
 

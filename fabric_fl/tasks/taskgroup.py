@@ -14,6 +14,7 @@ import json
 from functools import cached_property
 from typing import Protocol, Self
 
+from fabric_fl.errors import FabricFLError
 from fl_chaincode.records import CANCELLED, RUNNING, Head, Task
 
 COUNTS, CURVES, BENEFIT = "counts", "survival", "worth"
@@ -179,3 +180,20 @@ def _plans_curves(data: str | None) -> bool:
         return isinstance(json.loads(data or "{}")["plan"]["curves"], dict)
     except (ValueError, LookupError, TypeError, RecursionError):  # another member wrote this text
         return False
+
+
+def require_not_ended(ledger: Tasks, counting: Task) -> None:
+    """Reject a question that was ended or withdrawn before its task was created: it never will be.
+
+    Raises:
+        FabricFLError: FL-TASK-ENDED.
+    """
+    question = Question.of(ledger, counting)
+    if question.task is None and question.state == CANCELLED:
+        raise FabricFLError(
+            f"{question.name} was withdrawn: “{question.withdrawal}”"
+            if question.withdrawal
+            else f"{question.name} was ended before all organisations had shared their initial counts",
+            code="FL-TASK-ENDED",
+            remedy="Its creator can ask the question again under another ID.",
+        )

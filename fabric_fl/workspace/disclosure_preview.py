@@ -15,10 +15,11 @@ from fabric_fl.data.linked_schema import Crossing
 from fabric_fl.data.quality.smallgroups import SmallGroup, small_groups
 from fabric_fl.data.reader import unread_headers
 from fabric_fl.learning import DataError
+from fabric_fl.learning.disclosure.rules import OwnRules
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.display_names import capitalised, listed
 from fabric_fl.tabular.counts_task import counts_folder, counts_to_send, version_of
-from fabric_fl.tabular.local_table import OwnRules, OwnTable
+from fabric_fl.tabular.local_table import OwnTable
 from fabric_fl.tasks.taskgroup import COUNTS, has_rounded_counts, name_of
 from fabric_fl.workspace.dry_run import planned_kind, rehearse
 

@@ -24,13 +24,18 @@ from hlf.profile import ParticipantFile
 _WHO = "A Python program"
 
 
+def require_no_refusal(profile: Path, question: str) -> None:
+    """Raise `ApprovalMissing` if an approver of this organisation has declined the question."""
+    Approvals(Desk(profile)).require_no_refusal(question)
+
+
 def approval_of(
-    desk: Desk, task: Task, table: OwnTable | None, given: str | None, warn: Callable[[str], None]
+    profile: Path, task: Task, table: OwnTable | None, given: str | None, warn: Callable[[str], None]
 ) -> str | None:
     """Return the digest with which a program joins a task, in an organisation that requires approvals.
 
     Args:
-        desk: The organisation's desk.
+        profile: The organisation's folder.
         task: The task that the program is about to join.
         table: The trainer's table; None if it has other data.
         given: The digest that the caller has passed. Then the caller has compared its data with that approval.
@@ -39,6 +44,7 @@ def approval_of(
     Raises:
         ApprovalMissing: An approver has declined, or there is no approval and programs need one.
     """
+    desk = Desk(profile)
     approvals, name = Approvals(desk), name_of(task)
     approvals.require_no_refusal(name)
     is_benefit = task.model.kind == BENEFIT  # The approval of the training has announced it.

@@ -24,10 +24,11 @@ from fabric_fl.learning import (
     describe_keras_model,
     describe_mlp,
 )
+from fabric_fl.learning.local_training import train_alone
 from fabric_fl.learning.tff.client_update import descend
 from fabric_fl.learning.tff.runtime import WORKER, libraries
 from fabric_fl.tabular.benefit.comparison import compare
-from fabric_fl.tabular.benefit.local_baseline import train_alone, trainer_alone
+from fabric_fl.tabular.benefit.local_baseline import trainer_alone
 
 pytestmark = pytest.mark.tff
 

@@ -21,8 +21,8 @@ from torch_network import LOSS, task_of
 import fabric_fl as fl
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.learning import DataError, ModelError, NumpyTrainer, TorchTrainer, TrainerError, describe_mlp
+from fabric_fl.learning.local_training import train_alone
 from fabric_fl.learning.torch.model import describe_torch_model, trained_patterns
-from fabric_fl.tabular.benefit.local_baseline import train_alone
 from fabric_fl.tasks.arguments import draft_of
 
 X = torch.randn(48, 4, generator=torch.Generator().manual_seed(0))

@@ -207,15 +207,15 @@ class Forger(Participant):
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
-        honest = self._member.participation
+        honest = self._member.job
 
-        def forging(task: str, accept: bool = False) -> JobContext:
-            part = honest(task, accept)
+        def forging(task: str, options: Any = None) -> JobContext:
+            part = honest(task, options)
             part.journal = ForgingJournal(self._member.private, task)
             part.journal.forge = self.forge
             return part
 
-        self._member.participation = forging
+        self._member.job = forging
 
 
 def with_header(**changes: Any) -> Callable[[UpdateBlob, bytes], bytes]:

@@ -1,24 +1,22 @@
-"""Dependencies point one way.
-
-cli → participant, pages, audit → desk → jobs → questions → explain → ledger, learning, scoring, aggregation → hlf.
-"""
+"""Imports point one way: from commands and plug-ins to the core, and within the core down to `hlf`."""
 
 from __future__ import annotations
 
 import ast
 import subprocess
 import sys
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from functools import cache
 from graphlib import TopologicalSorter
 from pathlib import Path
 
 import pytest
+from core_alone import PLUG_INS, TABLE_READERS
 
 ROOT = Path(__file__).parents[2]
-# what stands at the left imports nothing of what stands at the right
-ABOVE = {"audit", "cli", "web", "workspace", "devices", "reporting", "network", "participant", "jobs", "tasks"}
-ABOVE |= {"sdk"}
+ABOVE = {"audit", "cli", "web", "workspace", "devices", "reporting", "network", "participant", "jobs", "tasks", "sdk"}
+# By part, the parts that it never imports.
 FORBIDDEN = {
     "blobs": ABOVE | {"learning", "ledger", "scoring"},
     "aggregation": ABOVE | {"learning", "ledger", "scoring"},
@@ -31,9 +29,12 @@ FORBIDDEN = {
     "tasks": ABOVE - {"reporting", "tasks"},
     "workspace": {"audit", "cli", "web", "network", "participant"},
     "web": {"audit", "cli", "network", "participant", "jobs"},
-    "audit": (ABOVE | {"learning"}) - {"audit"},
+    "audit": ABOVE - {"audit"},
+    "analyses": ABOVE - {"analyses", "jobs", "reporting", "tasks"},
+    "tabular": ABOVE - {"jobs", "reporting", "tasks"},
     "data": ABOVE | {"aggregation", "blobs", "learning", "ledger", "scoring"},
 }
+SHARED = "fabric_fl.tasks.taskgroup."  # names the tasks of a question, and imports only the contract
 WITHOUT_FABRIC = ("aggregation", "blobs", "data", "reporting", "learning", "scoring", "tasks")
 
 
@@ -64,10 +65,47 @@ def parts(imported: Iterable[str], package: str) -> set[str]:
 @pytest.mark.text
 @pytest.mark.parametrize("part", sorted(FORBIDDEN))
 def test_a_part_imports_nothing_of_what_stands_above_it(part: str) -> None:
-    imported = parts((name for source, name in imports() if source == part), "fabric_fl")
+    imported = parts(
+        (name for source, name in imports() if source == part and not name.startswith(SHARED)), "fabric_fl"
+    )
 
     assert imported  # the graph was read
     assert imported & FORBIDDEN[part] == set()
+
+
+def core_files() -> list[Path]:
+    outside = (*PLUG_INS, *TABLE_READERS, "fabric_fl.cli", "fabric_fl.devices", "fabric_fl.examples")
+    paths = sorted((ROOT / "fabric_fl").rglob("*.py"))
+    return [path for path in paths if not ".".join(path.relative_to(ROOT).parts).startswith(outside)]
+
+
+@pytest.mark.text
+def test_the_core_imports_no_plug_in() -> None:
+    imported = [(path.name, name) for path in core_files() for name in imported_names(path)]
+
+    assert ("runner.py", "fabric_fl.jobs.context.RunOptions") in imported
+    assert [(file, name) for file, name in imported if name.startswith(PLUG_INS)] == []
+
+
+@pytest.mark.text
+def test_the_core_loads_table_readers_only_inside_functions() -> None:
+    at_the_top = [
+        (path.name, f"{node.module}.{alias.name}")
+        for path in core_files()
+        for node in ast.parse(path.read_text()).body
+        if isinstance(node, ast.ImportFrom)
+        for alias in node.names
+    ]
+
+    assert [(file, name) for file, name in at_the_top if name.startswith(TABLE_READERS)] == []
+
+
+@pytest.mark.text
+def test_no_folder_of_the_product_has_more_than_40_modules() -> None:
+    files = [path for package in ("fabric_fl", "hlf", "chaincode", "device") for path in (ROOT / package).rglob("*.py")]
+    folder, modules = Counter(path.parent for path in files).most_common(1)[0]
+
+    assert modules <= 40, folder
 
 
 @pytest.mark.text
@@ -166,8 +204,8 @@ def test_what_verifies_an_export_loads_neither_a_ledger_nor_tensorflow() -> None
     loaded = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout.split()
 
     assert "fabric_fl.audit.verification" in loaded
-    heavy = ("tensorflow", "tensorflow_federated", "hlf.devnet", "fabric_fl.network", "fabric_fl.learning")
-    assert [name for name in loaded if name.startswith(heavy)] == []
+    heavy = ("tensorflow", "tensorflow_federated", "hlf.devnet", "fabric_fl.network", "fabric_fl.learning.trainer")
+    assert [name for name in loaded if name.startswith((*heavy, *PLUG_INS))] == []
 
 
 def test_only_the_coordinators_own_command_loads_what_its_pages_need() -> None:

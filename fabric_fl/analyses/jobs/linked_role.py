@@ -9,10 +9,13 @@ from __future__ import annotations
 import hashlib
 import logging
 import time
+from collections.abc import Mapping
+from typing import cast
 
 import numpy as np
 
 from fabric_fl.aggregation import MaskedUpdateBlob, Tensors, UpdateHeader
+from fabric_fl.analyses.jobs.linked_trainer import CrossingTrainer
 from fabric_fl.analyses.linked.errors import CrossingError, MessageError
 from fabric_fl.analyses.linked.mpc import Exchange, Received, UInt64, writers
 from fabric_fl.analyses.linked.party import SUMS, Brought, Outcome, Seat, Seating, Steps
@@ -24,7 +27,6 @@ from fabric_fl.jobs.roles.masked_trainer import MaskedRole
 from fabric_fl.jobs.roles.update_file import hand_over
 from fabric_fl.jobs.wait_notices import with_names
 from fabric_fl.learning import DataError
-from fabric_fl.learning.trainer import optional_member
 from fabric_fl.ledger import LedgerRefused
 from fabric_fl.ledger.display_names import all_of, called, joined
 from fabric_fl.ledger.status import Exchanged, TaskStatus
@@ -45,7 +47,6 @@ class CrossingRole:
     """Act for an organisation that has a seat in a cross-industry task.
 
     Attributes:
-        awaited: How many have not posted the present exchange.
         fault: Why the task cannot go on; None while it can.
 
     Args:
@@ -63,13 +64,18 @@ class CrossingRole:
         self._posted = 0
         self._told = ""
         self._disputed = 0
-        self.awaited = 0
+        self._missing = 0
         self.fault: FabricFLError | None = None
+
+    @property
+    def awaited(self) -> Mapping[str, int]:
+        """How many parties have not posted the present exchange, by the contract function that posts it."""
+        return {"exchanges:Post": self._missing} if self._missing else {}
 
     def act(self, status: TaskStatus) -> bool:
         """Take the steps that the others wait for; return whether there was one."""
         round_, me = status.round, self._part.msp_id
-        self.awaited = 0
+        self._missing = 0
         if status.finished:
             self._end(status)
             return False
@@ -109,7 +115,7 @@ class CrossingRole:
                 answer = self._post(round_, exchange, answer)
                 acted = True
             if answer.missing:
-                self.awaited = len(answer.missing)
+                self._missing = len(answer.missing)
                 return acted
             if answer.differs:
                 self._dispute(round_, joined("; ", (_told(name, who) for name, who in answer.differs.items())))
@@ -141,8 +147,8 @@ class CrossingRole:
     def _brought(self) -> Brought | None:
         """Return what this organisation brings; its table is read once."""
         if self._read is None:
-            brought = optional_member(self._part.trainer, "brought")
-            self._read = (brought(self._part.training, self._part.msp_id),)
+            trainer = cast("CrossingTrainer", self._part.trainer)  # the adapter of this role's kinds
+            self._read = (trainer.brought(self._part.training, self._part.msp_id),)
         return self._read[0]
 
     def _post(self, round_: Round, exchange: Exchange, answer: Exchanged) -> Exchanged:
@@ -295,7 +301,7 @@ class CrossingRole:
         return None
 
     def _tell(self, text: str) -> None:
-        self._part.tell(with_names(text, self._part.ledger))
+        self._part.notify(with_names(text, self._part.ledger))
 
 
 def forget_messages(part: JobContext, rounds: int) -> None:

@@ -25,44 +25,11 @@ from fabric_fl.learning.disclosure.populations import patients_of
 from fabric_fl.learning.disclosure.record_hashes import RecordHashes
 from fabric_fl.learning.errors import DataError, ModelError
 from fabric_fl.learning.models.description import ModelDescription, ModelRequest
-from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, optional_member
+from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, abilities
 from fabric_fl.tabular.local_table import OwnTable
 from hlf.osutil.atomic_write import write_whole
 
 logger = logging.getLogger(__name__)
-
-
-class NoData:
-    """Take part without data: an organisation that brings no columns to a cross-industry task computes along.
-
-    Example:
-        >>> from fabric_fl import Participant
-        >>> with Participant.connect(".network/org4", trainer=NoData()) as me:  # doctest: +SKIP
-        ...     me.run("default")
-    """
-
-    def check(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Refuse any other task."""
-        raise _no_data(task)
-
-    def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
-        """Refuse: there is nothing to train on."""
-        raise _no_data(task)
-
-    def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
-        """Refuse: there is nothing to measure on. A validator then recomputes results, and scores nobody."""
-        raise _no_data(task, "FL-DATA-HOLDOUT")
-
-    def close(self) -> None:
-        """Nothing was started."""
-
-
-def _no_data(task: TrainingTask, code: str = "FL-DATA-TYPE") -> DataError:
-    return DataError(
-        f"{task.id or 'this task'} needs data from each organisation, and none was given",
-        code=code,
-        remedy="Name the table: `--data FILE.csv`, or `me.train(task, data)` in a program.",
-    )
 
 
 class CrossingTrainer:
@@ -74,7 +41,7 @@ class CrossingTrainer:
     """
 
     def __init__(self, trainer: Trainer, private: Path) -> None:
-        self.table: OwnTable | None = optional_member(trainer, "table")
+        self.table: OwnTable | None = abilities(trainer).table
         self._folder = private / "studies"
         self._studies = DifferencingGuard(private)
 

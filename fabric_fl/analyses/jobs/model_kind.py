@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -11,17 +11,19 @@ import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.analyses.boosting.trees import Trees
-from fabric_fl.analyses.computation import Model, Study
+from fabric_fl.analyses.computation import FLOW, Model, Study
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.registry import STUDIES, analysis_class, new_study, read_study
+from fabric_fl.analyses.registry import analysis_class, analysis_of, new_study, read_study
 from fabric_fl.analyses.report import Report
 from fabric_fl.data import DataSpec, Table
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.models.description import ModelDescription, ModelRequest
+from fabric_fl.learning.registry import STUDIES
 from fabric_fl.learning.trainer import TrainingTask
 from fabric_fl.tasks.taskgroup import has_rounded_counts
 from fl_chaincode.records import Task
+from hlf.osutil.strictyaml import Field
 
 
 def describe_study(request: ModelRequest) -> ModelDescription:
@@ -151,3 +153,43 @@ def save_xgboost(place: Path, task: Task, number: int, model: ModelBlob, state: 
     assert isinstance(study, Trees)
     place.write_text(to_xgboost(study, committed_numbers(model)), encoding="utf-8")
     return place
+
+
+def review_design(model: Mapping[str, Any], terms: DataSpec, place: Field) -> Iterator[str]:
+    """Yield a note for each question about the design that the plan does not answer.
+
+    Raises:
+        TaskFileError: An answer rules the analysis out.
+    """
+    analysis = analysis_of(model["kind"], model["architecture"], terms)
+    if analysis is None:
+        return
+    try:
+        analysis.check_design()
+    except StudyError as error:
+        raise place.error(f"{error.message}. {error.remedy.rstrip('.')}") from error
+    for question in analysis.questions():
+        if question.key not in analysis.plan.design:
+            yield place.remark(f"{question.text} Answer in `plan`: `design: {{{question.key}: true}}` or `false`")
+
+
+def has_planned_options(task: Task, options: Mapping[str, Any], terms: DataSpec) -> bool:
+    """Return whether a task computes the analysis that its plan's options describe."""
+    planned = requested_study(task.model.kind, options, terms, len(task.trainers)).fields
+    computed = read_study(task.model.kind, task.model.architecture, terms).fields
+    return _without_version(planned) == _without_version(computed)
+
+
+def _without_version(fields: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a study's options without what says which version of its program computes it."""
+    return {name: value for name, value in fields.items() if name not in ("v", FLOW)}
+
+
+def replay_difference(task: Task, before: ModelBlob, after: ModelBlob) -> str:
+    """Return why a round's model cannot follow from the one before it; "" if it can."""
+    study = read_study(task.model.kind, task.model.architecture, DataSpec.from_text(task.data or ""))
+    base = before.tensors.flat()
+    if study.follows(base if base.any() else None, after.tensors.flat()):
+        return ""
+    what = "trees" if task.model.kind == "trees" else "numbers"
+    return f"the organisations did not write the same {what}, or not those that follow from the model before"

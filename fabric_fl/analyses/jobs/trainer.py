@@ -21,7 +21,7 @@ from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 from fabric_fl.learning.errors import DataError, ModelError
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.privacy.keys import secret_bytes
-from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, optional_member
+from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, abilities
 from fabric_fl.tabular.local_table import OwnTable
 
 logger = logging.getLogger(__name__)
@@ -40,7 +40,7 @@ class SumsTrainer:
     """
 
     def __init__(self, trainer: Trainer, private: Path) -> None:
-        self.table: OwnTable | None = optional_member(trainer, "table")
+        self.table: OwnTable | None = abilities(trainer).table
         self._private = private
         self._read: tuple[TrainingTask, OwnPart] | None = None
         self._studies = DifferencingGuard(private)

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from fabric_fl.analyses.presentation import Analysis, Context
 from fabric_fl.analyses.presentation import Headline as Headline  # noqa: PLC0414 - pages import it from here
-from fabric_fl.analyses.registry import STUDIES, analysis_class, analysis_of
+from fabric_fl.analyses.registry import analysis_of, planned_analysis
 from fabric_fl.analyses.report import Report
 from fabric_fl.data.labels import spoken
 from fabric_fl.data.spec import DataSpec
@@ -21,11 +21,8 @@ def analysis_in(task: Task) -> Analysis | None:
     terms = terms_of(task.data)
     if terms is None:
         return None
-    if task.model.kind == COUNTS and terms.plan is not None:
-        kind = str(terms.plan.model.get("kind", COUNTS))
-        defaults = analysis_class(kind).defaults if kind in STUDIES else {}
-        return analysis_of(kind, {**defaults, **terms.plan.model}, terms)
-    return analysis_of(task.model.kind, task.model.architecture, terms)
+    describe = planned_analysis if task.model.kind == COUNTS else analysis_of
+    return describe(task.model.kind, task.model.architecture, terms)
 
 
 def headline(task: Task, report: Report | None, context: Context | None = None) -> Headline | None:

@@ -26,10 +26,11 @@ from fabric_fl.data.schema import Number
 from fabric_fl.errors import FabricFLError
 from fabric_fl.examples.datasets import TRADES, Site, Trade
 from fabric_fl.learning import TrainingTask
+from fabric_fl.learning.local_training import train_alone
 from fabric_fl.learning.registry import part_of
 from fabric_fl.models import CommittedModels
 from fabric_fl.network import Consortium
-from fabric_fl.tabular.benefit.local_baseline import train_alone, trainer_alone
+from fabric_fl.tabular.benefit.local_baseline import trainer_alone
 
 Tell = Callable[[str], None]
 Processes = dict[Path, subprocess.Popen[str]]

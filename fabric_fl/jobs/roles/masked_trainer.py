@@ -20,7 +20,7 @@ from fabric_fl.jobs.roles.update_file import hand_over, own_update
 from fabric_fl.learning import TrainResult
 from fabric_fl.learning.disclosure.populations import Patients
 from fabric_fl.learning.errors import DataError
-from fabric_fl.learning.trainer import optional_member
+from fabric_fl.learning.trainer import abilities
 from fabric_fl.learning.trainer_checks import require_count
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.differencing import ExposedUpdate, ShownError, answers_for
@@ -105,7 +105,7 @@ class MaskedRole:
     def _table(self) -> int:
         """Return the number of this organisation's table: 1 for a trainer that has none."""
         part = self._part
-        number = optional_member(part.trainer, "table_number")
+        number = abilities(part.trainer).table_number
         if number is None:
             return 1
         own = part.ledger.records(Masking, {"participant": part.msp_id})
@@ -161,7 +161,7 @@ class MaskedRole:
         if shown and self._same_populations():  # The others may not know that two populations are the same people.
             visible = {case.member for case in MaskedTasks(part.ledger).shown(part.task)}
             concerned = tuple(case for case in shown if case in concerned or case.member not in visible)
-        if concerned and not part.accept:
+        if concerned and not part.options.accept:
             raise ShownError(
                 "; ".join(map(str, concerned)),
                 remedy=f"{remedy()} To take part anyway, pass `--accept`, or `accept=True`.",
@@ -199,7 +199,7 @@ class MaskedRole:
         It keeps the weight of its first task with the same data: `maskedtasks.py` says why.
         """
         part = self._part
-        count = optional_member(part.trainer, "num_examples")
+        count = abilities(part.trainer).num_examples
         if count is None:
             self._trained[round_.j] = self._train(round_.j, round_.number)
             examples = self._trained[round_.j].num_examples

@@ -14,7 +14,7 @@ from fabric_fl.blobs import BlobUnavailableError
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.journal import ScoreEntry, new_nonce
 from fabric_fl.learning import DataError
-from fabric_fl.learning.trainer import optional_member
+from fabric_fl.learning.trainer import abilities
 from fabric_fl.learning.trainer_checks import measured, slope
 from fabric_fl.scoring import Scores, score_gains, score_round
 from fabric_fl.scoring.rounding import rounded
@@ -79,9 +79,10 @@ class Scorer:
 
     def _gains(self, round_: Round, inputs: RoundInputs, result: AggregationResult) -> Scores:
         trainer, task = self._part.trainer, self._part.training
-        method = optional_member(trainer, "holdout_gradient")
+        method = abilities(trainer).holdout_gradient
 
         def gradient(model: ModelBlob) -> Tensors:
+            assert method is not None  # Without it, the scorer uses losses.
             return slope(trainer, method(task, model), model.tensors)
 
         earlier = self._earlier(self._part.models.record(round_.j - 1))
@@ -93,7 +94,7 @@ class Scorer:
             result,
             earlier,
             self._evaluate,
-            method and gradient,
+            None if method is None else gradient,
             self._held,
             merit=self._part.task.scoring.by_merit,
         )
@@ -111,7 +112,7 @@ class Scorer:
 
     def _holdout_examples(self, round_: Round) -> int | None:
         """Return how many examples the metrics stand on; None where the trainer does not tell."""
-        count = optional_member(self._part.trainer, "holdout_examples")
+        count = abilities(self._part.trainer).holdout_examples
         if self._examples is None and count is not None:
             self._examples = count(self._part.training, self._part.models.read(round_.j - 1))
         return self._examples

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from fabric_fl.jobs.context import JobContext, PhaseTimer
+from fabric_fl.jobs.context import JobContext
+from fabric_fl.jobs.phase_timer import PhaseTimer
 from fabric_fl.jobs.roles.validator import ValidatorRole
 from fabric_fl.ledger.status import TaskStatus, Unsettled
 from fl_chaincode.records import RUNNING, SETTLE

@@ -6,9 +6,10 @@ import logging
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from typing import Protocol
 
 from fabric_fl.aggregation import ModelBlob, UpdateBlob, decode_update
-from fabric_fl.analyses.jobs.linked_role import CrossingRole
+from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.journal import UpdateEntry, new_nonce
 from fabric_fl.jobs.roles.masked_trainer import MaskedRole
@@ -18,8 +19,8 @@ from fabric_fl.jobs.scaffold import Scaffold
 from fabric_fl.learning import DataError, ModelError, TrainResult, make_update, training_seed
 from fabric_fl.learning.disclosure.example_filter import Selection
 from fabric_fl.learning.privacy.noise_trial import BaselineComparison, rehearse_noise, worth_of
-from fabric_fl.learning.registry import kind_of
-from fabric_fl.learning.trainer import optional_member
+from fabric_fl.learning.registry import imported, kind_of
+from fabric_fl.learning.trainer import abilities
 from fabric_fl.learning.trainer_checks import check_trainer_outputs, require_change, train_and_validate
 from fabric_fl.ledger.status import TaskStatus
 from fl_chaincode.hashes import update_commitment
@@ -30,6 +31,23 @@ logger = logging.getLogger(__name__)
 
 _TRIED = 2
 """After so many models that are no better than a guess the sponsor of a task with noise is asked."""
+
+
+class CustomRole(Protocol):
+    """The role with which a kind of model replaces the trainer's, such as a party of a linked analysis.
+
+    Attributes:
+        fault: Why the task cannot come to a result; None while it can.
+    """
+
+    fault: FabricFLError | None
+
+    @property
+    def awaited(self) -> Mapping[str, int]:
+        """How many more calls of each contract function must come before there is something to do."""
+
+    def act(self, status: TaskStatus) -> bool:
+        """Take the steps that the others wait for; return whether there was one."""
 
 
 class TrainerRole:
@@ -49,13 +67,14 @@ class TrainerRole:
         self._masked = MaskedRole(participation, publisher, self._trained)
         self._selection = _selection(participation)
         self._scaffold = Scaffold(participation) if participation.training.algorithm == SCAFFOLD else None
-        self._crossing = None if participation.task.crossing is None else CrossingRole(participation, self._masked)
+        role = kind_of(participation.task.model.kind).role
+        self._custom: CustomRole | None = imported(role)(participation, self._masked) if role else None
 
     def act(self, status: TaskStatus) -> bool:
         """Take the steps that the round waits for from this organisation; return whether there was one."""
         round_ = status.round
-        if self._crossing is not None:
-            return self._crossing.act(status)
+        if self._custom is not None:
+            return self._custom.act(status)
         if status.due("tasks:Join"):
             if not self._ready(status.head.j):
                 return False
@@ -105,8 +124,7 @@ class TrainerRole:
     @property
     def awaited(self) -> Mapping[str, int]:
         """Return how many more calls of each function must come before there is something to do; {} if that is open."""
-        missing = 0 if self._crossing is None else self._crossing.awaited
-        return {"exchanges:Post": missing} if missing else {}
+        return {} if self._custom is None else self._custom.awaited
 
     def require_result(self) -> None:
         """Refuse to go on as if a task had come to a result that it cannot have.
@@ -114,8 +132,8 @@ class TrainerRole:
         Raises:
             FabricFLError: It says why.
         """
-        if self._crossing is not None and self._crossing.fault is not None:
-            raise self._crossing.fault
+        if self._custom is not None and self._custom.fault is not None:
+            raise self._custom.fault
 
     def _trains_at_once(self, round_: Round) -> bool:
         """Return whether the update is there already, or the trainer has it."""
@@ -125,7 +143,7 @@ class TrainerRole:
 
     def _ready(self, number: int, seed: int | None = None) -> bool:
         """Return whether the trainer answers at once: while it waits for others, this organisation goes on."""
-        answers = optional_member(self._part.trainer, "answers_at_once")
+        answers = abilities(self._part.trainer).answers_at_once
         if answers is None:
             return True
         self._require_able()
@@ -153,7 +171,7 @@ class TrainerRole:
     def _rehearse_noise(self, initial: ModelBlob) -> None:
         """Have the sponsor try a task with noise on its own records: the task waits for it, and nobody has paid yet."""
         part, task = self._part, self._part.task
-        if task.privacy is None or part.msp_id != task.sponsor or part.accept:
+        if task.privacy is None or part.msp_id != task.sponsor or part.options.accept:
             return
         worth = rehearse_noise(
             part.trainer, part.training, task.id, part.msp_id, initial, rounds=task.rounds, organisations=task.k
@@ -178,7 +196,7 @@ class TrainerRole:
         part, task, round_ = self._part, self._part.task, status.round
         if task.privacy is None or round_.j != _TRIED + 1 or part.journal.update(round_.number) is not None:
             return False
-        if part.accept or task.sponsor in status.submitted or task.sponsor not in round_.selected:
+        if part.options.accept or task.sponsor in status.submitted or task.sponsor not in round_.selected:
             return False
         if self._worths is None:
             tried = range(1, _TRIED + 1)
@@ -208,14 +226,14 @@ class TrainerRole:
     def _require_able(self) -> None:
         """Reject a trainer that would ignore the algorithm or the noise that the task asks for."""
         algorithm = self._part.training.algorithm
-        if algorithm is not None and not optional_member(self._part.trainer, "corrects_drift"):
+        if algorithm is not None and not abilities(self._part.trainer).corrects_drift:
             raise ModelError(
                 f"{self._part.task.id} trains with {algorithm}, which {type(self._part.trainer).__name__} lacks",
                 code="FL-MODEL-OPTION",
                 remedy="Take part with NumpyTrainer, TFFTrainer, KerasTrainer or TorchTrainer. "
                 "For a custom trainer, see `corrects_drift` in docs/api.md.",
             )
-        if self._part.task.privacy is not None and not optional_member(self._part.trainer, "adds_noise"):
+        if self._part.task.privacy is not None and not abilities(self._part.trainer).adds_noise:
             raise ModelError(
                 f"{self._part.task.id} asks for noise in training, which {type(self._part.trainer).__name__} lacks",
                 code="FL-PRIVACY-TRAINER",
@@ -233,22 +251,20 @@ class TrainerRole:
             self._warn_unmeasured(task.stop.metric, model)
         alone = task.masking is not None and task.masking.groups == 1  # one sum has nothing to be compared with
         by_losses = (
-            scores
-            and not alone
-            and (optional_member(trainer, "holdout_gradient") is None or not task.scoring.is_cumulative)
+            scores and not alone and (abilities(trainer).holdout_gradient is None or not task.scoring.is_cumulative)
         )
         check_trainer_outputs(trainer, self._part.training, model, compares=by_losses or task.worst is not None)
 
     def _warn_unmeasured(self, metric: str, model: ModelBlob) -> None:
         """Warn before the first round if this validator cannot measure the metric by which the task stops."""
-        part, count = self._part, optional_member(self._part.trainer, "holdout_examples")
+        part, count = self._part, abilities(self._part.trainer).holdout_examples
         try:
             if count is not None:
                 count(part.training, model)
         except DataError as error:
             if error.code != "FL-DATA-HOLDOUT":
                 raise
-            part.tell(
+            part.notify(
                 f"{part.task.id} stops when its {metric} no longer improves, and your organisation has no holdout. "
                 "If no validator measures it, the task ends early."
             )
@@ -362,6 +378,6 @@ def _selection(part: JobContext) -> Selection | None:
     Studies see to it themselves, noise hides single records anyway, and plain updates are read one by one.
     """
     task = part.task
-    if task.masking is None or task.privacy is not None or kind_of(task.model.kind).adapter or part.private is None:
+    if task.masking is None or task.privacy is not None or kind_of(task.model.kind).adapter:
         return None
     return Selection(part.training, part.trainer, part.private)

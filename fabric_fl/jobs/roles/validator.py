@@ -22,13 +22,14 @@ from fabric_fl.aggregation import (
     header_of,
 )
 from fabric_fl.aggregation.inputs import expected_header
-from fabric_fl.analyses.linked.tasks import pieces_of
 from fabric_fl.blobs import BlobStore
-from fabric_fl.jobs.context import JobContext, PhaseTimer
+from fabric_fl.jobs.context import JobContext
+from fabric_fl.jobs.phase_timer import PhaseTimer
 from fabric_fl.jobs.roles.divergence_check import Divergence
 from fabric_fl.jobs.roles.publisher import ModelPublisher
 from fabric_fl.jobs.roles.scorer import Scorer
 from fabric_fl.jobs.roles.update_fetcher import UpdateFetcher
+from fabric_fl.learning.registry import pieces_of
 from fabric_fl.ledger.refusals import Refusal, refusals
 from fabric_fl.ledger.status import Revealed, TaskStatus
 from fl_chaincode import hashes

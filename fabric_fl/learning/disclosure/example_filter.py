@@ -18,8 +18,7 @@ from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 from fabric_fl.learning.disclosure.populations import Patients, patients_of
 from fabric_fl.learning.disclosure.record_hashes import RecordHashes
-from fabric_fl.learning.trainer import Trainer, TrainingTask, optional_member
-from fabric_fl.tabular.local_table import OwnTable
+from fabric_fl.learning.trainer import Trainer, TrainingTask, abilities
 
 logger = logging.getLogger(__name__)
 
@@ -49,8 +48,7 @@ class Selection:
     def __init__(self, task: TrainingTask, trainer: Trainer, private: Path) -> None:
         self._task, self._trainer = task, trainer
         self._studies = DifferencingGuard(private)
-        table = optional_member(trainer, "table")
-        self._table: OwnTable | None = table if isinstance(table, OwnTable) and task.data is not None else None
+        self._table = None if task.data is None else abilities(trainer).table
         self._terms = None if self._table is None else DataSpec.from_text(task.data or "")
         self._least = LEAST if self._terms is None else self._terms.schema.least
         self._name, self._told = "", ""
@@ -62,7 +60,7 @@ class Selection:
         Raises:
             DataError: The organisation cannot take part with these examples (FL-DATA-EARLIER).
         """
-        select = optional_member(self._trainer, "select")
+        select = abilities(self._trainer).select
         return select is not None and bool(select(self._chosen))
 
     def begin(self) -> None:

@@ -11,7 +11,7 @@ import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self
 
 import numpy as np
 
@@ -24,8 +24,10 @@ from fabric_fl.learning.disclosure.cohort_match import PatientNumbers, Verdict, 
 from fabric_fl.learning.disclosure.history_store import Earlier, Notes
 from fabric_fl.learning.disclosure.record_hashes import RecordHashes
 from fabric_fl.learning.errors import DataError
-from fabric_fl.tabular.local_table import OwnTable
 from hlf.osutil.atomic_write import PRIVATE, write_whole
+
+if TYPE_CHECKING:
+    from fabric_fl.tabular.local_table import OwnTable
 
 NEW = "other patients"
 """The analyst's answer "No, these are other patients". All other answers are IDs of populations."""

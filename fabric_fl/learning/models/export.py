@@ -30,7 +30,6 @@ from fabric_fl.learning.registry import part_of
 from fabric_fl.learning.tff.io_spec import Interface
 from fabric_fl.learning.tff.model import KIND, build_keras_model, make_optimizer, model_fn
 from fabric_fl.learning.tff.runtime import libraries, tensorflow
-from fabric_fl.tabular.keras_preprocessing import with_named_inputs
 from fl_chaincode.records import Task
 from fl_chaincode.specification import ModelSpec
 
@@ -51,6 +50,8 @@ def to_keras(task: Task, model: ModelBlob) -> Any:
     terms = None if task.data is None else DataSpec.from_text(task.data)
     if terms is None or terms.policy is not None:
         return network
+    from fabric_fl.tabular.keras_preprocessing import with_named_inputs
+
     return with_named_inputs(network, terms, task.model.loss)
 
 

@@ -20,7 +20,6 @@ from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.models.prediction import like_input, predict, predict_arrays, predict_table, takes_arrays
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.trainer import TrainingTask
-from fabric_fl.tabular.offline_rl.policy import decide
 from fl_chaincode.errors import FLError
 from fl_chaincode.records import Task
 
@@ -85,6 +84,8 @@ class SavedModel:
 
     def decide(self, state: Any) -> int:
         """Return the number of the best action in a state, as `Participant.decide` does."""
+        from fabric_fl.tabular.offline_rl.policy import decide
+
         return decide(TrainingTask.from_spec(self.task), self.weights, state)
 
 

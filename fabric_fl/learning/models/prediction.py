@@ -12,7 +12,6 @@ import numpy as np
 
 from fabric_fl.aggregation import ModelBlob
 from fabric_fl.data import DataSpec, ReadingOptions, TableError
-from fabric_fl.data.reader import read_new_records, reading_as_usual
 from fabric_fl.data.schema import Category, Number, Schema
 from fabric_fl.data.table import Table
 from fabric_fl.learning.datasets.convert import Array, array_of
@@ -81,6 +80,8 @@ def predict_table(
     """
     terms = _terms(task)
     outputs = part_of(task.kind, "outputs")
+    from fabric_fl.data.reader import read_new_records
+
     try:
         schema, chosen = read_as(task, data, reading, usual)
         table, unfit = read_new_records(data, schema, chosen)
@@ -146,6 +147,8 @@ def read_as(
         others = [column.name for column in schema.columns if column.name not in known]
         schema = replace(schema, columns=tuple(column for column in schema.columns if column.name in known))
         reading, usual = (None if given is None else given.without(others) for given in (reading, usual))
+    from fabric_fl.data.reader import reading_as_usual
+
     return schema, reading_as_usual(data, schema, reading, usual)
 
 

@@ -15,10 +15,10 @@ from fabric_fl.aggregation import ModelBlob
 from fabric_fl.data import DataSpec
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import DataError, TrainingError
+from fabric_fl.learning.local_training import train_alone
 from fabric_fl.learning.metrics import Answers
-from fabric_fl.learning.trainer import Trainer, TrainingTask, optional_member
+from fabric_fl.learning.trainer import Trainer, TrainingTask, abilities
 from fabric_fl.learning.trainer_checks import held_out
-from fabric_fl.tabular.benefit.local_baseline import train_alone
 
 _TIMES = 3
 """So often a rehearsal is in vain before people are told: chance may spoil one."""
@@ -55,7 +55,7 @@ def worth_of(trainer: Trainer, task: TrainingTask, model: ModelBlob) -> Baseline
         task: What it has to know of the task.
         model: Any model of the task.
     """
-    answers = optional_member(trainer, "holdout_answers")
+    answers = abilities(trainer).holdout_answers
     if answers is None or (task.data is not None and DataSpec.from_text(task.data).policy is not None):
         return None
     try:

@@ -1,6 +1,13 @@
-"""What is the matter with a network, and what to do about it."""
+"""Diagnose a network, and suggest a remedy for each finding."""
 
+from typing import TYPE_CHECKING
+
+from fabric_fl._lazy import loader
 from fabric_fl.network.doctor.finding import Finding
-from fabric_fl.network.doctor.run_checks import Check, examine
+
+if TYPE_CHECKING:
+    from fabric_fl.network.doctor.run_checks import Check, examine
 
 __all__ = ["Check", "Finding", "examine"]
+
+__getattr__ = loader(__name__, dict.fromkeys(("Check", "examine"), "run_checks"))

@@ -17,7 +17,7 @@ from fabric_fl.data.values import Mask
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.metrics import to_probabilities, truth_of
-from fabric_fl.learning.trainer import Trainer, TrainingTask, optional_member
+from fabric_fl.learning.trainer import Trainer, TrainingTask, abilities
 from fabric_fl.learning.trainer_checks import held_out
 from fabric_fl.tabular.benefit.local_baseline import Ridge
 from fabric_fl.tabular.local_table import OwnTable
@@ -58,7 +58,7 @@ class HoldoutPredictions:
         Raises:
             DataError: There is no holdout, or the trainer does not tell what a model says of it (FL-DATA-HOLDOUT).
         """
-        answers = optional_member(trainer, "holdout_answers")
+        answers = abilities(trainer).holdout_answers
         if answers is None:
             raise DataError(
                 f"{type(trainer).__name__} does not return predictions for its holdout",
@@ -75,7 +75,7 @@ class HoldoutPredictions:
         outputs = by_common.shape[1]
         truth = truth_of(task.loss, labels, outputs)
         learnt, people, who = truth, np.arange(len(labels)), "records"
-        table = optional_member(trainer, "table")
+        table = abilities(trainer).table
         if type(table) is OwnTable and task.data is not None:  # devices keep theirs
             examples, kept = table.examples(task.data)
             learnt = truth_of(task.loss, np.asarray(examples.y[:]), outputs)

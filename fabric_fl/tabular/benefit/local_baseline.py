@@ -15,15 +15,16 @@ from typing import Any
 
 import numpy as np
 
-from fabric_fl.aggregation import ModelBlob, Tensors
+from fabric_fl.aggregation import ModelBlob
 from fabric_fl.data import DataSpec
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import Examples
 from fabric_fl.learning.errors import LearningError
+from fabric_fl.learning.local_training import train_alone
 from fabric_fl.learning.metrics import squared_errors, truth_of
 from fabric_fl.learning.registry import make_trainer
-from fabric_fl.learning.trainer import Trainer, TrainingTask, optional_member, training_seed
-from fabric_fl.learning.trainer_checks import held_out, train_and_validate
+from fabric_fl.learning.trainer import Trainer, TrainingTask, abilities
+from fabric_fl.learning.trainer_checks import held_out
 from fabric_fl.tabular.local_table import OwnTable
 
 logger = logging.getLogger(__name__)
@@ -39,33 +40,9 @@ _TINY = 1e-9  # so that columns that follow from others do no harm
 def trainer_alone(kind: str, data: Any, holdout: Any) -> Trainer:
     """Make a trainer whose models stay with its organisation. The arguments are those of `make_trainer`."""
     trainer = make_trainer(kind, data, holdout)
-    if (stay_in_process := optional_member(trainer, "stay_in_process")) is not None:
+    if (stay_in_process := abilities(trainer).stay_in_process) is not None:
         stay_in_process()
     return trainer
-
-
-def train_alone(
-    trainer: Trainer, task: TrainingTask, name: str, msp_id: str, initial: ModelBlob, times: int
-) -> ModelBlob:
-    """Train from the same initial weights for as many rounds as the common model had, on the trainer's data alone.
-
-    Args:
-        trainer: The organisation's.
-        task: What it has to know of the task.
-        name: The task's id.
-        msp_id: The organisation.
-        initial: The task's initial model.
-        times: How many models were committed.
-    """
-    model = initial
-    for number in range(1, times + 1):
-        delta = train_and_validate(trainer, task.for_round(number), model, training_seed(name, number, msp_id)).delta
-        weights = {
-            tensor: (np.asarray(array, np.float64) - np.asarray(delta[tensor], np.float64)).astype(np.float32)
-            for tensor, array in model.tensors.items()
-        }
-        model = ModelBlob(Tensors(weights))
-    return model
 
 
 @dataclass(frozen=True)
@@ -127,7 +104,7 @@ def best_alone(
 def _better_ridge(
     trainer: Trainer, task: TrainingTask, name: str, msp_id: str, initial: ModelBlob, times: int
 ) -> Ridge | None:
-    table = optional_member(trainer, "table")
+    table = abilities(trainer).table
     if type(table) is not OwnTable or task.data is None:  # devices keep theirs
         return None
     examples, _ = table.examples(task.data)
@@ -141,7 +118,9 @@ def _better_ridge(
             other = trainer_alone(task.kind, (rest.x, rest.y), (left.x, left.y))
             try:
                 model = train_alone(other, task, name, msp_id, initial, times)
-                said, labels = held_out(other, optional_member(other, "holdout_answers")(task, model))
+                predict = abilities(other).holdout_answers
+                assert predict is not None  # All trainers that read tables have it.
+                said, labels = held_out(other, predict(task, model))
             finally:
                 other.close()
             outputs = said.reshape(len(labels), -1).shape[1]

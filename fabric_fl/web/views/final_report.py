@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Any
 from markupsafe import Markup
 
 from fabric_fl.aggregation.millionths import NUM_EXAMPLES
-from fabric_fl.analyses.registry import is_study
 from fabric_fl.analyses.text.headline import Headline, analysis_in, headline
 from fabric_fl.analyses.text.methods import methods
 from fabric_fl.analyses.text.related_tasks import context_of
@@ -220,7 +219,7 @@ def _committed_sums(task: Task, blob: ModelBlob, table: Report) -> Sums | None:
     from fabric_fl.analyses.browser_data import solvable
     from fabric_fl.analyses.jobs.model_kind import committed_numbers, study_of
 
-    if not is_study(task.model.kind, task.model.architecture):
+    if not kind_of(task.model.kind).replay:  # Only then do its numbers follow from the model before.
         return None
     study = solvable(study_of(TrainingTask.from_spec(task)), committed_numbers(blob), table)
     return None if study is None else Sums(encode(blob), study)

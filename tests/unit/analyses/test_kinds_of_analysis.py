@@ -13,10 +13,11 @@ from studies import lifelines
 from studytask import Study
 
 from fabric_fl.analyses.presentation import Analysis, Context, Picture, Undescribed
-from fabric_fl.analyses.registry import LINKED, STUDIES, analysis_class, analysis_of, study_class
+from fabric_fl.analyses.registry import analysis_class, analysis_of, study_class
 from fabric_fl.analyses.text.plan_text import planned
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.learning import registry
+from fabric_fl.learning.registry import LINKED, STUDIES
 from fabric_fl.models import CommittedModels
 from fabric_fl.web.paper import paper_of
 from fabric_fl.web.views.final_report import closing_report

@@ -12,11 +12,11 @@ from scipy.stats import ttest_ind
 from studies import lifelines
 from studytask import Study
 
-from fabric_fl.analyses.registry import OTHERS, STUDIES
+from fabric_fl.analyses.registry import OTHERS
 from fabric_fl.audit import replay_task
 from fabric_fl.blobs import BlobReader
 from fabric_fl.coordinator import TaskFileError, read_task_file
-from fabric_fl.learning.registry import CROSSED, KINDS, Kind, kind_of, part_of
+from fabric_fl.learning.registry import CROSSED, KINDS, STUDIES, Kind, kind_of, part_of
 from fabric_fl.plugins import AddedKindError, added_kind
 
 PAGE = (Path(__file__).parents[3] / "docs" / "own-studies.md").read_text()

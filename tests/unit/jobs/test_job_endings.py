@@ -12,7 +12,7 @@ def test_a_task_that_was_cancelled_before_its_first_model_says_so(consortium):
         ledger.cancel_task(TASK)
     said = []
     with consortium.participant("Org1MSP") as me:
-        me._member.on_wait = said.append
+        me._member.notify = said.append
         assert me.run(TASK).number == 0
     assert said == ["task-1 was cancelled after 0 of 3 models: there is only the initial one, which has learnt nothing"]
 

@@ -53,7 +53,7 @@ def test_one_of_an_older_program_is_explained_wherever_people_look(consortium, p
     monkeypatch.setattr(roles_trainer, "trained", lambda trainer, *given: trainer.train(*given))  # as released
     said = {msp_id: [] for msp_id in ORGANISATIONS}
     for participant in participants:
-        participant._member.on_wait = said[participant.msp_id].append
+        participant._member.notify = said[participant.msp_id].append
     ledger = consortium.ledgers["Org1MSP"]
     told = f"task-1, round 1: the update of Org2MSP (Org2MSP) is refused, {WHY}"
     consortium.run(

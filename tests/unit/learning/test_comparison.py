@@ -8,8 +8,9 @@ import pytest
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.data import DataSpec, read_schema
 from fabric_fl.learning import DataError, NumpyTrainer, TrainingTask, describe_mlp
+from fabric_fl.learning.local_training import train_alone
 from fabric_fl.tabular.benefit.comparison import compare
-from fabric_fl.tabular.benefit.local_baseline import Ridge, best_alone, train_alone
+from fabric_fl.tabular.benefit.local_baseline import Ridge, best_alone
 
 BINARY = {"kind": "numpy-mlp", "optimizer": "sgd", "learning_rate": "0.5", "epochs": 2, "batch_size": 8}
 

@@ -12,7 +12,7 @@ from soaking import times
 from fabric_fl.data.subject_ids import fingerprint
 from fabric_fl.learning import DataError
 from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
-from fabric_fl.tabular.local_table import OwnRules
+from fabric_fl.learning.disclosure.rules import OwnRules
 
 SCHEMA = """
 columns:

@@ -6,7 +6,7 @@ import pytest
 from ownstudies import Organisation
 
 from fabric_fl.learning import DataError
-from fabric_fl.tabular.local_table import OwnRules
+from fabric_fl.learning.disclosure.rules import OwnRules
 
 SCHEMA = """
 columns:

@@ -114,7 +114,7 @@ def test_another_task_under_this_name_is_not_taken_for_it(release):
     with pytest.raises(FabricFLError, match="release-worth"):
         me.benefit("release")
     said = []
-    me._member.on_wait = said.append
+    me._member.notify = said.append
     assert me.train("release").number == 2  # the result does not depend on the benefit
     assert said[-1].startswith("The benefit of release is not computed: release-worth does not match")
     me.close()
@@ -155,7 +155,7 @@ def test_the_wait_for_a_task_ends_when_its_question_is_withdrawn_after_the_count
     release.create()
     me = release.participant(1)
     counts = Question(me.ledger, "release").counts
-    me._member.on_wait = lambda _: release.consortium.ledgers["Org1MSP"].withdraw_task(counts.id, "too few patients")
+    me._member.notify = lambda _: release.consortium.ledgers["Org1MSP"].withdraw_task(counts.id, "too few patients")
 
     with pytest.raises(FabricFLError, match="release was withdrawn: “too few patients”"):
         me.await_task("release", counts)

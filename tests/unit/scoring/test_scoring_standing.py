@@ -61,7 +61,7 @@ def test_who_starts_again_compares_with_the_last_rounds_updates_as_far_as_anybod
     consortium.create_task(k=3, min_updates=3, rounds=1, scoring=STANDING)
     consortium.run()
     with consortium.participant("Org1MSP") as again:
-        part = again._member.participation(TASK)
+        part = again._member.job(TASK)
         scorer, model = Scorer(part, again._member.worker), part.models.record(1)
         revealed = [reveal.digest for _, reveal in part.ledger.updates(TASK, 1) if reveal]
 

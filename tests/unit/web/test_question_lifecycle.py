@@ -19,8 +19,8 @@ from fabric_fl.cli.support.saved_data_args import reading_in
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.exit_status import last_word
 from fabric_fl.jobs.lock import only_job
-from fabric_fl.tabular.counts_creation import require_not_ended
 from fabric_fl.tabular.plan_check import PlanError
+from fabric_fl.tasks.taskgroup import require_not_ended
 from fabric_fl.workspace.folder import Desk
 from hlf.devnet.identity import Organization
 

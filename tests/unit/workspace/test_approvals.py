@@ -10,6 +10,7 @@ from approvals import ask as approvals_ask
 from specifications import specification
 
 from fabric_fl.data import ReadingOptions
+from fabric_fl.jobs.approval_policy import ApprovalPolicy
 from fabric_fl.ledger.memory import MemoryLedger
 from fabric_fl.ledger.waiting import declined
 from fabric_fl.reporting.withdrawal_text import REFUSED
@@ -350,7 +351,7 @@ def test_a_program_without_an_approval_is_reported_or_stopped(desk, consortium, 
         """Return whether an update is sent."""
         stop.clear()
         with consortium.participant("Org1MSP", on_step=lambda *_: stop.set(), on_wait=warnings.append) as me:
-            me.profile, me._needs_approval = desk.profile, True
+            me._member.approvals = ApprovalPolicy(desk.profile, is_required=True)
             me.run(consortium.task, stop=stop)
         return bool(ledger.status(consortium.task).submitted)
 

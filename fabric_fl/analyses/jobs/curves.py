@@ -1,0 +1,26 @@
+"""Take part in the survival curves that a plan adds to its result."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+
+from fabric_fl.analyses.questions.curves_task import curves_task
+from fabric_fl.errors import FabricFLError
+from fabric_fl.jobs.context import OrganisationContext, RunOptions
+from fabric_fl.jobs.workflow import JoinDeadline, run
+from fl_chaincode.records import Task
+
+
+def take_part_in_curves(member: OrganisationContext, task: Task, choices: RunOptions) -> None:
+    """Take part in the curves that a task's plan has beside its result, if the others do so, too."""
+    try:
+        curves = member.outage.call_with_retry(partial(curves_task, member.ledger, member.store, task), choices.stop)
+        if curves is not None:
+            run(
+                member,
+                curves.id,
+                replace(choices, stop=JoinDeadline(member.ledger, curves, choices.stop), progress=None),
+            )
+    except FabricFLError as error:  # the result itself is there
+        member.notify(f"Your organisation does not take part in the survival curves of {task.id}: {error.message}")

@@ -1,0 +1,95 @@
+"""The entries with which analyses plug into the table of model kinds, derived from their classes."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+from fabric_fl.analyses.computation import Study
+from fabric_fl.analyses.registry import as_study, study_class
+from fabric_fl.learning.registry import FILE_EXPORT, LINKED, MASKED_SUMS, STUDIES, XGBOOST_EXPORT, Kind
+
+_STUDY = Kind(
+    trainers=("fabric_fl.learning.numpy_trainer:NumpyTrainer",),  # has the table
+    adapter="fabric_fl.analyses.jobs.trainer:SumsTrainer",
+    describe="fabric_fl.analyses.jobs.model_kind:describe_study",
+    task=MASKED_SUMS,
+    everybody=True,
+    holds_out=False,
+    continues=False,
+    results="fabric_fl.analyses.jobs.model_kind:study_results",
+    counts=2,
+    review="fabric_fl.analyses.jobs.model_kind:review_design",
+    options="fabric_fl.analyses.registry:new_study",
+    again="fabric_fl.analyses.jobs.model_kind:describe_again",
+    analysis="fabric_fl.analyses.registry:analysis_of",
+    replay="fabric_fl.analyses.jobs.model_kind:replay_difference",
+)
+"""What all analyses have in common."""
+
+_ITERATED: Mapping[str, Any] = {
+    "scoring": {"rule": "standing"},  # so that `step` is opened
+    "stop": {"metric": "step", "direction": "min", "target": 10, "patience": None, "min_delta": 0},
+}
+"""A study that ends when no coefficient moves by more than a hundred-thousandth of its standard error."""
+
+_MORE: Mapping[str, Mapping[str, Any]] = {
+    "trees": {
+        "holds_out": True,
+        "counts": 1,
+        "exports": FILE_EXPORT | XGBOOST_EXPORT,
+    }
+}
+"""What does not follow from a study's class."""
+
+_LINKED = replace(
+    _STUDY,
+    adapter="fabric_fl.analyses.jobs.linked_trainer:CrossingTrainer",
+    describe="fabric_fl.analyses.jobs.linked_trainer:describe_crossing",
+    fields={
+        "columns": "the columns of `data` to use; by default all",
+        "reference": "by column, the level with which the others are compared",
+    },
+    task={
+        **_STUDY.task,
+        "crossing": {"v": 1},
+        "rounds": 1,
+        "stop": None,
+        "budget": 0,
+    },
+    results="fabric_fl.analyses.jobs.linked_trainer:crossing_results",
+    role="fabric_fl.analyses.jobs.linked_role:CrossingRole",
+    pieces="fabric_fl.analyses.linked.tasks:pieces_of",
+    replay="",
+)
+
+
+def kind_of_analysis(name: str, added: Any = None) -> Kind | None:
+    """Return the `Kind` of an analysis; None if what a package adds under this name is not an analysis.
+
+    Args:
+        name: The kind's name in tasks.
+        added: What the entry point of another package leads to; None for the analyses of fabric-fl.
+    """
+    if name in LINKED:
+        return _LINKED
+    if name in STUDIES:
+        is_planned = "fabric_fl.analyses.jobs.model_kind:has_planned_options"
+        return replace(_of_study(study_class(name)), is_planned=is_planned, **_MORE.get(name, {}))
+    study = as_study(added)
+    return None if study is None else _of_study(study)
+
+
+def _of_study(study: type[Study]) -> Kind:
+    """Return what is known of a study."""
+    known = replace(_STUDY, fields=study.options, task={**_STUDY.task, **(_ITERATED if study.iterates else {})})
+    if study.outputs is Study.outputs:  # it says nothing of single records
+        return known
+    return replace(
+        known,
+        exports=FILE_EXPORT,
+        outputs="fabric_fl.analyses.jobs.model_kind:study_outputs",
+        needs="fabric_fl.analyses.jobs.model_kind:study_needs",
+        reads="fabric_fl.analyses.jobs.model_kind:study_reads",
+    )

@@ -1,0 +1,21 @@
+"""Recognise a table by its type, without loading any reader."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+
+def is_table(data: Any) -> bool:
+    """Return whether data need a schema to be trained on: a file, a packed folder, a DataFrame or a cursor."""
+    return isinstance(data, str | Path) or is_frame(data) or is_cursor(data)
+
+
+def is_frame(data: Any) -> bool:
+    """Return whether data are a DataFrame of pandas or polars."""
+    return hasattr(data, "columns") and (hasattr(data, "itertuples") or hasattr(data, "iter_rows"))
+
+
+def is_cursor(data: Any) -> bool:
+    """Return whether data are a database cursor that has run a query."""
+    return hasattr(data, "fetchmany") and bool(getattr(data, "description", None))

@@ -1,0 +1,68 @@
+"""Whether an organisation's approvers allow a job: the core's only interface to approvals."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from fabric_fl.errors import FabricFLError
+from fabric_fl.learning.registry import imported
+from fl_chaincode.records import Task
+
+
+class ApprovalsUnavailableError(FabricFLError):
+    """A job needs to check approvals, and the code that does so cannot be loaded."""
+
+    code = "FL-APPROVAL-UNAVAILABLE"
+    remedy = "Install fabric-fl again, with all its modules. Nothing was sent."
+
+
+@dataclass(frozen=True)
+class ApprovalPolicy:
+    """The approvals in an organisation's folder.
+
+    Their code is loaded only if the profile requires approvals, or the folder has a request or decision about the
+    question. If it cannot be loaded then, the job stops.
+
+    Attributes:
+        profile: The organisation's folder; None for an organisation without one, which has no approvers.
+        is_required: Whether participant.json requires approvals.
+    """
+
+    profile: Path | None = None
+    is_required: bool = False
+
+    def require_no_refusal(self, question: str) -> None:
+        """Stop a job whose question an approver has declined, or whose approval was withdrawn.
+
+        Raises:
+            ApprovalMissing: It names the approver and the reason.
+        """
+        if self.profile is not None and (self.profile / "desk" / "approvals" / question).exists():
+            _load("require_no_refusal")(self.profile, question)
+
+    def digest_for(self, task: Task, table: Any, given: str | None, notify: Callable[[str], None]) -> str | None:
+        """Return the digest of the approval with which a trainer joins a task; None without one.
+
+        Args:
+            task: The task that the organisation is about to join.
+            table: The trainer's `OwnTable`; None if it has other data.
+            given: The digest that the caller has passed.
+            notify: Receives the warning if the job takes part without an approval.
+
+        Raises:
+            ApprovalMissing: An approver has declined, or a required approval is missing.
+        """
+        if self.profile is None or not self.is_required:
+            return given
+        digest: str | None = _load("approval_of")(self.profile, task, table, given, notify)
+        return digest
+
+
+def _load(function: str) -> Any:
+    try:
+        return imported(f"fabric_fl.workspace.sdk_approvals:{function}")
+    except ImportError as error:
+        raise ApprovalsUnavailableError(f"your organisation's approvals cannot be checked: {error}") from error

@@ -1,0 +1,33 @@
+"""Train a model on one organisation's data only, for comparisons and trials. Nothing is sent."""
+
+from __future__ import annotations
+
+import numpy as np
+
+from fabric_fl.aggregation import ModelBlob, Tensors
+from fabric_fl.learning.trainer import Trainer, TrainingTask, training_seed
+from fabric_fl.learning.trainer_checks import train_and_validate
+
+
+def train_alone(
+    trainer: Trainer, task: TrainingTask, name: str, msp_id: str, initial: ModelBlob, times: int
+) -> ModelBlob:
+    """Train from the same initial weights for as many rounds as the common model had, on the trainer's data alone.
+
+    Args:
+        trainer: The organisation's.
+        task: What it has to know of the task.
+        name: The task's id.
+        msp_id: The organisation.
+        initial: The task's initial model.
+        times: How many models were committed.
+    """
+    model = initial
+    for number in range(1, times + 1):
+        delta = train_and_validate(trainer, task.for_round(number), model, training_seed(name, number, msp_id)).delta
+        weights = {
+            tensor: (np.asarray(array, np.float64) - np.asarray(delta[tensor], np.float64)).astype(np.float32)
+            for tensor, array in model.tensors.items()
+        }
+        model = ModelBlob(Tensors(weights))
+    return model

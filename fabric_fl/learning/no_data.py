@@ -1,0 +1,41 @@
+"""The trainer of an organisation that takes part without data."""
+
+from __future__ import annotations
+
+from fabric_fl.aggregation import ModelBlob
+from fabric_fl.learning.errors import DataError
+from fabric_fl.learning.trainer import TrainingTask, TrainResult
+
+
+class NoData:
+    """Take part without data: validate, or compute along in a linked analysis without columns.
+
+    Example:
+        >>> from fabric_fl import Participant
+        >>> with Participant.connect(".network/org4", trainer=NoData()) as me:  # doctest: +SKIP
+        ...     me.run("default")
+    """
+
+    def check(self, task: TrainingTask, model: ModelBlob) -> None:
+        """Refuse any other task."""
+        raise no_data_error(task)
+
+    def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
+        """Refuse: there is nothing to train on."""
+        raise no_data_error(task)
+
+    def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
+        """Refuse: there is nothing to measure on. A validator then recomputes results, and scores nobody."""
+        raise no_data_error(task, "FL-DATA-HOLDOUT")
+
+    def close(self) -> None:
+        """Nothing was started."""
+
+
+def no_data_error(task: TrainingTask, code: str = "FL-DATA-TYPE") -> DataError:
+    """Return the error for a task that needs data from an organisation without any."""
+    return DataError(
+        f"{task.id or 'this task'} needs data from each organisation, and none was given",
+        code=code,
+        remedy="Name the table: `--data FILE.csv`, or `me.train(task, data)` in a program.",
+    )

@@ -1,0 +1,52 @@
+"""Take part in the masked round that measures the benefit of a finished task."""
+
+from __future__ import annotations
+
+import threading
+from functools import partial
+
+from fabric_fl.data import DataSpec
+from fabric_fl.errors import FabricFLError
+from fabric_fl.jobs.context import OrganisationContext, RunOptions
+from fabric_fl.jobs.workflow import JoinDeadline, run
+from fabric_fl.learning import LearningError, TrainingTask
+from fabric_fl.tabular.benefit.creation import judging_task, why_no_benefit
+from fabric_fl.tabular.benefit.task import judged_number, prepare, worth_results
+from fabric_fl.tabular.compare_job import compare
+from fabric_fl.tabular.local_table import OwnTable
+
+
+def benefit(member: OrganisationContext, task: str, stop: threading.Event | None = None) -> str:
+    """Take part in the task that measures a finished task's benefit, and return its sentence; "" if there is none."""
+    record = member.ledger.task(task)
+    if why := why_no_benefit(member.ledger, record):
+        member.notify(f"{task} has ended. {why}")
+        return ""
+    judging = member.outage.call_with_retry(partial(judging_task, member.ledger, member.store, record), stop)
+    if judging is None:
+        return ""
+    if member.msp_id in judging.trainers:
+        judged, held, table = None, None, member.table
+        if type(table) is OwnTable and record.data is not None:  # devices would have to train once more
+            try:
+                held = table.parts(DataSpec.from_text(record.data).schema)[1]
+                if held is not None:
+                    _, judged = compare(member, task, judged_number(judging))
+            except LearningError as error:
+                member.notify(f"Your organisation adds nothing to the combined benefit: {error.message}.")
+        if told := prepare(member.private, judging, judged, held):
+            member.notify(told)
+    model = run(member, judging.id, RunOptions(JoinDeadline(member.ledger, judging, stop), progress=False))
+    if not model.number:
+        return ""
+    return worth_results(TrainingTask.from_spec(judging), model.weights).title
+
+
+def report_benefit(member: OrganisationContext, task: str, stop: threading.Event | None) -> None:
+    """Take part in a finished task's benefit, and report it or the reason why there is none."""
+    try:
+        sentence = benefit(member, task, stop)
+    except FabricFLError as error:  # the model itself is there
+        sentence = f"The benefit of {task} is not computed: {error.message}"
+    if sentence:
+        member.notify(sentence)

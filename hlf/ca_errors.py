@@ -1,0 +1,43 @@
+"""Errors of the client for Fabric CA."""
+
+from __future__ import annotations
+
+from hlf.errors import FabricError
+
+
+class CAError(FabricError):
+    """The CA refused.
+
+    Attributes:
+        number: Fabric CA's own error code.
+    """
+
+    code = "FL-CA-REFUSED"
+    remedy = "The CA's log has more details."
+
+    def __init__(self, message: str, *, number: int = 0) -> None:
+        code, remedy = _REFUSALS.get(number, (None, None))
+        super().__init__(message, code=code, remedy=remedy)
+        self.number = number
+
+
+class CAUnavailable(FabricError):  # noqa: N818 -- the CA's state, in its own words
+    """The CA does not answer, or something else answers in its place."""
+
+    code = "FL-CA-UNAVAILABLE"
+    remedy = "Check that the CA runs, and that the profile's url and tlsCACerts are its own."
+
+
+class CAMissing(FabricError):  # noqa: N818 -- what is the matter
+    """The library that speaks to Fabric CA is not installed."""
+
+    code = "FL-CA-EXTRA"
+    remedy = "Install fabric-sdk-py."
+
+
+_REFUSALS: dict[int, tuple[str | None, str | None]] = {
+    20: ("FL-CA-AUTHENTICATION", "Check enrolment id and secret, or whether the certificate is expired or revoked."),
+    71: ("FL-CA-AUTHORIZATION", "Ask a registrar with the role, affiliation and attributes that this requires."),
+    73: ("FL-CA-LOCKED", "Too many wrong secrets: a registrar must set a new one."),
+    74: ("FL-CA-REGISTERED", "The identity exists already: enrol it, or choose another id."),
+}

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from contextlib import nullcontext
 from copy import deepcopy
 from functools import partial
 from typing import Any
 
 from fabric_fl.blobs import BlobReader, BlobStore
+from fabric_fl.learning import ModelDescription
 from fabric_fl.learning.tff.unwrap import is_from
+from fabric_fl.learning.way_out import offering_own_code
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.tasks.arguments import draft_of
 from fabric_fl.tasks.create import checked_draft, create_task
@@ -45,7 +48,8 @@ class Creator:
         existing = self._ledger.find_task(task)
         trainers = self._registered() if existing is None else existing.trainers
         given = {**fields, "id": task, "trainers": fields.get("trainers") or trainers}
-        draft = draft_of(model, given, partial(fetch_model, self._ledger, self._reader))
+        with nullcontext() if isinstance(model, ModelDescription) else offering_own_code():
+            draft = draft_of(model, given, partial(fetch_model, self._ledger, self._reader))
         draft, notes = checked_draft(self._ledger, self._msp_id, draft, accept=accept)
         created = self._create(draft)
         if is_from(model, "torch"):

@@ -1,0 +1,25 @@
+"""The end of every rejection of a model, a loss or an optimizer: train it with your own code."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from fabric_fl.learning.errors import ModelError
+
+WAY_OUT = """\
+Or keep your own training code, which works with any model, loss and optimizer (docs/own-code.md):
+    me.create_task(id, fl.weights_of(model), rounds=…)
+    me.train(id, data, holdout=…, model=model, fit=fit, evaluate=evaluate)"""
+
+
+@contextmanager
+def offering_own_code() -> Iterator[None]:
+    """End the remedy of a `ModelError` from this block with `WAY_OUT`, once. Also usable as a decorator."""
+    try:
+        yield
+    except ModelError as error:
+        if not error.remedy.endswith(WAY_OUT):
+            error.remedy = f"{error.remedy}\n{WAY_OUT}"
+            error.add_note(WAY_OUT)
+        raise

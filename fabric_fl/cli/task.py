@@ -107,11 +107,9 @@ def _tell_notes(notes: Iterable[str]) -> None:
 
 
 def _tell_created(created: Task, out: Output, noise: str = "", read: Iterable[str] = ()) -> None:
-    from fabric_fl.reporting.masking_notice import opened_exactly
-    from fabric_fl.reporting.validators import traffic_warning, trust
+    from fabric_fl.reporting.validators import trust
     from fabric_fl.reporting.visibility import who_reads
 
-    _tell_notes(note for note in (opened_exactly(created), traffic_warning(created)) if note)
     told_reading = "; ".join(read or who_reads(created))
     begins = "starts when these have joined:" if created.joined else "is open for"
     told = f"Task {created.id} {begins} {', '.join(created.trainers)}. In this task, {told_reading}."

@@ -9,8 +9,8 @@ from fabric_fl._command_text import command_line
 from fabric_fl.blobs import BlobStore
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.coin_selection import entries_covering, pay_from
-from fabric_fl.reporting.contributions import creation_notices
 from fabric_fl.tasks.masking_check import require_hidden
+from fabric_fl.tasks.notices import task_notices
 from fabric_fl.tasks.resolve import resolve, with_msp_ids
 from fabric_fl.tasks.site_column_check import require_unnamed
 from fabric_fl.tasks.taskfile import TaskDraft
@@ -31,7 +31,7 @@ def create_task(
         store: The sponsor's own, where the others fetch the initial model.
         msp_id: The sponsor, who pays the budget.
         draft: The task.
-        notify: Is given a notice if the task's payments will not follow contributions; by default, that is logged.
+        notify: Is given each of the `task_notices`; by default, they are logged.
 
     Raises:
         LedgerRefused: The contract refuses the specification, or the sponsor has too few tokens.
@@ -43,7 +43,7 @@ def create_task(
     store.put(draft.initial)
     budget = draft.spec["budget"]
     created = pay_from(ledger, msp_id, budget, lambda inputs: ledger.create_task(draft.spec, inputs))
-    for notice in creation_notices(created):
+    for notice in task_notices(created):
         notify(notice)
     return created
 

@@ -15,18 +15,16 @@ import yaml
 from fabric_fl.data import DataSpec, SchemaError
 from fabric_fl.data.schemafile import schema_of
 from fabric_fl.errors import FabricFLError
-from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.models.defaults import describe_image_model, describe_model_of, describe_table_model
 from fabric_fl.learning.models.description import ModelDescription
 from fabric_fl.learning.numpy_trainer import KIND as NUMPY
 from fabric_fl.learning.registry import kind_of, require_optimizer
-from fabric_fl.ledger import LedgerRefused
 from fabric_fl.ledger.client import with_newest_masks
 from fabric_fl.ledger.coin_selection import entries_covering
-from fabric_fl.ledger.differencing import ShownError
 from fabric_fl.ledger.mirror import MirrorContract, Snapshot, mirrored_ledger
-from fabric_fl.tasks.masking_check import require_hidden
-from fabric_fl.tasks.site_column_check import NamedError, require_unnamed
+from fabric_fl.reporting.budgets import noise_told
+from fabric_fl.tasks.create import checked_draft
+from fabric_fl.tasks.notices import task_notices
 from fabric_fl.tasks.taskfields import FIELDS, HEAVIEST, RECOMMENDED_SCORING
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode import canonical
@@ -57,6 +55,7 @@ class Verdict:
         accepted: Whether it would create it.
         exists: Whether it is on the ledger already, as it is.
         code: Of the refusal; "" where it is accepted.
+        notices: What Python and the command line would say on creating it.
     """
 
     accepted: bool
@@ -64,6 +63,7 @@ class Verdict:
     code: str = ""
     message: str = ""
     remedy: str = ""
+    notices: tuple[str, ...] = ()
 
 
 def proposal(
@@ -163,23 +163,24 @@ def judge(reading: Snapshot, caller: Caller, spec: Mapping[str, Any]) -> Verdict
     """Return what the contract would say if the caller created this task now."""
     existing = reading.get(Task.key_of(str(spec.get("id", ""))))
     budget = spec.get("budget")
-    entries = mirrored_ledger(reading, caller).entries(caller.msp_id) if isinstance(budget, int) and budget > 0 else ()
+    ledger = mirrored_ledger(reading, caller)
+    entries = ledger.entries(caller.msp_id) if isinstance(budget, int) and budget > 0 else ()
     inputs = entries_covering(entries, budget) if isinstance(budget, int) else ()
     try:
         record = None if existing is None else Task.decode(existing)
         arguments = [canonical.encode(dict(with_newest_masks(spec, record))).decode()]
         arguments += [canonical.encode({"inputs": list(inputs)}).decode()] if inputs else []
-        MirrorContract(reading, caller).evaluate("tasks:Create", *arguments)
-        require_hidden(mirrored_ledger(reading, caller), spec)
-        require_unnamed(mirrored_ledger(reading, caller), spec)
+        task = Task.decode(MirrorContract(reading, caller).evaluate("tasks:Create", *arguments))
+        _, notes = checked_draft(ledger, caller.msp_id, TaskDraft(dict(spec), b""))
         if existing is None:
             optimizer, noise = str(spec["training"]["optimizer"]), spec.get("privacy") is not None
             require_optimizer(spec["model"]["kind"], optimizer, noise=noise)
-    except (LedgerRefused, ModelError, NamedError, ShownError) as error:
+    except FabricFLError as error:
         return Verdict(False, False, error.code, error.message, error.remedy)
     except (FLError, TypeError, ValueError) as error:
         return Verdict(False, False, "FL-JSON-INVALID", str(error), "Write text, whole numbers, lists and objects.")
-    return Verdict(True, existing is not None)
+    notices = filter(None, (*notes, *task_notices(task), noise_told(ledger, task)))
+    return Verdict(True, existing is not None, notices=tuple(notices))
 
 
 def packed(draft: TaskDraft) -> bytes:

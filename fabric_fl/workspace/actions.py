@@ -252,8 +252,8 @@ def go_on(
     status = ledger.status(task)
     newest = CommittedModels(ledger, own.reader, status.task).weights(status.head.j).path.read_bytes()
     draft = next_task(status.task, status.head, newest, name, without=without, including=including, plain=plain)
-    notes = () if accept else tuple(require_hidden(ledger, draft.spec))
-    created = create_task(ledger, own.store, own.msp_id, draft)
+    notes = [] if accept else list(require_hidden(ledger, draft.spec))
+    created = create_task(ledger, own.store, own.msp_id, draft, notes.append)
     follows = [(note, "") for note in (*notes, difference(status.task, created))]
     if not status.finished:
         follows.append(

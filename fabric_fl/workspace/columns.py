@@ -20,6 +20,9 @@ MOST_BYTES = 900_000
 def drafted_columns(content: bytes, target: str) -> dict[str, Any]:
     """Return a table's headers and, if a target is named, the draft of its schema.
 
+    `ranges` lists the columns whose plausible range a person must give. The schema has `'???'` for each open end,
+    and the page's script fills in what the person types.
+
     Raises:
         TableError: It is not a table, or has no such column.
     """
@@ -35,7 +38,13 @@ def drafted_columns(content: bytes, target: str) -> dict[str, Any]:
             message = error.message.replace(table.name, "the file")
             raise TableError(message, code=error.code, remedy=error.remedy) from error
     about = [f"{header}: {why}" for header, why in schema.left_out.items()]
-    return {"headers": headers, "schema": schema.to_yaml(), "left_out": about, "notes": list(schema.notes)}
+    ranges = [
+        {"name": column["name"], "unit": column.get("unit", ""), "around": schema.around.get(column["name"], ("", ""))}
+        for column in schema.columns
+        if column["name"] in schema.questions
+    ]
+    drafted = {"schema": schema.to_yaml(), "ranges": ranges, "left_out": about, "notes": list(schema.notes)}
+    return {"headers": headers, **drafted}
 
 
 @contextmanager

@@ -41,9 +41,12 @@ from fl_chaincode.training.mask_groups import LEAST
 
 _SECONDS, _BYTES = 30.0, 1 << 30
 """Limits for drafting columns. They are low, because the file is small and every reader may send one."""
+_MASKED, _GROUPED, _SCORED = "masked", "grouped", "scored"
+"""The values of the form's choice between privacy and contribution scores."""
 _DEFAULTS = {
     "template": TABLE,
     "columns": "",
+    "table": "",
     "inputs": "30",
     "hidden": "16",
     "answer": "yes-no",
@@ -69,6 +72,8 @@ class NewTaskPage(StillPage):
     """Earlier tasks that can serve as a template."""
     rules: Sequence[tuple[str, str]]
     """Each aggregation rule with its label."""
+    least_in_a_group: int
+    """The smallest number of trainers whose updates can be masked together."""
     started: bool
     """Whether the task has a name yet."""
     verdict: Verdict
@@ -85,6 +90,9 @@ def creation_routes(service: Service, pages: Pages, organisation: Organisation) 
     def draft(reading: Snapshot, sent: QueryParams, *, whole: bool) -> tuple[dict[str, Any], TaskDraft]:
         """Return the form's fields, filled in, and the task that they describe."""
         filled = _filled(reading, sent)
+        if filled["table"] and not filled["columns"].strip():
+            remedy = "Choose it under “Column to predict”."
+            raise FabricFLError("the column to predict is missing", code="FL-TASK-FORM", remedy=remedy)
         values = {name: value for name, value in filled.items() if isinstance(value, str)}
         like = find(reading, Task, values["template"]) if values["template"] not in (TABLE, IMAGES) else None
         if like is not None:
@@ -109,6 +117,7 @@ def creation_routes(service: Service, pages: Pages, organisation: Organisation) 
                 participants=[participant for participant in listed if participant.status == ACTIVE],
                 tasks=[task["id"] for task in under(reading, Task) if task["model"]["kind"] != COUNTS][-50:],
                 rules=[(rule, rule.replace("-", " ")) for rule in RULES],
+                least_in_a_group=LEAST,
                 started=bool(filled["id"]),
                 verdict=verdict,
                 spec=spec if verdict.accepted and problem is None else None,
@@ -172,15 +181,28 @@ def _filled(reading: Snapshot, sent: QueryParams) -> dict[str, Any]:
     if "id" in sent:  # a checkbox that is off is not sent
         given |= {"trainers": sent.getlist("trainers"), "validators": sent.getlist("validators")}
         given.setdefault("start", "")
-        if "masks" in sent:  # requests of earlier versions, which do not ask, mean what the template has
+        if "masks" in sent:  # The form of earlier versions had a checkbox.
             given.setdefault("groups", "")
     elif like is None and len(active) >= LEAST:
         fields["groups"] = "1"
     fields |= given
+    fields |= _masking(sent.get("updates"), fields["groups"].strip(), fields["parts"].strip())
     trainers, validators = len(fields["trainers"]), len(fields["validators"])
     together = trainers if fields["groups"] else min(2, trainers)
     numbers = {"q": validators // 2 + 1, "k": trainers, "min_updates": together}
     return {**{name: str(number) for name, number in numbers.items()}, **fields}
+
+
+def _masking(choice: str | None, groups: str, parts: str) -> dict[str, str]:
+    """Return the fields about masks. A request without the choice means what its other fields or the template say."""
+    is_one = parts in ("", "1")
+    if choice == _MASKED:
+        return {"updates": choice, "groups": "1", "parts": "1"}
+    if choice == _GROUPED:
+        return {"updates": choice, "groups": "1", "parts": "2" if is_one else parts}
+    if choice == _SCORED or not groups:
+        return {"updates": _SCORED, "groups": ""}
+    return {"updates": _MASKED if is_one and groups == "1" else _GROUPED}
 
 
 def columns_route() -> Route:

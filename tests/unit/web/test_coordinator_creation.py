@@ -119,13 +119,48 @@ def test_a_coordinator_who_is_logged_in_creates_the_task_and_the_page_takes_it_o
 
 def test_updates_are_masked_unless_people_say_otherwise(pages):
     form = dict(Form(pages.get("/tasks/new").text).sent)
-    assert (form["groups"], form["min_updates"]) == ("1", "3")
+    assert (form["updates"], form["min_updates"]) == ("masked", "3")
     assert "Updates are masked in 1 group" in verdict(
         pages, masks="asked", groups="1", min_updates="3", scoring="standing"
     )
     unticked = verdict(pages, masks="asked", scoring="standing")
     assert "Validators can read each update, but not the records." in unticked
     assert "FL-TASK-MASKING" in verdict(pages, masks="asked", groups="1", trainers=[ORG1, ORG2], k="2", min_updates="2")
+
+
+def test_one_choice_decides_between_masks_and_scores_and_the_form_has_the_notices_of_python(tmp_path):
+    scenario = RecordedScenario(organisations=5)
+    scenario.mint(ORG1, 90, "to-pay")
+    five = {"trainers": scenario.organisations, "k": "5", "min_updates": "5", "budget": "90", "rule": "none"}
+    with ServedPages(scenario.ledger, tmp_path, ORGANISATION) as pages:
+        masked, grouped, scored = (verdict(pages, updates=each, **five) for each in ("masked", "grouped", "scored"))
+        ignored = verdict(pages, updates="masked", parts="2", **five)
+        query = urllib.parse.urlencode(FORM | five | {"updates": "masked"}, doseq=True)
+        zipfile.ZipFile(io.BytesIO(pages.get(f"/tasks/new/files?{query}").body)).extractall(tmp_path)
+        notices, draft = [], read_task_file(tmp_path / "sepsis" / "task.yaml")
+        create_task(pages.acting.connected.ledger, pages.store, ORG1, draft, notices.append)
+
+    assert notices
+    assert all(notice.partition("`")[0] in masked for notice in notices)
+    assert "All trainers will be paid equally" in masked
+    assert ignored == masked
+    assert "FL-TASK-MASKING" in grouped  # Two groups need six trainers.
+    assert "Validators can read each update" in scored
+    assert "paid equally" not in scored
+
+
+def test_a_table_without_a_column_to_predict_is_no_task_yet(pages):
+    assert "the column to predict is missing" in verdict(pages, table="chosen")
+
+
+def test_open_ranges_of_a_table_are_listed_for_the_forms_fields(pages):
+    draft = drafted(
+        pages, "flux;died\n" + "".join(f"{12 + 3 * n % 35 * 2};{'yn'[n % 2]}\n" for n in range(70)), "died"
+    ).json
+    (flux,) = draft["ranges"]
+    assert flux["name"] == "flux"
+    assert float(flux["around"][0]) <= 12 < 80 <= float(flux["around"][1])
+    assert draft["schema"].count("low: '???', high: '???'") == 1  # which is what the page's script replaces
 
 
 PATIENTS = "Name;Alter;died\n" + "".join(f"A. {number};{30 + number};{'yn'[number % 2]}\n" for number in range(40))
@@ -275,7 +310,11 @@ class Form(HTMLParser):
             self._select = given.get("name")
         if not self._within:
             return
-        if tag == "input" and "name" in given and (given.get("type") != "checkbox" or "checked" in given):
+        if (
+            tag == "input"
+            and "name" in given
+            and (given.get("type") not in ("checkbox", "radio") or "checked" in given)
+        ):
             self.sent.append((given["name"], given["value"]))
         if tag == "option" and self._select and "selected" in given:
             self.sent.append((self._select, given["value"]))

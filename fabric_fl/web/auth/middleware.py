@@ -253,7 +253,7 @@ def _again(body: bytes, receive: Receive) -> Receive:
 def _problem(status: int, code: str, message: str, remedy: str = "") -> JSONResponse:
     if not remedy:
         remedy = (
-            "`fabric-fl login URL` opens the page."
+            "Open /login, and log in with your passkey. If you have a certificate instead, run `fabric-fl login URL`."
             if status in (401, 403)
             else "Open the web interface at its own address."
         )

@@ -80,6 +80,9 @@ def _refused(request: Request, roles: tuple[str, ...]) -> RoleMissing:
     needed = " or ".join(map(role_name, roles))
     who: Person | None = getattr(request.state, "person", None)
     if who is None:
-        remedy = f"Log in: `fabric-fl login {request.url.scheme}://{request.url.netloc}` prints a link."
+        remedy = (
+            "Your session may have ended. Log in with your passkey; saved drafts are kept. If you have a certificate "
+            f"instead, `fabric-fl login {request.url.scheme}://{request.url.netloc}` prints a link."
+        )
         return RoleMissing(f"this is for people with the role {needed}, and you are not logged in", remedy=remedy)
     return RoleMissing(f"this is for people with the role {needed}, which {who.name} does not have")

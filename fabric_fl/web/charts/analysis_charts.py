@@ -14,12 +14,14 @@ from fabric_fl.analyses.kinds.sentences import Scale, duration, who
 from fabric_fl.analyses.presentation import Analysis, Headline, Picture
 from fabric_fl.analyses.report import Report
 from fabric_fl.data.labels import spoken
-from fabric_fl.ledger.display_names import capitalised
+from fabric_fl.data.parsing.units import SECONDS
+from fabric_fl.ledger.display_names import capitalised, in_words
 from fabric_fl.web.charts.line_charts import round_numbers
 from fabric_fl.web.queries.results import WIDTH, Row, shown
 
 _TICK_GAP = 17
 """Percent of the width between two labelled times: numbers of four digits must fit side by side on a phone."""
+_FEW_POINTS = 12
 _STYLES = ("line-0", "line-1", "line-2", "line-5", "line-4", "line-6")
 
 
@@ -71,6 +73,7 @@ class RiskCurves:
         up: Those of the risks, from the top.
         horizon: The place of the time at which the groups are compared; None without one.
         numbers: The same as a table.
+        note: Why the curves have few points; "" if they have many.
     """
 
     title: str
@@ -80,6 +83,7 @@ class RiskCurves:
     up: tuple[Mark, ...]
     horizon: float | None
     numbers: Table
+    note: str = ""
 
 
 @dataclass(frozen=True)
@@ -223,7 +227,7 @@ class _Groups:
         highest = max(1 - min(curve.survival) for curve in curves.curves)
         scale = Scale.of_risks([highest]) if comparison is None else self._scale(comparison)
         levels = round_numbers(0, max(highest, 0.001), 3)
-        marked = _marked(times, horizon)
+        marked = _ticks(times, horizon)
 
         def x(time: Time) -> float:
             return round(100 * time.value / (times[-1].value or 1), 2)
@@ -263,10 +267,11 @@ class _Groups:
             title=title,
             aloud=f"{title}.{said} A table below has the numbers.",
             lines=tuple(lines),
-            across=tuple(Mark(x(times[place]), _tick(times[place], times[marked[-1]])) for place in marked),
+            across=tuple(Mark(x(times[place]), label) for place, label in marked.items()),
             up=tuple(Mark(y(level), f"{round(level * scale.base, 6):,g}") for level in reversed(levels)),
             horizon=None if horizon is None else x(horizon),
             numbers=Table(("Within", *map(self._name, curves.curves)), rows, (f"{title}.",)),
+            note=_resolution(curves, self.analysis.terms.schema.least),
         )
 
     def _scale(self, comparison: Comparison) -> Scale:
@@ -302,29 +307,45 @@ def _pooled(report: Report | None) -> Curves | None:
     return Curves(tuple(Time(time, time, unit) for time in times), curves, is_pooled=True)
 
 
-def _marked(times: Sequence[Time], horizon: Time | None) -> list[int]:
-    """Return the indices of the times that get a label: the start, the time horizon, and round ones that have room."""
-    gap = times[-1].value * _TICK_GAP / 100
+def _ticks(times: Sequence[Time], horizon: Time | None) -> dict[int, str]:
+    """Return the labels of the time axis by index: the start, the time horizon, and round times that have room.
+
+    All are in one unit, which only the last label names.
+    """
+    unit, gap = (horizon or times[-1]).unit, times[-1].value * _TICK_GAP / 100
+
+    def count(time: Time) -> float:
+        is_converted = time.unit != unit and {time.unit, unit} <= SECONDS.keys()
+        return round(time.count * SECONDS[time.unit] / SECONDS[unit] if is_converted else time.count, 2)
 
     def rank(place: int) -> tuple[bool, ...]:
         time = times[place]
-        is_whole = time.count == int(time.count)
+        is_whole = count(time) % 1 == 0
         return place == 0, time == horizon, is_whole and time.unit == "years", place == len(times) - 1, is_whole
 
     marked: list[int] = []
     for place in sorted(range(len(times)), key=rank, reverse=True):
-        room = gap if _tick(times[place], times[-1])[-1].isdigit() else 1.8 * gap  # A unit makes a label wider.
-        if all(abs(times[place].value - times[other].value) >= room for other in marked):
+        last = max((place, *marked))  # Its unit makes this label wider.
+        rooms = ((other, gap * (1.5 if unit and last in (place, other) else 1)) for other in marked)
+        if times[place] == horizon or all(
+            abs(times[place].value - times[other].value) >= room for other, room in rooms
+        ):
             marked.append(place)
-    return sorted(marked)
+    labels = {place: f"{count(times[place]):,g}" for place in sorted(marked)}
+    last = max(marked)
+    return labels | {last: f"{labels[last]} {unit.removesuffix('s') if labels[last] == '1' else unit}".rstrip()}
 
 
-def _tick(time: Time, last: Time) -> str:
-    """Return a label of the time axis. Only the last names its unit, and any that is no round number in that unit."""
-    count = round(time.value * last.count / (last.value or 1), 2)
-    if time != last and (time.unit == last.unit or count % 0.5 == 0):
-        return f"{count:,g}"
-    return f"{time.count:,g} {time.unit.removesuffix('s') if time.count == 1 else time.unit}".rstrip()
+def _resolution(curves: Curves, least: int) -> str:
+    """Return sentences that say why curves have few points; "" if they have many, or an earlier version made them."""
+    points = len(curves.times) - 1
+    if curves.is_pooled or points >= _FEW_POINTS:
+        return ""
+    return (
+        f"Risks are published for only {in_words(points)} time{'s' * (points != 1)}, and straight lines join them. "
+        f"To protect patients, each further time needs at least {in_words(least)} more events in every group. The "
+        "curves end when these run out, or when too few organisations still observe every group."
+    )
 
 
 def _interval(scale: Scale, risk: Estimate) -> str:

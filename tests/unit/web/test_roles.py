@@ -44,6 +44,7 @@ def test_who_is_not_logged_in_reads_and_no_more():
     assert asyncio.run(for_role("reader", runs)(asked(()))).body == b"done"
     with pytest.raises(RoleMissing, match="you are not logged in") as refused:
         asyncio.run(for_role("data manager", runs)(asked(())))
+    assert "Log in with your passkey" in refused.value.remedy
     assert "fabric-fl login http://localhost:8686" in refused.value.remedy
 
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self
 
-from fabric_fl.analyses.text.plan_text import curves_told
+from fabric_fl.analyses.text.plan_text import correction_clause, curves_told, horizon_clause
 from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.data.labels import spoken
 from fabric_fl.data.options import meanings
@@ -203,6 +203,7 @@ def _plan(task: Task, sponsor: str) -> Iterator[str]:
     terms = DataSpec.from_text(task.data) if task.data else None
     if terms is not None and terms.plan is not None:
         yield f"The question is: {terms.plan.question}"
+        yield from map(_sentence, filter(None, [correction_clause(terms.plan), horizon_clause(terms, terms.plan)]))
         if terms.plan.population is not None:
             yield _sentence(f"The patients are: {terms.plan.population.name}")
         if terms.plan.trial:

@@ -154,7 +154,9 @@ class Comparing(Analysis):
         if self.adjusts_for_organisation:
             adjusted.append("organisation" if adjusted else "the organisation")
         how = f"adjusted only for {listed(adjusted)}" if adjusted else "not adjusted for anything"
-        return f"{name} was not randomised. The result is {how}; other differences may explain it."
+        # A plan does not distinguish "no" from "I do not know", so the result cannot claim that it was not.
+        unknown = f"The plan does not say that {spoken(findings.about)} was randomised"
+        return f"{unknown}. The result is {how}; other differences may explain it."
 
     def _organisations(self, column: ColumnFindings) -> str:
         p = column.organisations_p
@@ -231,8 +233,8 @@ class Comparing(Analysis):
         if self.time and self.is_timed:
             yield f"The column “{self.time.name}” has the time to that event, or to the end of observation."
         if self.plan.about:
-            was = "was" if self.plan.trial else "was not"
-            yield f"The question is about {spoken(self.plan.about)}, which {was} randomised."
+            design = ", which was" if self.plan.trial else "; the plan does not say that it was"
+            yield f"The question is about {spoken(self.plan.about)}{design} randomised."
 
     @property
     def _not_randomised(self) -> list[str]:

@@ -273,6 +273,7 @@ class _Understanding:
             curves=_curves(schema, labels[said.time], labels[said.about]) if said.kind == SOON else {},
             predicts=said.kind == NEXT,
             replaces=said.replaces,
+            looks=said.looks,
         )
         needs = [*understood.needs]
         if self._columns.keeps_reading and (control := _control(table, said)):
@@ -284,7 +285,7 @@ class _Understanding:
             needs += about_design
         if self._columns.keeps_reading and said.kind == SOON:
             needs.append(horizon := _horizon(table, said))
-            plan = replace(plan, at=None if horizon.chosen == _AUTOMATIC else float(horizon.chosen))
+            plan = replace(plan, at=None if horizon.chosen in ("", _AUTOMATIC) else float(horizon.chosen))
         if self._history is not None:
             who = patients(self._path, schema, reading, said, self._history)
             needs, reading, plan = [*needs, *who.needs], who.reading, replace(plan, population=who.population)
@@ -335,10 +336,9 @@ def _control(table: Table, said: QuestionForm) -> Need | None:
     column = table.schema.column(said.about) if said.about else None
     if not isinstance(column, Category):
         return None
-    likely = next((level for level in column.answers if has_word(level, _CONTROLS)), "")
-    chosen = said.control if said.control in column.answers else likely
+    chosen = said.control if said.control in column.answers else ""
     why = "The result says whether the others do better or worse than this one."
-    options = [Option(level, level) for level in column.answers]
+    options = [Option(level, level, "probably" * has_word(level, _CONTROLS)) for level in column.answers]
     return Need("control", "Which is the control group?", why, options, chosen=chosen, stays=True)
 
 
@@ -353,8 +353,11 @@ def _horizon(table: Table, said: QuestionForm) -> Need:
         if 3 * (followed := int((times >= at).sum())) >= len(times):
             text = f"{count} {unit if count > 1 else unit[:-1]}"
             options.append(Option(f"{at:g}", text, f"{followed:,} followed that long"))
-    chosen = said.at if said.at in (option.value for option in options) else _AUTOMATIC
-    why = "This is fixed now, before anyone knows the result."
+    chosen, why = said.at or _AUTOMATIC, "This is fixed now, before anyone knows the result."
+    if chosen not in (option.value for option in options):
+        chosen, why = "", "The time that was chosen before is not among those that this table allows. Choose again."
+    elif said.replaces:
+        why = "If you change this after the earlier result is known, chance can look like a difference."
     return Need("at", "After how long should the result compare the groups?", why, options, chosen=chosen, stays=True)
 
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from fabric_fl.analyses.questions.form import WHO, QuestionForm
+from fabric_fl.analyses.questions.form import AGE, TIME, WHO, QuestionForm
 from fabric_fl.data import ReadingOptions, SchemaError, Table, examine
 from fabric_fl.data.errors import TableError
 from fabric_fl.data.mapping.infer_schema import (
@@ -31,9 +31,6 @@ from fabric_fl.data.schema import SPANS, Number, Schema
 from fabric_fl.data.schemafile import UNANSWERED, schema_of
 from fabric_fl.data.words import NO, NOTHING, YES, folded, heading, is_birthday
 from hlf.osutil.strictyaml import loads
-
-TIME, AGE = "time until then", "age"
-"""The columns that are counted between two dates."""
 
 OUTCOMES = """
 death dead died deceased mortality relapse recurrence event status outcome censored cens failure infection complication
@@ -92,6 +89,8 @@ class Columns:
         self.keeps_reading = keeps_reading
         self.needs: list[Need] = []
         self.said, self.draft = self._drafted(said)
+        if kinds := self._earlier_kinds():
+            self.said, self.draft = self._drafted(replace(self.said, kinds=kinds | dict(self.said.kinds)))
         self.dates = [header for header, why in self.draft.left_out.items() if why == DATES]
         self.fields = {str(column["name"]): self._corrected(column) for column in self.draft.columns}
         self._add_age()
@@ -181,16 +180,31 @@ class Columns:
             draft = draft_schema(self._path, target, reading, said.kinds)
         return replace(said, target=draft.target), draft
 
+    def _earlier_kinds(self) -> dict[str, str]:
+        """Return the kinds that columns had in the question that is corrected, if the draft gives them others."""
+        drafted = {header: {why} for header, why in self.draft.left_out.items()}
+        for column in self.draft.columns:
+            name, kind = str(column["name"]), column["kind"]
+            drafted[name] = {kind, kind if kind == NUMBER else self._with_meanings(name, dict(column))["kind"]}
+        earlier = self.said.earlier
+        return {
+            name: earlier[name]["kind"]
+            for name in drafted
+            if name in earlier and earlier[name]["kind"] not in drafted[name]
+        }
+
     def _corrected(self, column: Mapping[str, Any]) -> dict[str, Any]:
         """Return a column's fields with what its header explains and what the analyst has said."""
         name, fields = str(column["name"]), dict(column)
         if fields["kind"] != NUMBER:
             return fields if name in self.said.kinds else self._with_meanings(name, fields)
-        unit = self.said.reading.units.get(name, "")
+        unit = self.said.reading.units.get(name) or self.said.earlier.get(name, {}).get("unit", "")
         if "units" not in fields and unit in self.units(name) and unit != fields.get("unit"):
             fields |= {"unit": unit, "low": UNANSWERED, "high": UNANSWERED}
         around = self.draft.around.get(name, ("", ""))
-        for end, given, proposed in zip(("low", "high"), self._range(name), around, strict=True):
+        for end, given, proposed in zip(
+            ("low", "high"), self._range(name, fields.get("unit", "")), around, strict=True
+        ):
             if given or fields[end] == UNANSWERED:
                 fields[end] = _number(given or proposed)
         return fields
@@ -209,9 +223,12 @@ class Columns:
         is_distinct = len({folded(str(level)) for level in named}) == len(named)
         return {"name": name, "kind": CATEGORY, "levels": named} if is_distinct else fields
 
-    def _range(self, name: str) -> tuple[str, str]:
+    def _range(self, name: str, unit: str) -> tuple[str, str]:
         """Return the plausible range that the analyst has given; empty texts if there is none, or it is invalid."""
-        low, high = self.said.ranges.get(name, ("", ""))
+        earlier = self.said.earlier.get(name, {})
+        low, high = self.said.ranges.get(
+            name, (earlier["low"], earlier["high"]) if earlier.get("unit") == unit else ("", "")
+        )
         with suppress(ValueError):
             if not (low and high) or -_LARGEST < _number(low) < _number(high) < _LARGEST:
                 return low, high
@@ -230,7 +247,7 @@ class Columns:
             return
         aged = next(date for date in (aged, self.said.since, *others) if date in others)
         self.said = replace(self.said, born=born, aged=aged)
-        self.fields[AGE] = _span(AGE, born, aged, self._range(AGE), "years", "120")
+        self.fields[AGE] = _span(AGE, born, aged, self._range(AGE, "years"), "years", "120")
 
     def _add_time(self) -> None:
         """Count the time between two dates, and choose the column with the time until the outcome."""
@@ -242,7 +259,7 @@ class Columns:
             if not said.since and self._is_later(since, until):
                 since, until = until, since
             counted = TIME if TIME not in self.fields else f"{TIME}, in days"
-            self.fields[counted] = _span(counted, since, until, self._range(counted))
+            self.fields[counted] = _span(counted, since, until, self._range(counted, "days"))
         named = (name for name in self.times if has_word(name, _TIMES))
         time = next((name for name in (said.time, counted, *named) if name in self.times), "")
         self.said = replace(said, since=since, until=until, time=time)

@@ -6,14 +6,20 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, fields, replace
 from typing import Any
 
+from fabric_fl.analyses.errors import StudyError
+from fabric_fl.analyses.kinds.regressions import SAME_LENGTH_QUESTION
+from fabric_fl.analyses.registry import analysis_of
 from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.mapping.replies import by_kind, replied
 from fabric_fl.data.options import reading_of
+from fabric_fl.data.schema import Column, Number
 
 SOON, OFTEN, ALONG, NEXT, WHO = KINDS = ("soon", "often", "along", "next", "who")
 COMPARING = (SOON, OFTEN)
 """The kinds of question that are about one column."""
+TIME, AGE = "time until then", "age"
+"""The columns that are counted between two dates."""
 _SENTENCES = {
     SOON: "Does {about} affect the time to {target}?",
     OFTEN: "Does {about} affect how often {target} occurs?",
@@ -61,6 +67,9 @@ class QuestionForm:
         population: The ID of the earlier population that the patients belong to, or `populations.NEW`.
         patients: What the patients of a new population are called.
         replaces: The ID of the question that this one corrects.
+        earlier: By column, its `kind`, `unit`, `low` and `high` in that question. They apply unless the analyst or the
+            new table says otherwise.
+        looks: How often the analysis will be run at most, if that question has planned it.
     """
 
     kind: str = ""
@@ -84,6 +93,8 @@ class QuestionForm:
     population: str = ""
     patients: str = ""
     replaces: str = ""
+    earlier: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    looks: int = 0
 
     @classmethod
     def from_json(cls, stored: Mapping[str, Any]) -> QuestionForm:
@@ -101,10 +112,13 @@ class QuestionForm:
 
     @classmethod
     def correcting(cls, question: str, terms: DataSpec) -> QuestionForm:
-        """Return an earlier question as the start of its correction."""
+        """Return an earlier question as the start of its correction. What the plan does not record is asked again."""
         schema, plan = terms.schema, terms.plan or Plan("")
         names = {column.name: next(iter(column.aliases), column.name) for column in schema.columns}
         kind = NEXT if plan.predicts else WHO if plan.model.get("kind") == "summary" else ALONG
+        spans = {names[each.name]: dates for each in schema.columns if (dates := _dates(each))}
+        born, aged = spans.pop(AGE, ("", ""))
+        since, until = next(iter(spans.values()), ("", ""))
         return cls(
             kind=(SOON if "time" in plan.model else OFTEN) if plan.about else kind,
             target=names.get(schema.target, ""),
@@ -112,9 +126,19 @@ class QuestionForm:
             used=tuple(names.values()),
             trial="yes" * plan.trial,
             control=plan.model.get("reference", {}).get(plan.about, ""),
+            design=_design(terms, plan),
+            trees=plan.model.get("kind") == "trees",
+            time=names.get(plan.model.get("time", ""), ""),
+            at="" if plan.at is None else f"{plan.at:g}",
+            since=since,
+            until=until,
+            born=born,
+            aged=aged,
             labels={name: label for label, name in names.items() if name != label},
             population=terms.population.id if terms.population else "",
             replaces=question,
+            earlier={names[column.name]: _described(column) for column in schema.columns},
+            looks=plan.looks,
         )
 
     def with_form(self, form: Mapping[str, str], shown: QuestionForm) -> QuestionForm:
@@ -162,3 +186,27 @@ class QuestionForm:
             labels={**self.labels, **given.get("label", {})},
             reading=reading,
         )
+
+
+def _described(column: Column) -> dict[str, str]:
+    if not isinstance(column, Number):
+        return {"kind": column.kind}
+    return {"kind": column.kind, "unit": column.unit or "", "low": str(column.low), "high": str(column.high)}
+
+
+def _dates(column: Column) -> tuple[str, str] | None:
+    """Return the headers of the two dates between which a column is counted; None for other columns."""
+    if isinstance(column, Number) and isinstance(column.since, tuple) and isinstance(column.until, tuple):
+        return column.since[0], column.until[0]
+    return None
+
+
+def _design(terms: DataSpec, plan: Plan) -> dict[str, str]:
+    """Return a plan's answers about the study's design, by the question in words."""
+    options = {name: value for name, value in plan.model.items() if name != "kind"}
+    try:
+        analysis = analysis_of(plan.model.get("kind", ""), options, terms)
+    except StudyError:
+        return {}
+    asked = () if analysis is None else (*analysis.questions(), SAME_LENGTH_QUESTION)
+    return {each.text: "yes" if plan.design[each.key] else "no" for each in asked if each.key in plan.design}

@@ -46,14 +46,13 @@ class Patients:
 
 
 def patients(path: Path, schema: Schema, reading: ReadingOptions, said: QuestionForm, history: History) -> Patients:
-    """Return who a question is about, as far as the analyst has said it or the organisation's earlier tables show."""
+    """Return who a question is about, as far as the analyst has said it. Earlier tables only give a hint."""
     known = {each.id: each for each in history.populations}
     needs, chosen, is_proposed = [], NEW, False
     if known:
         proposal = propose(OwnTable(path, reading=reading), schema, history.private, history.populations)
         is_proposed = proposal.population is not None
         chosen = said.population if said.population in (*known, NEW) else ""
-        chosen = chosen or ("" if proposal.population is None else proposal.population.id)
         options = [Option(value, text) for value, text in proposal.question.choices.items()]
         needs.append(Need("population", proposal.question.text, proposal.reason, options, chosen=chosen, stays=True))
     population = known.get(chosen)

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 
+from fabric_fl.analyses.findings import Time
+from fabric_fl.analyses.kinds.sentences import duration
 from fabric_fl.analyses.stats.sequential_testing import Look
 from fabric_fl.analyses.text.headline import analysis_in
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.labels import had_none, spoken
+from fabric_fl.data.parsing.units import SECONDS
 from fabric_fl.data.schema import Category, Column, Number, Schema, YesNo
 from fabric_fl.data.spec import DataSpec
 from fabric_fl.ledger.display_names import all_of, called, date_in_words, in_words, listed
@@ -22,18 +26,78 @@ def planned(task: Task) -> tuple[str, ...]:
     return () if terms is None else tuple(_sentences(task, terms, terms.plan or Plan("")))
 
 
+def dropped(earlier: Task, correction: Task) -> tuple[str, ...]:
+    """Return the clauses about an earlier question's patients and analysis that its correction does not have."""
+
+    def clauses(task: Task) -> list[str]:
+        terms = terms_of(task.data)
+        if terms is None or terms.plan is None:
+            return []
+        columns = (f"the column {_told(column)}" for column in terms.schema.columns)
+        return [terms.plan.question, *_patients(terms.plan), *columns, *_analysis(task, terms, terms.plan)]
+
+    kept = clauses(correction)
+    return tuple(clause for clause in clauses(earlier) if clause not in kept)
+
+
+def correction_clause(plan: Plan) -> str:
+    """Return a clause that names the question which a plan corrects; "" if it corrects none."""
+    return plan.replaces and f"this is a correction of the question {plan.replaces}, whose result may be known already"
+
+
+def horizon_clause(terms: DataSpec, plan: Plan) -> str:
+    """Return a clause that says when risks are compared; "" unless the outcome is a time to an event."""
+    time = next((column for column in terms.schema.columns if column.name == plan.model.get("time")), None)
+    if not isinstance(time, Number) or plan.model.get("kind") not in ("cox", "survival"):
+        return ""
+    if plan.at is None:
+        return "risks are compared as late as the follow-up allows"
+    after = duration(_in_round_units(plan.at, time.unit or ""))
+    return f"risks are compared after {after}, if enough people were followed that long"
+
+
+def _in_round_units(time: float, unit: str) -> Time:
+    """Return a time in the largest unit in which it is a whole number: 365.25 days are one year."""
+    for larger in ("years", "months", "days") if unit in SECONDS else ():
+        count = time * SECONDS[unit] / SECONDS[larger]
+        if math.isclose(count, round(count), rel_tol=1e-5):
+            return Time(time, round(count), larger)
+    return Time(time, time, unit)
+
+
 def _sentences(task: Task, terms: DataSpec, plan: Plan) -> Iterator[str]:
     schema = terms.schema
     if plan.question:
         yield called(task.sponsor) + f" asks: {plan.question}"
+    yield from filter(None, [correction_clause(plan)])
+    yield from _patients(plan)
     begins = f"It starts when all {in_words(len(task.trainers))} have joined" if task.joined else "It starts at once"
     lapses = (
         f". It expires if they have not joined by {date_in_words(plan.until)}" if plan.until and task.joined else ""
     )
     yield all_of(task.trainers) + f" are invited. {begins}{lapses}"
     yield f"Each prepares a table with one row per record: {listed([_told(column) for column in schema.columns])}"
+    yield from _analysis(task, terms, plan)
+    yield "a record without a required value is excluded, and the result says about how many were"
+    if terms.crossing is None and analysis_in(task) is not None:
+        yield f"no record leaves its organisation, only totals over its records, such as {_summed(schema)}"
+    yield from who_reads(task)
+    quorum = f"{in_words(task.q)} of {in_words(len(task.validators))}"
+    yield f"{quorum} must compute the same result, and all members can read it"
+    if plan.message:
+        yield called(task.sponsor) + f" writes: {plan.message}"
+
+
+def _patients(plan: Plan) -> Iterator[str]:
+    if plan.population is not None:
+        yield f"the patients are: {plan.population.name}"
+
+
+def _analysis(task: Task, terms: DataSpec, plan: Plan) -> Iterator[str]:
+    """Yield what is computed, and what the result may conclude."""
     analysis, kind = analysis_in(task), plan.model.get("kind", task.model.kind)
     yield f"a model of the kind {kind} learns from these columns" if analysis is None else analysis.planned()
+    yield from filter(None, [horizon_clause(terms, plan)])
     if analysis is not None and analysis.ineligible:
         yield analysis.ineligible
     if plan.looks > 1:
@@ -47,14 +111,6 @@ def _sentences(task: Task, terms: DataSpec, plan: Plan) -> Iterator[str]:
             yield f"{about} was randomised, so the result may name it as the cause"
         else:
             yield f"the result does not name {about} as the cause, because the plan does not say that it was randomised"
-    yield "a record without a required value is excluded, and the result says about how many were"
-    if terms.crossing is None and analysis is not None:
-        yield f"no record leaves its organisation, only totals over its records, such as {_summed(schema)}"
-    yield from who_reads(task)
-    quorum = f"{in_words(task.q)} of {in_words(len(task.validators))}"
-    yield f"{quorum} must compute the same result, and all members can read it"
-    if plan.message:
-        yield called(task.sponsor) + f" writes: {plan.message}"
 
 
 def _summed(schema: Schema) -> str:

@@ -1,4 +1,4 @@
-"""Which patients a drafted task is about: the answer to `--population`, to a prompt, or the program's proposal."""
+"""Which patients a drafted task is about: the answer to `--population` or to a prompt."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 def chosen_population(
     name: str | None, file: Path, schema: str, reading: ReadingOptions, profile: Path | None, *, is_question: bool
 ) -> Population | None:
-    """Return the population for a draft's plan; None if nobody names one and none is proposed.
+    """Return the population for a draft's plan; None unless the analyst names or confirms one.
 
     Args:
         name: The value of `--population`: the name or ID of an earlier population, or a new name.
@@ -33,7 +33,7 @@ def chosen_population(
     """
     known, proposal = ((), None) if profile is None else _earlier(file, schema, reading, profile)
     proposed = None if proposal is None else proposal.population
-    if proposal is not None and proposed is not None:
+    if proposal is not None and proposal.reason:
         _say(f"{proposal.question.text} {proposal.reason}")
     if name is None and sys.stdin.isatty() and (known or is_question):
         if known:
@@ -46,12 +46,10 @@ def chosen_population(
         if known and population not in known:
             _say(f"“{population.name}” is new. Each organisation will check that these are other patients.")
         return population
-    if proposed is not None:
-        _say(f"The plan names “{proposed.name}”. If these are other patients, draft again with --population NAME.")
-    elif known or (is_question and profile is not None):
+    if known or (is_question and profile is not None):
         names = f" Earlier questions were about: {'; '.join(each.name for each in known)}." if known else ""
         _say(f"The plan names no patients, so it is compared with all similar analyses. Use --population NAME.{names}")
-    return proposed
+    return None
 
 
 def _earlier(

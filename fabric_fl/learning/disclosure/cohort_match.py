@@ -22,6 +22,8 @@ class Verdict(Enum):
     """What two tables show about their people."""
 
     SAME = "same"
+    SAME_NUMBERS = "same numbers"
+    """Only the patient numbers match. That proves nothing, because unrelated studies both count 1, 2, 3."""
     OTHERS = "others"
     UNKNOWN = "unknown"
 
@@ -40,11 +42,11 @@ class PatientNumbers:
 
 
 def by_numbers(now: PatientNumbers | None, before: PatientNumbers | None) -> Verdict:
-    """Compare patient numbers: the people are the same if half of the smaller table's are in the other one."""
+    """Compare patient numbers: they match if half of the smaller table's are in the other one."""
     if now is None or before is None:
         return Verdict.UNKNOWN
     if np.isin(now.hashes, before.hashes).sum() >= _FOUND * min(len(now.hashes), len(before.hashes)):
-        return Verdict.SAME
+        return Verdict.SAME_NUMBERS
     return Verdict.OTHERS if now.kind == before.kind else Verdict.UNKNOWN  # One patient has many case numbers.
 
 

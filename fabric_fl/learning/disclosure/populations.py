@@ -33,6 +33,7 @@ NEW = "other patients"
 """The analyst's answer "No, these are other patients". All other answers are IDs of populations."""
 
 _NO = "no"
+_RUNNING = "That means nothing if each table has its own numbering, such as 1, 2, 3."
 _CHOICES = {"yes": "yes, all or some of them", _NO: "no, these are other patients", "unknown": "I do not know"}
 
 Answers = Mapping[str, Mapping[str, Any]]
@@ -134,11 +135,11 @@ class Patients:
         return not self._are_both_named(earlier) and self.verdict(read, earlier) == Verdict.OTHERS
 
     def verdict(self, read: RecordHashes, earlier: Earlier) -> Verdict:
-        """Return what patient numbers and shared columns show. If either finds the same people, that counts."""
+        """Return what patient numbers and shared columns show. People with matching numbers never count as others."""
         numbers = by_numbers(self.numbers or _numbers_in(read), earlier.numbers or _numbers_in(earlier.read))
-        if numbers == Verdict.SAME:
-            return numbers
         columns = by_columns(read, earlier.read)  # Each export may have its own pseudonyms.
+        if numbers == Verdict.SAME_NUMBERS and columns != Verdict.SAME:
+            return numbers
         return numbers if columns == Verdict.UNKNOWN else columns
 
     def _are_both_named(self, earlier: Earlier) -> bool:
@@ -168,12 +169,16 @@ def patients_of(terms: DataSpec, table: OwnTable, notes: Notes) -> Patients:
         if key not in given and other.id in patients.same_populations:
             continue
         verdicts = {patients.verdict(read, earlier) for earlier in analyses}
-        is_found = Verdict.SAME in verdicts
+        is_found = not verdicts.isdisjoint({Verdict.SAME, Verdict.SAME_NUMBERS})
         if key in given:
             answers[other.id] = {"answer": given[key], "found": is_found}
         elif is_found and not (known and known["found"]):
             evidence = f"This table seems to hold patients of an earlier question about “{other.name}”."
-            questions.append(Question(f"{evidence} Are they among these?", key, _CHOICES))
+            text = f"{evidence} Are they among these?"
+            if Verdict.SAME not in verdicts:
+                evidence = f"This table shares patient numbers with an earlier question about “{other.name}”."
+                text = f"{evidence} {_RUNNING} Are patients of that question among these?"
+            questions.append(Question(text, key, _CHOICES))
         elif Verdict.UNKNOWN in verdicts and known is None:
             questions.append(Question(f"Are patients of “{other.name}” among these?", key, _CHOICES))
     return replace(patients, answers=answers, questions=tuple(questions))
@@ -186,7 +191,7 @@ class Proposal:
     Attributes:
         question: Its choices are the IDs of the earlier populations, and `NEW`.
         population: The proposed one; None if there is none. "No" is never proposed, because "Yes" protects more.
-        reason: A sentence that says why it is proposed; "" if none is.
+        reason: What the earlier tables show, in sentences; "" if nothing.
     """
 
     question: Question
@@ -222,6 +227,8 @@ def propose(table: OwnTable, schema: Schema, private: Path, known: Sequence[Popu
         has_columns = earlier.read.columns.keys() <= read.columns.keys()
         if verdict == Verdict.UNKNOWN and has_columns and similar.population is None:
             similar = Proposal(question, population, f"Probably yes: this table has the columns of {which}.")
+        elif verdict == Verdict.SAME_NUMBERS and not similar.reason:
+            similar = Proposal(question, None, f"This table shares patient numbers with {which}. {_RUNNING}")
     return similar
 
 

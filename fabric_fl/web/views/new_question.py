@@ -18,7 +18,7 @@ from starlette.routing import Route
 from fabric_fl.analyses.questions.builder import Understood, task_file, understand
 from fabric_fl.analyses.questions.form import QuestionForm
 from fabric_fl.analyses.questions.population import History
-from fabric_fl.analyses.text.plan_text import leaving, planned
+from fabric_fl.analyses.text.plan_text import dropped, leaving, planned
 from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.data.errors import TableError
 from fabric_fl.errors import FabricFLError
@@ -99,6 +99,8 @@ class PlanPage(StillPage):
     """How many more organisations must join before a question can be sent."""
     sentences: Sequence[str]
     """The plan."""
+    dropped: Sequence[str]
+    """What the question that is corrected has fixed, and this plan changes."""
     leaving: Sequence[tuple[str, str]]
     """By column, what the plan reveals about the analyst's table."""
     verdict: Verdict
@@ -204,11 +206,13 @@ class _Asking:
             known = [each for each in queries.members(reading).participants if each.status == ACTIVE]
         draft = self._filled(draft, [participant.msp_id for participant in known])
         made, verdict = await self._checked(draft, understood)
+        record, replaces = self._record(made), draft.said.replaces
         page = PlanPage(
             draft=draft,
             participants=known,
             lacking=max(0, LEAST - max(1, len(known))),
-            sentences=planned(self._record(made)),
+            sentences=planned(record),
+            dropped=dropped(self._to_correct(replaces)[0], record) if replaces else (),
             leaving=leaving(DataSpec.from_text(made.spec["data"])),
             verdict=verdict,
             file=str(self._drafts.folder(draft.id) / "task.yaml"),

@@ -107,7 +107,8 @@ def test_an_observation_describes_a_difference_and_lists_only_columns_with_a_coe
         "therapy. That is 12 fewer per 100 (95% interval: 2 to 22 fewer)."
     )
     assert answer.cautions[0] == (
-        "Therapy was not randomised. The result is adjusted only for age and organisation; other differences may "
+        "The plan does not say that therapy was randomised. "
+        "The result is adjusted only for age and organisation; other differences may "
         "explain it."
     )
 
@@ -299,7 +300,10 @@ def test_no_estimate_is_given_for_few_outcomes_equal_outcomes_or_equal_columns()
         ({"columns": [column("age", organisations_p=0.01)]}, "The organisations' results differ, or the association"),
         ({"outcomes": 50, "coefficients": 6}, "There are few people for 1 column, so any difference may be exagger"),
         ({"context": Context(earlier=3)}, "This is question 4 about death. Even if nothing differed, so many quest"),
-        ({"options": {"level": "common"}}, "Therapy was not randomised. The result is not adjusted for anything"),
+        (
+            {"options": {"level": "common"}},
+            "The plan does not say that therapy was randomised. The result is not adjusted for anything",
+        ),
         ({"kind": "cox"}, "The result holds only if therapy was known for everyone on the first day."),
         ({"kind": "cox", "target": "relapse"}, "If death can end the observation, the result is as if nobody died"),
         ({"kind": "cox", "plan": {"design": {"competing-events": True}}}, "Something else can end the observation"),

@@ -107,7 +107,7 @@ def test_an_analysis_is_repeated_after_one_about_other_columns(hospitals):
     assert hospitals.result("hearts-2").flow.analysed == 135
 
 
-def test_a_draft_names_the_population_that_is_given_or_proposed(call, hospitals, tmp_path, monkeypatch):
+def test_a_draft_names_the_population_only_if_the_analyst_gives_it(call, hospitals, tmp_path, monkeypatch):
     tables = at_each(60, 1, *HEARTS)
     hospitals.ask("first", "Heart failure", tables)
     (tmp_path / "private-Org1MSP").rename(tmp_path / "org1" / "private")
@@ -121,7 +121,7 @@ def test_a_draft_names_the_population_that_is_given_or_proposed(call, hospitals,
         return yaml.safe_load((tmp_path / folder / "task.yaml").read_text()).get("plan", {}).get("population")
 
     hearts, others = {"id": "heart-failure", "name": "Heart failure"}, at_each(60, 2, *HEARTS)["Org1MSP"]
-    assert drafted("same", tables["Org1MSP"][2:], "--ask", "along") == hearts
+    assert drafted("same", tables["Org1MSP"][2:], "--ask", "along") is None  # which is only proposed
     assert drafted("unanswered", others, "--ask", "along") is None
     assert drafted("named", others, "--population", "heart FAILURE") == hearts
     assert drafted("new", others, "--ask", "along", "--population", "Stroke") == {"id": "stroke", "name": "Stroke"}

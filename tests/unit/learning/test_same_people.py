@@ -9,6 +9,8 @@ from hospitals import made_up, schema_for
 from ownstudies import Organisation
 from studies import schema
 
+from fabric_fl.analyses.questions.form import QuestionForm
+from fabric_fl.analyses.questions.population import History, patients
 from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.data.population import Population
@@ -22,6 +24,10 @@ OTHERS = made_up(203, 2, "stay", "age", "pulse", "weight")
 NEWBORNS = made_up(203, 3, "length", "weeks")
 KEY = "same-patients:heart-failure"
 FOUND = "This table seems to hold patients of an earlier question about “Heart failure”. Are they among these?"
+NUMBERS = (
+    "This table shares patient numbers with an earlier question about “Heart failure”. That means nothing if each "
+    "table has its own numbering, such as 1, 2, 3. Are patients of that question among these?"
+)
 UNKNOWN = "Are patients of “Heart failure” among these?"
 
 
@@ -62,7 +68,9 @@ def with_numbers(table, first=0, header="patient"):
         (HEARTS[1:], FOUND),
         (HEARTS[1:].assign(age=(HEARTS.age + 1) % 1000, stay=HEARTS.stay // 7), FOUND),
         (with_numbers(HEARTS[1:], first=5000), FOUND),
-        (with_numbers(NEWBORNS), FOUND),
+        (with_numbers(NEWBORNS), NUMBERS),
+        (with_numbers(OTHERS), NUMBERS),
+        (with_numbers(HEARTS[:150]), FOUND),
         (OTHERS, 203),
         (with_numbers(NEWBORNS, first=5000), 203),
         (NEWBORNS, UNKNOWN),
@@ -72,7 +80,9 @@ def with_numbers(table, first=0, header="patient"):
         "one patient fewer",
         "two columns written differently",
         "new pseudonyms",
-        "the same patient numbers",
+        "only the same patient numbers",
+        "strangers with the same numbers and columns",
+        "the same numbers and values",
         "strangers with the same columns",
         "other patient numbers",
         "only sex is shared",
@@ -120,8 +130,8 @@ def test_new_patients_raise_the_tables_number_after_any_other_analysis(tmp_path,
     hospital, hearts = Hospital(tmp_path), made_up(260, 1, "stay", "age", "pulse", "weight")
     hospital.analysed(made_up(count, 2, *columns), population and "Others")
     numbers = []
-    for patients in (200, 200, 240):
-        hospital.analysed(hearts[:patients], population, **{"same-patients:others": "no"})
+    for size in (200, 200, 240):
+        hospital.analysed(hearts[:size], population, **{"same-patients:others": "no"})
         numbers.append(hospital.numbers[f"question-{hospital.asked}"])
 
     assert numbers[0] == numbers[1] < numbers[2]
@@ -137,6 +147,22 @@ def test_the_analyst_is_proposed_yes_and_never_no(hospital):
     assert [*proposal(HEARTS).question.choices] == ["newborns", "heart-failure", NEW]
     assert [proposal(table).population for table in (OTHERS, NEWBORNS)] == [None, None]
     assert proposal(OTHERS).question.assumed == ""
+    assert proposal(with_numbers(NEWBORNS)).population is None
+    assert "shares patient numbers" in proposal(with_numbers(NEWBORNS)).reason
+
+
+def test_a_proposal_stays_an_open_question(hospital, tmp_path):
+    HEARTS[5:].to_csv(tmp_path / "table.csv", index=False)
+    history = History(hospital.private, [Population.named("Heart failure")])
+
+    def asked(**said):
+        return patients(
+            tmp_path / "table.csv", schema(schema_for(HEARTS)), ReadingOptions(), QuestionForm(**said), history
+        )
+
+    (need,) = asked().needs
+    assert (need.why[:12], need.chosen, asked().population) == ("Probably yes", "", None)
+    assert asked(population="heart-failure").population.name == "Heart failure"
 
 
 def test_a_forgotten_patients_number_is_deleted(hospital):

@@ -87,7 +87,8 @@ def test_an_earlier_cox_model_names_the_direction_and_calls_its_ratio_a_hazard_r
         assert version == 3
         assert said.sentence.startswith("The association between therapy and the risk of relapse changes over time")
     assert said.cautions[0] == (
-        "Therapy was not randomised. The result is adjusted only for age and organisation; other differences may "
+        "The plan does not say that therapy was randomised. "
+        "The result is adjusted only for age and organisation; other differences may "
         "explain it."
     )
 

@@ -1,7 +1,8 @@
 """A table as a doctor has it becomes a question that others can answer."""
 
 import datetime
-from dataclasses import replace
+import json
+from dataclasses import asdict, replace
 
 import numpy as np
 import pytest
@@ -133,9 +134,10 @@ def test_people_in_whom_the_analyst_calls_the_outcome_impossible_are_excluded_by
 
 
 @pytest.mark.parametrize(("groups", "control"), [(("aspirin", "placebo"), "placebo"), (("liquorice", "sugar"), "")])
-def test_the_control_group_is_guessed_only_from_a_word_that_says_so(table, groups, control):
+def test_the_control_group_is_asked_for_with_a_hint_only_from_a_word_that_says_so(table, groups, control):
     seen = understand(table(records(Therapy=lambda number: groups[number % 2])), QuestionForm())
-    assert [need.chosen for need in seen.needs if need.field == "control"] == [control]
+    (need,) = (need for need in seen.open if need.field == "control")
+    assert "".join(option.value for option in need.options if option.hint) == control
 
 
 def test_a_column_stays_in_use_when_another_one_is_asked_about(table):
@@ -244,15 +246,38 @@ def test_labels_and_legends_name_the_columns_and_the_own_table_is_still_read(tab
     assert clash.open[0].text == f"“{header}” cannot be called “age”."
 
 
-def test_a_correction_starts_as_the_earlier_question(table):
-    path = table(records())
-    first = answered(path, QuestionForm(kind=OFTEN, trial="yes", used=("Age",), labels={"Therapy": "Tamoxifen"}))
+def correction_of(first):
     terms = DataSpec(parsed(first.schema), plan=replace(first.plan, model=first.model))
+    return QuestionForm.from_json(json.loads(json.dumps(asdict(QuestionForm.correcting("earlier", terms)))))
 
-    again = answered(path, QuestionForm.correcting("tamoxifen-relapse", terms))
 
+@pytest.mark.parametrize(
+    "said",
+    [
+        QuestionForm(kind=OFTEN, trial="yes", used=("Age",), labels={"Therapy": "Tamoxifen"}),
+        QuestionForm(kind=SOON, trial="yes", at="365.25", since="Discharge", until="Last seen", looks=3),
+        QuestionForm(kind=SOON, trial="yes", time="Stay", reading=ReadingOptions(units={"Stay": "weeks"})),
+        QuestionForm(kind=NEXT, trees=True, kinds={"Score": "number"}, ranges={"Tumour size": ("2", "170")}),
+    ],
+    ids=["labels", "time of comparison and dates", "column and unit of the time", "trees, kind and range"],
+)
+def test_a_correction_starts_as_the_earlier_question(table, said):
+    more = {"Score": lambda number: number % 5, "Stay": lambda number: 1 + 17 * number % 90}
+    path = table(records(Discharge=lambda number: f"{DAY + datetime.timedelta(number + 9):%d.%m.%Y}", **more))
+    first = answered(path, said, **({"trees": "1"} if said.trees else {}))
+
+    again = understand(path, correction_of(first))
+
+    assert first.schema
     assert (again.schema, again.model) == (first.schema, first.model)
-    assert again.plan == replace(first.plan, replaces="tamoxifen-relapse")
+    assert again.plan == replace(first.plan, replaces="earlier")
+
+
+def test_a_correction_asks_again_what_the_plan_does_not_record_or_the_table_does_not_allow(table):
+    first = answered(table(records()), QuestionForm(trial="unknown", at="365.25"))
+    shorter = records(**{"Last seen": lambda number: f"{DAY + datetime.timedelta(2 * number + 50):%d.%m.%Y}"})
+
+    assert [need.field for need in understand(table(shorter), correction_of(first)).open] == ["trial", "at"]
 
 
 def test_a_draft_that_an_earlier_version_stored_opens():

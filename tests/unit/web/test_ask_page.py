@@ -201,13 +201,18 @@ def test_only_its_creator_corrects_a_question_and_the_plan_names_it(organisation
     with ServedPages(ledger, tmp_path, organisation, signs=True, desk=Desk(tmp_path)) as pages:
         doctor = Person(pages, organisation.client)
         address = doctor.post("/ask", file=doctor.put(table()).json["id"]).headers["Location"]
-        doctor.answer(address, trial="yes")
+        doctor.answer(address, trial="yes", at="365.25")
         doctor.post(f"{address}/plan", ask__Org2MSP="1", ask__Org3MSP="1", send="1")
 
         assert "Correct the question Does therapy affect" in text(doctor.get("/ask?replaces=therapy-relapse"))
         address = doctor.post("/ask?replaces=therapy-relapse", file=doctor.put(table()).json["id"]).headers["Location"]
         doctor.answer(address)
-        assert doctor.get(f"{address}/plan").status == 200
+        review = text(doctor.get(f"{address}/plan"))
+        for clause in ("a correction of the question therapy-relapse", "patients are: Ward 3", "after one year"):
+            assert clause in review
+        assert "What this correction changes" not in review
+        doctor.post(address, at="automatic")
+        assert "this one does not: Risks are compared after one year" in text(doctor.get(f"{address}/plan"))
         plan = DataSpec.from_text(
             read_task_file(tmp_path / "desk/drafts" / address[5:] / "task.yaml").spec["data"]
         ).plan

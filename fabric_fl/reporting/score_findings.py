@@ -150,10 +150,21 @@ def _kinds(
             yield unit, "zero"
         elif novelty >= _NEGLIGIBLE and _is_copy(given[unit], novelty // _NEGLIGIBLE):
             yield unit, "copies"
-        elif tally.score < 0 and tally.typical - tally.score > tally.typical_disagreement:
+        elif _is_harmful(tally, [score for score, _ in given[unit]]):
             yield unit, "harmful"
         else:
             yield unit, "useful"
+
+
+def _is_harmful(tally: merit_rule.Tally, scores: Sequence[int]) -> bool:
+    """Return whether an update raised the loss, by more than the scorers' disagreement explains.
+
+    A member with wrong labels also scores with them, which inflates the disagreement about every update but its own.
+    So it is enough that all others found harm, and agree about it, in a round whose typical update helped.
+    """
+    gap = tally.typical - tally.score
+    is_unanimous = max(scores) < 0 < tally.typical and gap > merit_rule.CAUTION * tally.disagreement
+    return tally.score < 0 and (gap > tally.typical_disagreement or is_unanimous)
 
 
 def _is_copy(scores: Sequence[tuple[int, int]], negligible: int) -> bool:

@@ -53,6 +53,14 @@ def test_no_member_is_blamed_for_what_all_updates_have_in_common(scores):
     assert findings(dict.fromkeys(EVERYBODY, scores)).idle == {}
 
 
+def test_harm_is_found_though_its_sender_disputes_all_other_updates():
+    disputed_by_d = (*USEFUL[:3], (-30_000, -30_000))  # D's held-out records have wrong labels, too.
+
+    assert findings({A: disputed_by_d, B: disputed_by_d, C: disputed_by_d, D: HARMFUL}).idle == {
+        D: IdleRounds(scored=1, harmful=1)
+    }
+
+
 def test_rare_harm_counts_as_chance():
     assert findings(*map(beside_useful, (USEFUL, USEFUL, USEFUL, HARMFUL))) == ScoreFindings()
 

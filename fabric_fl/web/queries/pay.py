@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -13,6 +12,7 @@ from fabric_fl.reporting.contributions import Contributions, contributions
 from fabric_fl.reporting.pay import pay_rounds
 from fabric_fl.reporting.pay_sentences import explain
 from fabric_fl.reporting.round_scores import RoundScore, worth
+from fabric_fl.web.queries.pay_totals import totals
 from fabric_fl.web.queries.records import find_record, needed
 from fl_chaincode.caller import Caller
 from fl_chaincode.records import Escrow, Settlement, Task
@@ -36,6 +36,8 @@ class Share:
     Attributes:
         score: The sum of its marks, in millionths; None where it has none.
         paid: In tokens.
+        training: The part of `paid` that is for training.
+        checking: The part that is for checking.
     """
 
     msp_id: str
@@ -45,6 +47,8 @@ class Share:
     missed: int
     score: int | None
     paid: int
+    training: int = 0
+    checking: int = 0
 
 
 @dataclass(frozen=True)
@@ -191,17 +195,16 @@ def pay(reading: Snapshot, task: str, before: int | None = None, limit: int = PA
 
 
 def _shares(task: Task, board: ScoreBoard) -> tuple[Share, ...]:
-    scores: dict[str, int] = {}
-    paid: Counter[str] = Counter()
-    for settlement in (scored.settlement for scored in board.rounds if scored.settlement is not None):
-        paid.update(settlement.payments)
-        for msp_id, work in worth(task, settlement).items():
-            if work.mark is not None:
-                scores[msp_id] = scores.get(msp_id, 0) + work.mark
+    sums = totals(task, board.rounds)
     # Validators that do not train are paid, too.
-    parts = {**board.participants} | {who: _NO_PART for who in sorted(paid) if who not in board.participants}
+    parts = {**board.participants} | {who: _NO_PART for who in sorted(sums.training) if who not in board.participants}
     return tuple(
-        Share(who, part.selected, part.accepted, part.refused, part.missed, scores.get(who), paid[who])
+        Share(
+            *(who, part.selected, part.accepted, part.refused, part.missed, sums.scores.get(who)),
+            paid=sums.training[who] + sums.checking[who],
+            training=sums.training[who],
+            checking=sums.checking[who],
+        )
         for who, part in parts.items()
     )
 

@@ -7,7 +7,7 @@ import datetime
 import hashlib
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from html.parser import HTMLParser
 from typing import TYPE_CHECKING, Any
 
@@ -23,13 +23,18 @@ from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import named
 from fabric_fl.ledger.status import Contribution
 from fabric_fl.reporting.best_model import BestModel, best_model
+from fabric_fl.reporting.contributions import Contributions, contributions
 from fabric_fl.reporting.model_quality import Outcome, guesses, outcome, terms_of
+from fabric_fl.reporting.payments import Payment, split_payments
 from fabric_fl.reporting.retraction import warnings_about
+from fabric_fl.reporting.score_findings import read_score_findings
 from fabric_fl.tabular.benefit.creation import why_no_benefit
 from fabric_fl.tasks.taskgroup import Question, curves_id
 from fabric_fl.web.charts.analysis_charts import Pictures, pictures
 from fabric_fl.web.charts.line_charts import Plot, plots
 from fabric_fl.web.queries import Curve, question
+from fabric_fl.web.queries.findings import Findings
+from fabric_fl.web.queries.questions import is_training
 from fl_chaincode.records import Head, Task
 
 if TYPE_CHECKING:
@@ -59,6 +64,9 @@ class ClosingReport:
         sums: Those from which a study can be solved again; None of other kinds.
         curves: Those that were drawn beside the answer; None where there are none.
         answer: The result of an analysis in words; None for other kinds.
+        contributions: Each organisation's contribution, or why there are none; None for an analysis.
+        payments: What each was paid for training and for checking, also validators that did not train.
+        findings: Whose updates were idle or harmful.
     """
 
     task: Task
@@ -78,6 +86,9 @@ class ClosingReport:
     sums: Sums | None = None
     curves: Report | None = None
     answer: Headline | None = None
+    contributions: Contributions | None = None
+    payments: Mapping[str, Payment] = field(default_factory=dict)
+    findings: Findings | None = None
 
     @property
     def pictures(self) -> Pictures | None:
@@ -94,7 +105,7 @@ class ClosingReport:
     @property
     def paid(self) -> int:
         """Return how many tokens the task has paid."""
-        return sum(part.paid for _, part in self.parts)
+        return sum(payment.total for payment in self.payments.values())
 
     def to_html(self, command: str) -> str:
         """Return the report as one page that needs nothing else and prints well.
@@ -156,6 +167,7 @@ def closing_report(
     own: str = "",
     began_ms: int | None = None,
     ended_ms: int | None = None,
+    findings: Findings | None = None,
 ) -> ClosingReport:
     """Return the report of a task, for the command and for the page.
 
@@ -166,6 +178,7 @@ def closing_report(
         own: The result of this organisation's own comparison.
         began_ms: When the task was created: milliseconds since 1970.
         ended_ms: When its newest model was committed.
+        findings: What the scores show, if the caller knows it. Otherwise all opened scores are read.
 
     Raises:
         LedgerRefused: There is no such task.
@@ -192,6 +205,9 @@ def closing_report(
             measured.append(Curve(NUM_EXAMPLES, "", ((result.last, result.examples * 10**6),)))
     drawn = plots(measured, guesses(record.model.loss, terms))
     names = {participant.msp_id: participant.name for participant in ledger.participants()}
+    settlements = [scored.settlement for scored in board.rounds if scored.settlement is not None]
+    payments = split_payments(record, board.rounds)
+    checkers = {who: Contribution(0, 0, 0, 0, payment.total) for who, payment in payments.items()}
     return ClosingReport(
         task=record,
         head=ledger.head(task),
@@ -199,7 +215,7 @@ def closing_report(
         outcome=result,
         best=None if answers else best_model(board),
         plot=drawn[0] if drawn else None,
-        parts=tuple(sorted(board.participants.items(), key=lambda part: -part[1].paid)),
+        parts=tuple(sorted((checkers | {**board.participants}).items(), key=lambda part: -part[1].paid)),
         names=names,
         table=table,
         own=own,
@@ -210,6 +226,9 @@ def closing_report(
         sums=None if table is None or model is None else _committed_sums(record, model, table),
         curves=curves,
         answer=None if table is None else headline(record, table, context_of(ledger, record, curves)),
+        contributions=contributions(record, settlements) if is_training(parts) else None,
+        payments=payments,
+        findings=findings or Findings.of(read_score_findings(ledger, record, settlements)),
     )
 
 

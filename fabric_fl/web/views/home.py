@@ -19,6 +19,7 @@ from fabric_fl.web import queries
 from fabric_fl.web.auth.roles import held
 from fabric_fl.web.backend import Organisation
 from fabric_fl.web.frame import Pages, person
+from fabric_fl.web.queries.findings import Findings, recent_findings
 from fabric_fl.web.queries.overview import RunningTask
 from fabric_fl.web.queries.pay import latest_payments
 from fabric_fl.web.queries.questions import training_tasks
@@ -65,11 +66,13 @@ class TrainingCard:
         summary: Its state and its curve.
         contributions: Each scored organisation's contribution by MSP ID, the highest first.
         unscored: A sentence that says why there are no contributions; None if there are.
+        findings: Whose updates were idle or harmful.
     """
 
     summary: TrainingSummary
     contributions: Mapping[str, float]
     unscored: str | None
+    findings: Findings
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -173,7 +176,8 @@ def home_route(
 def _card(view: View, name: str) -> TrainingCard:
     scored = queries.recent_contributions(view.reading, name)
     values = [(who, total.contribution) for who, total in scored.totals.items() if total.contribution is not None]
-    return TrainingCard(summary(view, name), dict(sorted(values, key=lambda item: -item[1])), scored.unscored)
+    ranked = dict(sorted(values, key=lambda item: -item[1]))
+    return TrainingCard(summary(view, name), ranked, scored.unscored, recent_findings(view.reading, name))
 
 
 def _is_beginning(reading: Snapshot, me: str, *, has_people: bool) -> bool:

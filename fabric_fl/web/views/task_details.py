@@ -17,10 +17,12 @@ from fabric_fl.reporting.model_quality import terms_of
 from fabric_fl.tasks.taskgroup import Question, has_rounded_counts, name_of
 from fabric_fl.web import queries
 from fabric_fl.web.frame import Pages, before
+from fabric_fl.web.queries.findings import recent_findings
 from fabric_fl.web.queries.questions import times_of
 from fabric_fl.web.rendering import Page
 from fabric_fl.web.state import Service
 from fabric_fl.web.views.final_report import ClosingReport, closing_report
+from fabric_fl.web.views.payment import payment_page
 from fabric_fl.web.views.training import Checks, Earnings, checks, earnings, rounds_shown
 from fl_chaincode.caller import Caller
 
@@ -93,22 +95,6 @@ class PayPage(Page):
 
 
 @dataclass(frozen=True, kw_only=True)
-class CalculationPage(Page):
-    """How one organisation's payment was calculated."""
-
-    template = "explained.html"
-
-    task: str
-    """The task's ID."""
-    msp_id: str
-    """The organisation."""
-    lines: tuple[str, ...] | None
-    """The calculation; None if it is too long for a page."""
-    paid: int
-    """The payment in tokens."""
-
-
-@dataclass(frozen=True, kw_only=True)
 class ReportPage(Page):
     """The closing report of a task."""
 
@@ -141,16 +127,15 @@ def detail_routes(service: Service, pages: Pages) -> list[Route]:
     def rounds(reading: Snapshot, request: Request) -> Page:
         return rounds_page(reading, service.caller, request.path_params["task"], before(request))
 
-    def calculation(reading: Snapshot, request: Request) -> Page:
+    def payment(reading: Snapshot, request: Request) -> Page:
         task, msp_id = request.path_params["task"], request.path_params["msp_id"]
-        lines = queries.explained(reading, service.caller, task, msp_id)
-        paid = next((share.paid for share in queries.pay(reading, task, limit=1).shares if share.msp_id == msp_id), 0)
-        return CalculationPage(task=task, msp_id=msp_id, lines=lines, paid=paid)
+        return payment_page(reading, service.caller, task, msp_id, before(request))
 
     def report(reading: Snapshot, request: Request) -> ReportPage:
         name, organisation = request.path_params["task"], pages.results.organisation
         began_ms, ended_ms = times_of(reading, name)
-        make = partial(closing_report, mirrored_ledger(reading), name, began_ms=began_ms, ended_ms=ended_ms)
+        ledger, found = mirrored_ledger(reading), recent_findings(reading, name)
+        make = partial(closing_report, ledger, name, began_ms=began_ms, ended_ms=ended_ms, findings=found)
         if organisation is not None:
             with suppress(FabricFLError):  # If no store can be reached, the rest of the report is still true.
                 return ReportPage(it=make(organisation.model))
@@ -167,7 +152,7 @@ def detail_routes(service: Service, pages: Pages) -> list[Route]:
         pages.route("/tasks/{task}/rounds", rounds),
         pages.route("/tasks/{task}/rounds/{number:int}", _round),
         pages.route("/tasks/{task}/pay", _pay),
-        pages.route("/tasks/{task}/pay/{msp_id}", calculation),
+        pages.route("/tasks/{task}/pay/{msp_id}", payment),
         pages.route("/tasks/{task}/report", report),
         Route("/tasks/{task}/report.html", report_file),
     ]

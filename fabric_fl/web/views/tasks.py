@@ -78,7 +78,7 @@ def task_routes(
         return questions_page(view(reading, request), find, before(request), with_training=False)
 
     def trained(reading: Snapshot, request: Request) -> Page:
-        return training_list_page(view(reading, request), before(request))
+        return training_list_page(view(reading, request), before(request), request.query_params.get("task", ""))
 
     def compared(reading: Snapshot, request: Request) -> Page:
         return compare_page(view(reading, request), request.query_params.getlist("task"))

@@ -13,6 +13,7 @@ from fabric_fl.tabular.benefit.creation import why_no_benefit
 from fabric_fl.tasks.taskgroup import Question
 from fabric_fl.web import queries
 from fabric_fl.web.charts.line_charts import Plot, contribution_plot, plots
+from fabric_fl.web.queries.findings import Findings, recent_findings
 from fabric_fl.web.queries.pay import Share
 from fabric_fl.web.queries.questions import QuestionLine
 from fabric_fl.web.rendering import Page
@@ -49,6 +50,7 @@ class Earnings:
         paid: The sum of all payments, in tokens.
         unscored: A sentence that says why there are no contributions; None if there are.
         plot: The contributions over the rounds; None unless two rounds were scored.
+        findings: Whose updates were idle or harmful.
     """
 
     pay: queries.Pay
@@ -56,6 +58,7 @@ class Earnings:
     paid: int
     unscored: str | None
     plot: Plot | None
+    findings: Findings
 
 
 @dataclass(frozen=True)
@@ -164,7 +167,8 @@ def earnings(reading: Snapshot, task: Task, pay: queries.Pay) -> Earnings:
         key=lambda row: (row.contribution is None, -(row.contribution or 0), -row.share.paid),
     )
     paid = sum(share.paid for share in pay.shares)
-    return Earnings(pay, tuple(rows), paid, scored.unscored, contribution_plot(scored, task.trainers))
+    plot, findings = contribution_plot(scored, task.trainers), recent_findings(reading, task.id)
+    return Earnings(pay, tuple(rows), paid, scored.unscored, plot, findings)
 
 
 def rounds_shown(task: Task) -> int:

@@ -52,17 +52,20 @@ class TrainingListPage(Page):
     """Those that are running, then the others; the newest first in both groups."""
     total: int
     """How many there are on all pages."""
+    ticked: str
+    """The task whose box is ticked at first; "" for none."""
     older: int | None
     """The value of `before` for the next page; None on the last."""
 
 
-def training_list_page(view: View, before: int | None = None) -> TrainingListPage:
+def training_list_page(view: View, before: int | None = None, ticked: str = "") -> TrainingListPage:
     """Return one page of training tasks. They are numbered from the list's end, and the page begins below `before`."""
     names = training_tasks(view.reading)
     rest = names if before is None else names[max(0, len(names) - before + 1) :]
     return TrainingListPage(
         tasks=tuple(summary(view, name) for name in rest[:_PAGE]),
         total=len(names),
+        ticked=ticked if ticked in names else "",
         older=len(rest) - _PAGE + 1 if len(rest) > _PAGE else None,
         live=False,  # A refresh would clear the boxes that the reader has ticked.
     )

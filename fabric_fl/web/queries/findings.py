@@ -1,0 +1,53 @@
+"""Whose updates were idle or harmful, in as many of a task's newest rounds as a page can read quickly."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
+from fabric_fl.reporting.score_findings import IdleRounds, ScoreFindings, score_findings
+from fabric_fl.web.queries.records import records_under
+from fl_chaincode.records import Opening
+
+_SCORES = 12_000
+"""About how many single scores a page reads. A round has one for each pair of a validator and an update."""
+_FEWEST_ROUNDS = 3
+
+
+@dataclass(frozen=True)
+class Findings:
+    """What `reporting.score_findings` found in a task.
+
+    Attributes:
+        idle: By MSP ID, the members whose updates were zero, copies or harmful.
+        notes: A sentence about each of them.
+        indistinct: A sentence that says why the scorers could not tell the members apart; None if they could.
+        newest: How many of the newest rounds were read; None if all were.
+    """
+
+    idle: Mapping[str, IdleRounds]
+    notes: tuple[str, ...]
+    indistinct: str | None
+    newest: int | None = None
+
+    @classmethod
+    def of(cls, found: ScoreFindings, newest: int | None = None) -> Findings:
+        """Return the findings for a page. Only all rounds together show whether the members are indistinct."""
+        notes = tuple(note for note in found.notes if note != found.indistinct)
+        return cls(found.idle, notes, found.indistinct if newest is None else None, newest)
+
+
+def recent_findings(reading: Snapshot, name: str) -> Findings:
+    """Return the findings about a task.
+
+    Raises:
+        LedgerRefused: There is no such task.
+    """
+    ledger = mirrored_ledger(reading)
+    task = ledger.task(name)
+    settled = [scored.settlement for scored in ledger.scores(name).rounds if scored.settlement is not None]
+    count = max(_FEWEST_ROUNDS, _SCORES // (task.k * len(task.validators)))
+    read = settled[-count:]
+    openings = (opening for settlement in read for opening in records_under(reading, Opening, name, settlement.round))
+    return Findings.of(score_findings(task, read, openings), count if len(settled) > count else None)

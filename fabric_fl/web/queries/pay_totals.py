@@ -1,0 +1,56 @@
+"""Each organisation's sums over a task's settlements. Settlements never change, so only new ones are added."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from fabric_fl.reporting.payments import split_payments
+from fabric_fl.reporting.round_scores import worth
+from fl_chaincode.records import Task
+from fl_chaincode.responses import ScoredRound
+
+_TASKS = 8
+"""How many tasks keep their sums."""
+
+
+@dataclass(frozen=True)
+class Totals:
+    """Sums by MSP ID over some settled rounds.
+
+    Attributes:
+        task: The task.
+        rounds: The rounds that were added.
+        scores: In millionths, only for organisations that have a score.
+        training: Tokens for training.
+        checking: Tokens for checking.
+    """
+
+    task: Task
+    rounds: Sequence[ScoredRound] = ()
+    scores: Counter[str] = field(default_factory=Counter)
+    training: Counter[str] = field(default_factory=Counter)
+    checking: Counter[str] = field(default_factory=Counter)
+
+
+_cache: dict[str, Totals] = {}
+
+
+def totals(task: Task, rounds: Sequence[ScoredRound]) -> Totals:
+    """Return the sums over those of a task's rounds that are settled."""
+    settled = [scored for scored in rounds if scored.settlement is not None]
+    known = _cache.pop(task.id, None)
+    if known is None or known.task != task or known.rounds != settled[: len(known.rounds)]:
+        known = Totals(task)
+    result = Totals(task, settled, known.scores.copy(), known.training.copy(), known.checking.copy())
+    new = settled[len(known.rounds) :]
+    for settlement in filter(None, (scored.settlement for scored in new)):
+        result.scores.update({who: work.mark for who, work in worth(task, settlement).items() if work.mark is not None})
+    for msp_id, payment in split_payments(task, new).items():
+        result.training[msp_id] += payment.training
+        result.checking[msp_id] += payment.checking
+    _cache[task.id] = result
+    for oldest in list(_cache)[:-_TASKS]:
+        _cache.pop(oldest, None)
+    return result

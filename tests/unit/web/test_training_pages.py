@@ -1,0 +1,166 @@
+"""The pages around training: home, the list, a comparison, a task's warnings, a payment and the closing report."""
+
+import re
+from html import unescape
+from importlib import import_module
+
+import pytest
+from contract.contract_scenario import ORG1, ORG2, ORG3
+from scenes import Consortium
+from served_pages import ATTRIBUTES, ServedPages
+
+from fabric_fl.reporting.score_findings import IdleRounds
+from fabric_fl.web.queries import findings
+from fabric_fl.web.views import payment, training_list
+from hlf.devnet.identity import Organization
+
+SCORES = {ORG1: 9000, ORG2: 9000, ORG3: -9000}
+HARMFUL = str(IdleRounds(scored=3, harmful=3))
+
+
+def play(scenario, task, number):
+    """Play a round in which the third hospital's update does harm. It has as many held-out records as both others."""
+    for who, accuracy, records in ((ORG1, 0.8, 100), (ORG2, 0.9, 100), (ORG3, 0.1, 200)):
+        metrics = {"accuracy": accuracy + number / 100, "loss": 1 / number, "num_examples": records}
+        scenario.measured[who, number] = {name: round(value * 10**6) for name, value in metrics.items()}
+    scenario.submit_and_reveal(number, task)
+    for scorer in SCORES:
+        scenario.attest(scorer, number, task, scores=SCORES, new=SCORES)
+    scenario.call(ORG1, "rounds:Commit", task, number, scenario.aggregate(number, task=task))
+    for scorer in SCORES:
+        opening = scenario.score_opening(scorer, number, SCORES, task) | {"new": SCORES}
+        scenario.call(scorer, "scores:Open", task, number, opening)
+    scenario.call(ORG1, "rounds:Settle", task, number)
+
+
+@pytest.fixture(scope="module")
+def scenario():
+    """Each round of `first` pays 360 tokens: 30 to each hospital for checking, and 135 to each useful update."""
+    scenario = Consortium()
+    scenario.create(id="first", budget=1440, rounds=4, scoring={"rule": "merit"})
+    for number in (1, 2, 3):
+        play(scenario, "first", number)
+    scenario.create(id="second", budget=0, rounds=1, scoring={"rule": "merit"})
+    play(scenario, "second", 1)
+    return scenario
+
+
+@pytest.fixture(scope="module")
+def pages(scenario, tmp_path_factory):
+    organisation = Organization.create("org2", ORG2, client_attributes=ATTRIBUTES)
+    with ServedPages(scenario.ledger, tmp_path_factory.mktemp("pages"), organisation) as served:
+        yield served
+
+
+def read(pages, path, status=200):
+    pages.follow()  # Pages are cached until the ledger changes.
+    answer = pages.get(path)
+    assert answer.status == status, answer.text
+    return " ".join(unescape(re.sub(r"(?s)<style.*?</style>|<[^>]+>", " ", answer.text)).split())
+
+
+def test_home_shows_running_training_first_then_duties_tokens_and_questions(pages):
+    text = read(pages, "/")
+
+    expected = [
+        "first running",
+        "Round 4: 3 of 4 models Waiting for an update from Riverside Hospital",
+        f"The updates of Lakeview Medical Centre were {HARMFUL}.",
+        "University Clinic North 1.50 Lakeview Medical Centre 0.00",
+        "second finished",
+        "Waiting for you",
+        "Your organisation has 495 tokens. Latest payments from tasks: 495 for first",
+        "Log in to ask a question",
+    ]
+    places = [text.index(words) for words in expected]
+    assert places == sorted(places)
+    assert "Latest result" not in text
+
+
+def test_training_tasks_have_their_own_list_and_stay_in_the_api(pages, monkeypatch):
+    assert "No question has been asked yet" in read(pages, "/tasks")
+    assert pages.get("/api/v1/questions").json["total"] == 2
+    assert '<a href="/training" aria-current="page">' in pages.get("/tasks/first/pay").text
+
+    monkeypatch.setattr(training_list, "_PAGE", 1)
+    assert "second finished" not in read(pages, "/training")
+    (older,) = re.findall(r'href="(\?[^"]+)">Older', pages.get("/training?task=first").text)
+    text = read(pages, f"/training{unescape(older)}")
+    assert "Compare first second finished" in text  # The ticked task can be compared with one on another page.
+    assert "Older" not in text
+
+
+def test_a_task_names_the_member_whose_updates_do_harm(pages):
+    text = read(pages, "/tasks/first")
+
+    assert text.index(f"The updates of Lakeview Medical Centre were {HARMFUL}.") < text.index("Accuracy , more")
+    assert text.index("Loss , less is better") < text.index("3 of 4 models running")
+    assert "Lakeview Medical Centre 0.00 90 0 for training 90 for checking" in text
+
+
+def test_a_long_task_says_that_only_its_last_rounds_were_examined(pages, monkeypatch):
+    monkeypatch.setattr(findings, "_SCORES", 18)
+    monkeypatch.setattr(findings, "_FEWEST_ROUNDS", 1)
+
+    text = read(pages, "/tasks/first")
+
+    assert str(IdleRounds(scored=2, harmful=2)) in text
+    assert "Only the last 2 rounds were examined" in text
+
+
+def test_a_comparison_has_one_line_for_each_task_and_the_settings_that_differ(pages):
+    path = "/training/compare?task=first&task=second"
+
+    loss = pages.get(path).text.partition("<b>Loss</b>")[2].partition("</figure>")[0]
+    assert re.findall(r'data-values="(.*?)"', loss) == ["1.00", "1.00 0.50 0.33"]
+    assert "Newest loss 0.33 1.00 budget 1440 0 rounds 4 1 All other settings are the same." in read(pages, path)
+
+
+@pytest.mark.parametrize(
+    ("query", "status", "words"),
+    [("", 422, "0 tasks"), ("task=first&task=first", 422, "1 task to"), ("task=first&task=none", 404, "none")],
+)
+def test_a_comparison_needs_two_tasks_that_exist(pages, query, status, words):
+    assert words in read(pages, f"/training/compare?{query}", status)
+
+
+def test_a_payment_begins_with_its_reason_and_folds_the_calculation_away(pages):
+    text = read(pages, f"/tasks/first/pay/{ORG3}")
+
+    assert (
+        "Lakeview Medical Centre was paid 90 tokens: 90 for checking and 0 for training. "
+        f"Its updates were {HARMFUL}, and its contribution is 0.00, where 1 is average. Round by round"
+    ) in text
+    assert '<details class="part"><summary>The calculation' in pages.get(f"/tasks/first/pay/{ORG3}").text
+    assert "was paid nothing, because this task has no reward budget." in read(pages, f"/tasks/second/pay/{ORG1}")
+    assert "Org9MSP" in read(pages, "/tasks/first/pay/Org9MSP", 404)
+
+
+def test_a_payment_has_a_row_for_each_round_however_many_there_are(pages, monkeypatch):
+    monkeypatch.setattr(payment, "_ROUNDS", 2)
+    monkeypatch.setattr(import_module("fabric_fl.web.queries.pay"), "_EXPLAINED", 2)
+
+    newest, earlier = (read(pages, f"/tasks/first/pay/{ORG1}{query}") for query in ("", "?before=2"))
+
+    row = r"(\d) \+0.0090 1.50 135 30 165"
+    assert (re.findall(row, newest), re.findall(row, earlier)) == (["3", "2"], ["1"])
+    assert ("Earlier rounds" in newest, "Earlier rounds" in earlier) == (True, False)
+    assert "was paid 495 tokens: 90 for checking and 405 for training." in earlier
+    assert f"fabric-fl scores first --explain {ORG1}" in newest
+
+
+def test_the_closing_report_has_contributions_payments_and_the_warning(pages):
+    text = read(pages, "/tasks/first/report.html")
+
+    assert "University Clinic North 3 of 3 1.50 405 90 495 Lakeview Medical Centre 3 of 3 0.00 0 90 90" in text
+    assert f"The updates of Lakeview Medical Centre were {HARMFUL}." in text
+
+
+def test_payments_follow_the_ledger_round_by_round(tmp_path):
+    scenario = Consortium()
+    scenario.create(id="first", budget=240, rounds=2, scoring={"rule": "merit"})  # The ID of another ledger's task.
+    with ServedPages(scenario.ledger, tmp_path, Organization.create("org1", ORG1)) as pages:
+        assert "was paid nothing, because no round has been settled." in read(pages, f"/tasks/first/pay/{ORG1}")
+        for number, words in ((1, "55 tokens: 10 for checking and 45"), (2, "110 tokens: 20 for checking and 90")):
+            play(scenario, "first", number)
+            assert words in read(pages, f"/tasks/first/pay/{ORG1}")

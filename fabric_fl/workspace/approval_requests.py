@@ -205,7 +205,10 @@ class Permission:
                 held = self._part.basis(task), self._part.export() if has_newer else None
                 self._part.require_unchanged(self._stamps)
                 self._held = held
-            return decision.covers(replace(self._held[0], plan=Basis.of(task).plan), self._held[1])
+            basis, export = self._held
+            return decision.asked.is_about(task) and decision.covers(
+                replace(basis, plan=decision.asked.basis.plan), export
+            )
 
         consent = self._approvals.consent(name, is_needed=self._part.settings.approval, is_covered=is_covered)
         if not consent.allows:
@@ -220,8 +223,12 @@ class Permission:
                 remedy=(f"Run `{asks}` to create the page for the approver."),
             )
         old, new = latest.asked.basis, self._part.basis(task)
-        parts = (("the plan", old.plan, new.plan), ("how the table is read", old.match, new.match))
-        changed = [what for what, before, now in (*parts, ("the table", old.table, new.table)) if before != now]
+        is_same = {
+            "the plan": latest.asked.is_about(task),
+            "how the table is read": old.match == new.match,
+            "the table": old.table == new.table,
+        }
+        changed = [what for what in is_same if not is_same[what]]
         message = f"of {name}, {listed(changed)} is not what {latest.who} has approved"
         return ApprovalMissing(message, remedy=f"Run `{asks}` to create the new page for the approver.")
 

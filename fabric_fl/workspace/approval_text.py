@@ -63,16 +63,27 @@ class Basis:
         reading: ReadingOptions | None = None,
     ) -> Self:
         """Return what an organisation would take part with: the arguments are those of `participant run`."""
-        terms = json.loads(task.data) if task.data else {}
-        plan = task.to_json()
-        if "plan" in terms and _is_study(task):
-            shared = {name: value for name, value in terms.items() if name not in ("counts", "scaling", "counted")}
-            plan = {"data": shared, "trainers": list(task.trainers), "masked": task.masking is not None}
-            if task.masking is not None and task.masking.groups > 1:  # totals of smaller groups reveal more
-                plan["groups"] = task.masking.groups
         kept = plain_digest(holdout) if isinstance(holdout, Path) else holdout
         match = {"reading": (reading or ReadingOptions()).to_json(), "holdout": kept}
-        return cls(_digest(plan), _digest(match), "" if data is None else plain_digest(data))
+        return cls(plan_digest(task), _digest(match), "" if data is None else plain_digest(data))
+
+
+def plan_digest(task: Task, *, is_first_formula: bool = False) -> str:
+    """Return the digest of what an approval says about a task: `Basis.plan`.
+
+    Args:
+        task: The task.
+        is_first_formula: Compute it as the first approvals did. For them, the plan also stood for a training task and
+            for any number of masked groups.
+    """
+    terms = json.loads(task.data) if task.data else {}
+    if "plan" not in terms or not (is_first_formula or _is_study(task)):
+        return _digest(task.to_json())
+    shared = {name: value for name, value in terms.items() if name not in ("counts", "scaling", "counted")}
+    plan = {"data": shared, "trainers": list(task.trainers), "masked": task.masking is not None}
+    if task.masking is not None and task.masking.groups > 1 and not is_first_formula:  # Smaller groups reveal more.
+        plan["groups"] = task.masking.groups
+    return _digest(plan)
 
 
 @dataclass(frozen=True)

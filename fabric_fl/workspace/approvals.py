@@ -24,10 +24,11 @@ from typing import Any
 from fabric_fl.data import ReadingOptions
 from fabric_fl.data.options import reading_of
 from fabric_fl.errors import FabricFLError
-from fabric_fl.workspace.approval_text import Basis, Statement
+from fabric_fl.workspace.approval_text import Basis, Statement, plan_digest
 from fabric_fl.workspace.export_match import Export
 from fabric_fl.workspace.folder import Desk
 from fabric_fl.workspace.users import CERTIFICATE, Actor, UserStore, open_private
+from fl_chaincode.records import Task
 from hlf.osutil import portability
 from hlf.osutil.atomic_write import PRIVATE, write_whole
 
@@ -108,6 +109,13 @@ class Asked:
         """
         lines = ["fabric-fl approval", self.digest, self.task, number, *["newer exports"] * newer]
         return hashlib.sha256("\n".join(lines).encode()).digest()
+
+    def is_about(self, task: Task) -> bool:
+        """Return whether this request is about a task, by the formula with which the request was made.
+
+        Only requests of the first formula have no `hands`.
+        """
+        return self.basis.plan == plan_digest(task, is_first_formula=not self.hands)
 
     def involves(self, who: Actor) -> Actor | None:
         """Return a person who had a hand in this request and could be `who`; None if `who` is a second person."""

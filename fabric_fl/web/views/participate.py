@@ -35,7 +35,6 @@ from fabric_fl.web.frame import Pages, logged_in
 from fabric_fl.web.rendering import AsyncLRUCache, Page
 from fabric_fl.web.state import Service
 from fabric_fl.workspace.approval_requests import Examined, Part, ask, examine, has_holdout, require_open
-from fabric_fl.workspace.approval_text import Basis
 from fabric_fl.workspace.approvals import Answer, Approvals, Asked, Consent, Decision
 from fabric_fl.workspace.approvals import needed as approval_needed
 from fabric_fl.workspace.drafts import Drafts
@@ -438,7 +437,7 @@ def _approval(taking: Participating, task: str, record: Task) -> Approval | None
     if asked is None:
         approvers = [each.name for each in UserStore(taking.desk).colleagues() if APPROVER in each.roles]
         return Approval(None, approvers, is_outdated=False, is_lacking=False, refusal=None)
-    is_outdated = asked.basis.plan != Basis.of(record).plan
+    is_outdated = not asked.is_about(record)
     refusal = approvals.refusal(task) if approvals.is_decided(asked) else None
     return Approval(asked, approvals.approvers(asked), is_outdated, is_outdated or not consent.allows, refusal)
 

@@ -1,5 +1,6 @@
 """Nobody takes part before somebody has approved exactly that."""
 
+import hashlib
 import json
 import threading
 from dataclasses import replace
@@ -222,6 +223,27 @@ def test_approved_counts_do_not_cover_a_model(ledger, part):
     counting = replace(training, id="lungs-data", model=replace(training.model, kind="counts"))
 
     assert part.basis(counting) != part.basis(training)
+
+
+@pytest.mark.parametrize("has_hands", [False, True])
+def test_an_approval_counts_by_the_formula_with_which_it_was_given(desk, ledger, part, has_hands):
+    """The first approvals hashed only the plan of a training task, and had no `hands`. Later ones must not do so."""
+    terms = SCHEMA | {"plan": {"question": "Who is sick?"}}
+    training = replace(ledger.task("lungs"), data=json.dumps(terms))
+    Approvals(desk).approve("lungs", asked(desk, ledger, part).digest, "Anna", ON_PAPER)
+    (file,) = (desk.approvals / "lungs").glob("[0-9]*.json")
+    stored = json.loads(file.read_text())
+    plan = json.dumps({"data": terms, "masked": True, "trainers": ORGANISATIONS}, sort_keys=True)
+    stored["asked"]["basis"]["plan"] = hashlib.sha256(plan.encode()).hexdigest()
+    if not has_hands:
+        del stored["asked"]["hands"]
+    file.write_text(json.dumps(stored))
+
+    if not has_hands:
+        assert Permission(desk, part).require(training).who == "Anna"
+        training = replace(training, trainers=ORGANISATIONS[1:])
+    with pytest.raises(ApprovalMissing, match="the plan is not what Anna has approved"):
+        Permission(desk, part).require(training)
 
 
 def test_a_table_that_is_replaced_while_it_is_read_is_not_the_approved_one(desk, ledger, part):

@@ -25,10 +25,11 @@ if TYPE_CHECKING:
     from fabric_fl.ledger.status import ScoreBoard
     from fabric_fl.reporting.contributions import Contributions
     from fabric_fl.reporting.round_scores import RoundScore
+    from fabric_fl.reporting.score_findings import ScoreFindings
     from fl_chaincode.records import Settlement, Task
 
 _HEADINGS = {NUM_EXAMPLES: "EXAMPLES"}
-_COLUMNS = ("MSP ID", "SELECTED", "ACCEPTED", "REFUSED", "MISSED", "CONTRIBUTION", "SCORES", "PAID")
+_COLUMNS = ("MSP ID", "SELECTED", "ACCEPTED", "REFUSED", "MISSED", "CONTRIBUTION", "SCORES")
 _BARS = "▁▂▃▄▅▆▇█"
 _WIDTH = 50  # bars in a line at most
 
@@ -65,6 +66,7 @@ def scores(
         raise click.UsageError("--explain and --shapley answer different questions: give one of them.")
     require_files(holdout)
     from fabric_fl.ledger.refusals import all_refusals
+    from fabric_fl.reporting.score_findings import read_score_findings
 
     with open_session(profile) as session:
         if shapley is not None and holdout is not None:
@@ -78,15 +80,18 @@ def scores(
         measured = _measured(session.ledger, task, settlements[-1]) if settlements else {}
         were_refused = any(participant.refused for participant in board.participants.values())
         refused = tuple(all_refusals(session.ledger, task)) if were_refused else ()
+        findings = read_score_findings(session.ledger, record, settlements)
     from fabric_fl.reporting.contributions import contributions
     from fabric_fl.reporting.round_scores import worth
 
     worths = [worth(record, settlement) for settlement in settlements]
     if out.is_json:
-        out.value(with_decimals(_for_programs(record, board, worths, measured, refused)))
+        out.value(with_decimals(_for_programs(record, board, worths, measured, refused, findings)))
         return
     contributed = contributions(record, settlements)
     _show_totals(record, board, worths, contributed)
+    if findings.notes:
+        click.echo("\n" + "\n".join(findings.notes))
     _show_refusals(refused)
     _show_curves(contributed)
     if settlements:
@@ -105,8 +110,11 @@ def _for_programs(
     worths: Sequence[Mapping[str, RoundScore]],
     measured: Mapping[str, Mapping[str, int]],
     refused: Sequence[Refusal],
+    findings: ScoreFindings,
 ) -> dict[str, Any]:
-    """Return scores and grades as the ledger has them."""
+    """Return scores and grades as the ledger has them, and what follows from them."""
+    from fabric_fl.reporting.payments import split_payments
+
     participants = {}
     for msp_id, participant in board.participants.items():
         participants[msp_id] = {**dataclasses.asdict(participant), "score": sum(_marks(worths, msp_id))}
@@ -122,21 +130,34 @@ def _for_programs(
         }
         for scored in board.rounds
     ]
-    refusals = [refusal._asdict() for refusal in refused]
-    return {"task": task.id, "participants": participants, "rounds": rounds, "metrics": measured, "refusals": refusals}
+    return {
+        "task": task.id,
+        "participants": participants,
+        "rounds": rounds,
+        "metrics": measured,
+        "refusals": [refusal._asdict() for refusal in refused],
+        "payments": {msp_id: dataclasses.asdict(paid) for msp_id, paid in split_payments(task, board.rounds).items()},
+        "idle": {msp_id: dataclasses.asdict(idle) for msp_id, idle in findings.idle.items()},
+        "indistinct": findings.indistinct is not None,
+    }
 
 
 def _show_totals(
     task: Task, board: ScoreBoard, worths: Sequence[Mapping[str, RoundScore]], contributed: Contributions
 ) -> None:
     from fabric_fl.reporting.pay_sentences import POINTS, masked, points
+    from fabric_fl.reporting.payments import is_checking_uneven, split_payments
 
+    payments = split_payments(task, board.rounds)
+    is_split = is_checking_uneven(payments)
     rows = []
-    for msp_id, part in board.participants.items():
-        total, marks = contributed.totals[msp_id], _marks(worths, msp_id)
+    for msp_id, paid in payments.items():
+        part, total, marks = board.participants.get(msp_id), contributed.totals[msp_id], _marks(worths, msp_id)
+        counts = ("",) * 4 if part is None else (part.selected, part.accepted, part.refused, part.missed)
         scored = ("", "") if total.contribution is None else (f"{total.contribution:.2f}", points(sum(marks)))
-        rows.append((msp_id, part.selected, part.accepted, part.refused, part.missed, *scored, total.payment))
-    click.echo("\n".join(aligned([_COLUMNS, *rows])))
+        rows.append((msp_id, *counts, *scored, *((paid.training, paid.checking) if is_split else ()), paid.total))
+    headings = (*_COLUMNS, *(("TRAINING", "CHECKING") if is_split else ()), "PAID")
+    click.echo("\n".join(aligned([headings, *rows])))
     notes = (
         [contributed.unscored] if contributed.unscored else [f"A contribution of 1 is average. {POINTS}", *masked(task)]
     )

@@ -8,14 +8,19 @@ from statistics import fmean
 from typing import TYPE_CHECKING
 
 from fabric_fl.learning.registry import kind_of
+from fabric_fl.ledger.display_names import all_of, in_words
 from fabric_fl.reporting.masking_notice import graded_together
 from fabric_fl.reporting.round_scores import worth
+from fabric_fl.reporting.validators import DRAWN
 from fl_chaincode.incentives.standing_rule import AVERAGE, SCORERS
 from fl_chaincode.records import Settlement, Task
 from fl_chaincode.training.mask_groups import LEAST
 
 if TYPE_CHECKING:
     from fabric_fl.ledger import FLLedger
+
+_NAMED = 5
+"""A notice names at most this many organisations, and otherwise counts them."""
 
 
 @dataclass(frozen=True)
@@ -94,6 +99,44 @@ def relative(values: Mapping[str, float]) -> dict[str, float]:
 
 def creation_notices(task: Task) -> Iterator[str]:
     """Yield what the creator of a task should know about its scores and payments."""
+    yield from _rule_notices(task)
+    if task.budget and task.scoring.rule != "none":
+        yield from _turn_notices(task)
+        yield from _checking_notices(task)
+
+
+def _turn_notices(task: Task) -> Iterator[str]:
+    count = len(task.trainers)
+    if task.k >= count:
+        return
+    chosen = "They take turns" if task.scoring.is_cumulative else "They are drawn by lot"
+    yield (
+        f"Only {task.k} of the {count} trainers {'is' if task.k == 1 else 'are'} selected for each round, and paid for "
+        f"training in it. {chosen}. To have all train in every round, set `k: {count}`."
+    )
+    if task.k == 1 and task.scoring.is_cumulative:
+        yield (
+            "With `k: 1`, harmful updates are paid in full: scores compare the updates of one round, so a single "
+            "update always counts as average. To pay by contribution, set `k` to 2 or more."
+        )
+
+
+def _checking_notices(task: Task) -> Iterator[str]:
+    scoring, others = task.scoring, [trainer for trainer in task.trainers if trainer not in task.validators]
+    if not others or not scoring.is_cumulative or not scoring.checking_percent:
+        return
+    who = all_of(others) if len(others) <= _NAMED else f"{len(others)} trainers"
+    yield (
+        f"Only validators earn the {scoring.checking_percent}% of the reward budget that pays for checking, and "
+        + who
+        + (" is not a validator. " if len(others) == 1 else " are not validators. ")
+        + (f"Without `validators`, {in_words(DRAWN)} are drawn by lot. " if len(task.validators) == DRAWN else "")
+        + "To give all trainers the same chance, list them in `validators`, or set "
+        + f"`scoring: {{rule: {scoring.rule}, checking_percent: 0}}`."
+    )
+
+
+def _rule_notices(task: Task) -> Iterator[str]:
     if task.scoring.rule == "leave-one-out":
         yield (
             "The rule leave-one-out pays for what the model loses without an update. Equal members look redundant to "

@@ -15,16 +15,21 @@ shrinking a random first model helps and needs no data. The rule `standing` uses
 One gradient serves any number of updates. From halfway the slope along a movement is the change of the loss between its
 two ends, up to the third order. An update is compared with sending zero, so that equal organisations do not look
 redundant. A copy of what all members have read earns nothing, because none of it is new.
+
+If a round is run again, members may have read the updates of the aborted runs. Then new_i comes from the first update
+that member i delivered for this model, and the updates of the runs before that one are known too. So a member that
+repeats its own work keeps its score, and one that waits for the others' updates gets nothing for copying them.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from typing import NamedTuple
 
 import numpy as np
 
-from fabric_fl.aggregation import AggregationResult, ModelBlob, RoundInputs, Tensors
+from fabric_fl.aggregation import AggregationResult, ModelBlob, RoundInputs, Tensors, UpdateInput
 from fabric_fl.aggregation.millionths import millionths
 from fabric_fl.aggregation.tensors import Array
 from fabric_fl.scoring.leave_one_out import Scores
@@ -42,6 +47,18 @@ Measured = tuple[list[float], list[float]]
 """How much each update helped, and how much of that was new, in units of the loss."""
 
 
+class Origin(NamedTuple):
+    """A member's first update for a model.
+
+    Attributes:
+        row: Its place among all updates.
+        known: How many of the updates after this round's were readable before it was sent.
+    """
+
+    row: int
+    known: int
+
+
 def score_gains(
     inputs: RoundInputs,
     result: AggregationResult,
@@ -51,6 +68,7 @@ def score_gains(
     held: Held | None = None,
     *,
     merit: bool = False,
+    aborted: Sequence[Sequence[UpdateInput]] = (),
 ) -> Scores:
     """Score a round that was just aggregated; of a masked one each group, under the name of its first member.
 
@@ -64,6 +82,7 @@ def score_gains(
         gradient: Of that loss by the weights, if the trainer can tell.
         held: What was read for the round before, and keeps what is read for this one.
         merit: Whether to give the two scores of the rule `merit`, and not the one of `standing`.
+        aborted: The unmasked updates of each aborted run for the same model, the oldest run first.
 
     Raises:
         BlobError: A file is not what it was.
@@ -73,14 +92,15 @@ def score_gains(
     rows = inputs.rows([update for update in inputs.updates if update.participant in result.included])
     alone = bool(inputs.groups) and len(rows) < 2
     bound = inputs.bound if inputs.groups else None
+    known, origins = _with_aborted(rows, earlier, aborted)
     # Only reading goes on beside the trainer: the limit on linear algebra's threads would change its last bits.
     with ThreadPoolExecutor(1) as reader:
-        reading = reader.submit(held.updates, [] if alone else [*rows, *earlier], base.layout.size, bound)
+        reading = reader.submit(held.updates, [] if alone else [*rows, *known], base.layout.size, bound)
         after = held.next_model(result.model)
         metrics = {name: millionths(value) for name, value in sorted(evaluate(after).items())}
     if alone:
         return Scores({}, metrics)
-    movements = Movements(reading.result(), len(rows), inputs.f, base, model_is_known=merit)
+    movements = Movements(reading.result(), len(rows), inputs.f, base, model_is_known=merit, origins=origins)
     measured = movements.scores(lambda model: evaluate(model)["loss"], gradient)
     if measured is None:
         return Scores({}, metrics)
@@ -102,14 +122,24 @@ class Movements:
     """Each d_i and new_i of a round, as multiples of the updates and, in a last column, of the model's weights.
 
     Args:
-        updates: This round's, then those of the last committed round; initial minus final weights.
+        updates: This round's, then those of the last committed round and of aborted runs; initial minus final weights.
         count: How many are of this round.
         f: Fraction bits of the quantisation.
         base: The model that this round's updates were made from.
         model_is_known: Whether merely scaling the model counts as not new.
+        origins: One for each update of this round. By default each is a first one, and all earlier updates are known.
     """
 
-    def __init__(self, updates: Updates, count: int, f: int, base: ModelBlob, *, model_is_known: bool) -> None:
+    def __init__(
+        self,
+        updates: Updates,
+        count: int,
+        f: int,
+        base: ModelBlob,
+        *,
+        model_is_known: bool,
+        origins: Sequence[Origin] = (),
+    ) -> None:
         self._updates, self._layout = updates, base.layout
         self._weights = base.tensors.flat().astype(np.float32, copy=False)
         self._model_is_known = model_is_known
@@ -119,8 +149,13 @@ class Movements:
                 along = self._along(self._weights)
             if np.isfinite(along).all():  # weights near the largest float32 overflow
                 products[-1] = products[:, -1] = along
-        self._whole = _movements(products, count) * 2.0**-f
-        self._new = _without_known(self._whole, products, count)
+        movements = _movements(products, count) * 2.0**-f
+        origins = origins or [Origin(row, len(products) - count - 1) for row in range(count)]
+        self._whole = movements[:count]
+        self._new = movements[[origin.row for origin in origins]]
+        for known in sorted({origin.known for origin in origins}):
+            alike = [origin.known == known for origin in origins]
+            self._new[alike] = _without_known(self._new[alike], products, [*range(count, count + known), -1])
         self._middle = 0.5 * self._whole.sum(axis=0)
 
     def scores(self, loss: Loss, gradient: Gradient | None = None) -> Measured | None:
@@ -162,20 +197,34 @@ def _finite(helped: Float64, new: Float64) -> Measured | None:
     return (helped.tolist(), np.minimum(helped, new).tolist()) if np.isfinite([helped, new]).all() else None
 
 
+def _with_aborted(
+    rows: Sequence[Row], earlier: Sequence[Row], aborted: Sequence[Sequence[UpdateInput]]
+) -> tuple[list[Row], list[Origin]]:
+    """Return the earlier updates followed by each member's first one of the aborted runs, and each row's origin."""
+    known = list(earlier)
+    first: dict[str, Origin] = {}
+    for run in aborted:
+        readable = len(known)
+        for update in run:
+            if update.participant not in first:
+                first[update.participant] = Origin(len(rows) + len(known), readable)
+                known.append((update,))
+    return known, [first.get(row[0].participant, Origin(index, len(known))) for index, row in enumerate(rows)]
+
+
 def _movements(products: Float64, count: int) -> Float64:
-    """Each d_i as multiples of the updates, `[count, updates]`."""
-    lengths = np.sqrt(products.diagonal()[:count])
-    longest = LONGEST * np.median(lengths)
-    shares = np.minimum(1.0, np.divide(longest, lengths, out=np.ones(count), where=lengths > 0)) / count
-    movements: Float64 = -np.eye(count, len(products)) * shares[:, np.newaxis]
-    return movements
+    """Return every update's d as multiples of the updates, `[updates, updates]`; `count` are of this round."""
+    lengths = np.sqrt(products.diagonal())
+    longest = LONGEST * np.median(lengths[:count])
+    return -np.diag(np.minimum(1.0, np.divide(longest, lengths, out=np.ones(len(lengths)), where=lengths > 0)) / count)
 
 
-def _without_known(movements: Float64, products: Float64, count: int) -> Float64:
-    """Each new_i as multiples of the updates, `[count, updates]`."""
-    known = products[count:, count:]
-    lengths = np.sqrt(known.diagonal())
+def _without_known(movements: Float64, products: Float64, known: Sequence[int]) -> Float64:
+    """Return movements without their projections on the updates at the places `known`."""
+    among_known = products[np.ix_(known, known)]
+    lengths = np.sqrt(among_known.diagonal())
     scale = np.divide(1.0, lengths, out=np.zeros(len(lengths)), where=lengths > 0)
-    inverse = np.linalg.pinv(known * np.outer(scale, scale), rcond=_DEPENDENT, hermitian=True)
-    projections = movements[:, :count] @ (products[:count, count:] * scale) @ inverse * scale
-    return np.hstack([movements[:, :count], -projections])
+    inverse = np.linalg.pinv(among_known * np.outer(scale, scale), rcond=_DEPENDENT, hermitian=True)
+    remainders = movements.copy()
+    remainders[:, known] -= movements @ (products[:, known] * scale) @ inverse * scale
+    return remainders

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 
 class Printed(ABC):
-    """Something whose `repr` is a table, followed by a note."""
+    """Something whose `repr` is a table, followed by notes."""
 
     note: str = ""
 
@@ -16,16 +16,19 @@ class Printed(ABC):
     def _cells(self) -> tuple[Sequence[str], Sequence[Sequence[str]]]:
         """Return the headings and the rows."""
 
+    def _notes(self) -> Sequence[str]:
+        return [self.note] if self.note else []
+
     def __repr__(self) -> str:
         headings, rows = self._cells()
-        return "\n".join(filter(None, (*aligned(headings, rows), self.note)))
+        return "\n".join((*aligned(headings, rows), *self._notes()))
 
     def _repr_html_(self) -> str:
         headings, rows = self._cells()
         lines = ["".join(f"<th>{html.escape(heading)}</th>" for heading in headings)]
         lines += ["".join(f"<td>{html.escape(cell)}</td>" for cell in row) for row in rows]
-        note = f"<p>{html.escape(self.note)}</p>" if self.note else ""
-        return f"<table>{''.join(f'<tr>{line}</tr>' for line in lines)}</table>{note}"
+        notes = "".join(f"<p>{html.escape(note)}</p>" for note in self._notes())
+        return f"<table>{''.join(f'<tr>{line}</tr>' for line in lines)}</table>{notes}"
 
 
 def aligned(headings: Sequence[str], rows: Sequence[Sequence[str]]) -> list[str]:

@@ -9,16 +9,20 @@ from typing import TYPE_CHECKING, Any
 
 from fabric_fl.data.words import folded
 from fabric_fl.ledger import FLLedger
-from fabric_fl.ledger.display_names import listed
+from fabric_fl.ledger.display_names import distinct, listed, named
 from fabric_fl.models import CommittedModel
 from fabric_fl.notebook import plot_contributions
-from fabric_fl.reporting.contributions import Contributions, read_contributions
+from fabric_fl.reporting.contributions import Contributions, contributions
 from fabric_fl.reporting.history import history_rows
+from fabric_fl.reporting.payments import Payment, is_checking_uneven, split_payments
+from fabric_fl.reporting.score_findings import IdleRounds, read_score_findings
 from fabric_fl.sdk.display import Printed
 from fabric_fl.sdk.errors import UnknownNameError
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
+
+    from fl_chaincode.records import Task
 
 __all__ = ["History", "Result", "Score", "Scores"]
 
@@ -32,12 +36,21 @@ class Score:
         msp_id: Its MSP ID.
         contribution: Value of its work so far; 1 is average. None if it was not scored.
         payment: Tokens that it received, for training and for checking.
+        checking: The part of the payment that was for checking.
+        idle: In how many rounds its updates were `zero`, `copies` or `harmful`. None if the scores show no such round.
     """
 
     name: str
     msp_id: str
     contribution: float | None
     payment: int
+    checking: int = 0
+    idle: IdleRounds | None = None
+
+    @property
+    def training(self) -> int:
+        """The part of the payment that was for training."""
+        return self.payment - self.checking
 
 
 class Scores(Printed, Mapping[str, Score]):
@@ -45,13 +58,18 @@ class Scores(Printed, Mapping[str, Score]):
 
     Attributes:
         note: A sentence that says why no organisation was scored; empty if any was.
+        findings: Sentences that name members whose updates were zero, copies or harmful, and that say if the scorers
+            could not tell the members apart.
     """
 
-    def __init__(self, scores: Sequence[Score], contributions: Contributions, task: str) -> None:
+    def __init__(
+        self, scores: Sequence[Score], contributions: Contributions, task: str, findings: Sequence[str] = ()
+    ) -> None:
         names = [folded(score.name) for score in scores]
         self._scores = {score.name if names.count(folded(score.name)) == 1 else score.msp_id: score for score in scores}
         self._contributions, self._task = contributions, task
         self.note = contributions.unscored or ""
+        self.findings = tuple(findings)
 
     def plot(self) -> Axes:
         """Draw each organisation's contribution over the rounds, and return matplotlib's axes."""
@@ -72,10 +90,19 @@ class Scores(Printed, Mapping[str, Score]):
         return len(self._scores)
 
     def _cells(self) -> tuple[Sequence[str], Sequence[Sequence[str]]]:
-        return ("organisation", "contribution", "payment"), [
-            (name, "-" if score.contribution is None else f"{score.contribution:.2f}", f"{score.payment:,}")
+        payments = {name: Payment(score.training, score.checking) for name, score in self._scores.items()}
+        columns = ("training", "checking", "payment") if is_checking_uneven(payments) else ("payment",)
+        return ("organisation", "contribution", *columns), [
+            (
+                name,
+                "-" if score.contribution is None else f"{score.contribution:.2f}",
+                *(f"{getattr(score, column):,}" for column in columns),
+            )
             for name, score in self._scores.items()
         ]
+
+    def _notes(self) -> Sequence[str]:
+        return [*super()._notes(), *self.findings]
 
 
 class History(Printed, list[dict[str, Any]]):
@@ -112,7 +139,7 @@ class Result:
     def read(cls, ledger: FLLedger, model: CommittedModel, build: Callable[[], Any]) -> Result:
         """Read the scores and the history of a model's task. `build` returns the model in its own library."""
         rows = [row for row in history_rows(ledger, model.task.id) if row["model"] <= model.number]
-        return cls(model, _scores(ledger, model.task.id), History(rows), build)
+        return cls(model, _scores(ledger, model.task), History(rows), build)
 
     @classmethod
     def of_model_only(cls, model: CommittedModel, build: Callable[[], Any]) -> Result:
@@ -146,11 +173,20 @@ def _number(value: float | None) -> str:
     return "-" if value is None else f"{value:.4f}" if isinstance(value, float) else str(value)
 
 
-def _scores(ledger: FLLedger, task: str) -> Scores:
-    contributions = read_contributions(ledger, task)
+def _scores(ledger: FLLedger, task: Task) -> Scores:
+    rounds = ledger.scores(task.id).rounds
+    settled = [scored.settlement for scored in rounds if scored.settlement is not None]
+    contributed, findings = contributions(task, settled), read_score_findings(ledger, task, settled)
     names = {member.msp_id: member.name for member in ledger.participants()}
     scores = [
-        Score(names.get(msp_id, msp_id), msp_id, total.contribution, total.payment)
-        for msp_id, total in contributions.totals.items()
+        Score(
+            names.get(msp_id, msp_id),
+            msp_id,
+            contributed.totals[msp_id].contribution,
+            paid.total,
+            paid.checking,
+            findings.idle.get(msp_id),
+        )
+        for msp_id, paid in split_payments(task, rounds).items()
     ]
-    return Scores(scores, contributions, task)
+    return Scores(scores, contributed, task.id, [named(note, distinct(names), ids=False) for note in findings.notes])

@@ -61,7 +61,8 @@ def test_a_task_is_trained_scored_and_paid(network, caplog):
     assert [(row["model"], row["trainers"]) for row in result.history] == [(n, tuple(NAMES)) for n in (1, 2, 3)]
     assert result.history[-1]["digest"] == result.digest
     assert result.history[-1]["loss"] < result.history[0]["loss"]
-    assert str(result.scores).splitlines()[0].split() == ["organisation", "contribution", "payment"]
+    headings = str(result.scores).splitlines()[0].split()
+    assert (*headings[:2], headings[-1]) == ("organisation", "contribution", "payment")  # a late validator adds columns
     assert network["South"].evaluate(result.committed)["accuracy"] > 0.8
     warnings = [record.getMessage() for record in caplog.records if record.levelno >= logging.WARNING]
     assert [warning.partition(":")[0] for warning in warnings] == ["first is not masked"]

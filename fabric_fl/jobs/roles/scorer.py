@@ -13,6 +13,7 @@ from fabric_fl.aggregation.millionths import NUM_EXAMPLES
 from fabric_fl.blobs import BlobUnavailableError
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.journal import ScoreEntry, new_nonce
+from fabric_fl.jobs.roles.aborted_updates import aborted_updates
 from fabric_fl.learning import DataError
 from fabric_fl.learning.trainer import abilities
 from fabric_fl.learning.trainer_checks import measured, slope
@@ -97,6 +98,7 @@ class Scorer:
             None if method is None else gradient,
             self._held,
             merit=self._part.task.scoring.by_merit,
+            aborted=aborted_updates(self._part, round_),
         )
         examples = self._holdout_examples(round_)
         count = {} if examples is None else {NUM_EXAMPLES: 10**6 * examples}

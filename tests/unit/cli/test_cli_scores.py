@@ -53,8 +53,8 @@ def play(clients, number, marks, rule):
     send(clients, number)
     base = clients["Org1MSP"].status("task-1").round.base
     model, state = f"{number:064x}", "b" * 64
-    opened = {}
-    for msp_id, client in clients.items():
+    opened, scorers = {}, {msp_id: clients[msp_id] for msp_id in marks}
+    for msp_id, client in scorers.items():
         scores = dict(zip(ORGANISATIONS, marks[msp_id], strict=True))
         metrics = METRICS if number == 2 else METRICS | {"loss": 400_000}
         opened[msp_id] = {
@@ -78,7 +78,7 @@ def play(clients, number, marks, rule):
         }
         client.attest("task-1", number, attestation)
     clients["Org1MSP"].commit("task-1", number, AGGREGATE)
-    for msp_id, client in clients.items():
+    for msp_id, client in scorers.items():
         client.open_scores("task-1", number, **opened[msp_id])
     clients["Org1MSP"].settle("task-1", number)
 
@@ -123,6 +123,25 @@ def test_the_table_has_contributions_that_average_one_and_draws_them(call, paid)
     assert " ".join(rounds.splitlines()[2].split()) == "1 0.400 300 160 / 108 150 / 103 120 / 89"
     assert why.endswith("fabric-fl scores task-1 --explain Org1MSP")
     assert metrics.splitlines()[1:3] == ["VALIDATOR  LOSS    EXAMPLES", "Org1MSP    0.2500  38"]
+
+
+@pytest.mark.parametrize("rule", ["merit"])
+def test_the_table_names_a_member_that_sent_zeros(call, paid):
+    play(paid, 3, dict.fromkeys(ORGANISATIONS, (9_000, 8_000, 0)), "merit")  # as in round 2
+
+    assert "The updates of Org3MSP were zero in 2 of 3 scored rounds." in call("scores", "task-1").stdout
+    answer = json.loads(call("scores", "task-1", "--format", "json").stdout)
+    assert answer["idle"]["Org3MSP"] == {"scored": 3, "zero": 2, "copies": 0, "harmful": 0}
+
+
+def test_the_table_separates_training_from_checking_if_a_member_did_not_check(call, paid):
+    play(paid, 3, dict.fromkeys(ORGANISATIONS[:2], (0, 0, 0)), "standing")
+
+    headings, *rows = (line.split()[-3:] for line in call("scores", "task-1").stdout.splitlines()[:4])
+    assert headings == ["TRAINING", "CHECKING", "PAID"]
+    assert [int(checking) for _, checking, _ in rows] == [75, 75, 50]
+    assert all(int(training) + int(checking) == int(total) for training, checking, total in rows)
+    assert json.loads(call("scores", "task-1", "--format", "json").stdout)["payments"]["Org3MSP"]["checking"] == 50
 
 
 def test_who_was_refused_reads_why(call, paid):

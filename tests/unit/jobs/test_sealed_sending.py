@@ -6,14 +6,16 @@ import threading
 from collections import Counter
 from dataclasses import replace
 
+import numpy as np
 import pytest
-from organisations import ORGANISATIONS, TASK, Consortium
+from organisations import ORGANISATIONS, TASK, Consortium, trainer
 from processor import patience_s
 from test_masked_participation import AwayError
 
 from fabric_fl.aggregation import decode_update, digest, encode
 from fabric_fl.audit import replay_task
 from fabric_fl.blobs import BlobReader, BlobStore
+from fabric_fl.learning import TrainResult
 from fabric_fl.ledger.budgets import spent_of
 
 FIRST, SECOND, THIRD = ORGANISATIONS
@@ -106,6 +108,34 @@ def test_a_copied_digest_is_refused_and_its_author_is_included(consortium, tmp_p
     model = consortium.ledgers[FIRST].model(TASK, 1)
     assert (model.included, model.refused) == ((FIRST, SECOND), {THIRD: "FL-BLOB-HEADER"})
     assert replayed(consortium, tmp_path).identical
+
+
+@pytest.mark.parametrize("first_run", ["withholds its file", "sends another's digest", "delivers next to nothing"])
+def test_copying_the_updates_of_an_aborted_run_earns_nothing(consortium, monkeypatch, first_run):
+    consortium.create_task(**SEALED | {"min_updates": 3, "scoring": MERIT})
+    sent = send(consortium, FIRST, SECOND)
+    read = [decode_update(private_file(consortium, msp_id).read_bytes()).tensors.arrays() for msp_id in (FIRST, SECOND)]
+    delta = [np.full(array.shape, 1e-6) for array in read[0]]
+    copier = trainer(2)
+    monkeypatch.setattr(copier, "train", lambda *_: TrainResult(delta, 50))
+    monkeypatch.setattr("organisations.trainer", lambda index: copier if index == 2 else trainer(index))
+    if first_run == "sends another's digest":
+        stolen = sent[FIRST]
+        consortium.ledgers[THIRD].publish_update(
+            TASK, 1, digest=stolen.digest, size=stolen.size, num_examples=stolen.num_examples
+        )
+    else:
+        sent = send(consortium, THIRD)
+    for msp_id in ORGANISATIONS if first_run == "delivers next to nothing" else (FIRST, SECOND):
+        consortium.stores[msp_id].put(private_file(consortium, msp_id), sent[msp_id].digest)
+    consortium.abort()
+    delta[:] = [(one + other) / 2**25 for one, other in zip(*read, strict=True)]  # their mean
+    consortium.run()
+
+    settlement = consortium.ledgers[FIRST].scores(TASK).rounds[0].settlement
+    assert settlement.scores[THIRD] > min(settlement.scores[FIRST], settlement.scores[SECOND]) > 0  # the copy helps
+    assert settlement.grades[THIRD] < 10_000
+    assert min(settlement.grades[FIRST], settlement.grades[SECOND]) > 1_000_000
 
 
 @pytest.mark.parametrize(("salt", "code"), [(None, "FL-BLOB-SIZE"), ("X" * 64, "FL-BLOB-HEADER")])

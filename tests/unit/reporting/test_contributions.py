@@ -81,13 +81,33 @@ def test_one_sentence_says_why_nobody_was_scored(created, settlements, why):
 
 
 def test_the_creator_is_warned_if_payments_will_not_follow_contributions():
-    (redundant,) = creation_notices(task("leave-one-out"))
+    (redundant,) = creation_notices(task("leave-one-out", budget=0))
     (equal,) = creation_notices(task(budget=10, **MASKED))
 
     assert "Equal members look redundant" in redundant
     assert equal.startswith("All trainers will be paid equally")
     assert "remove `masking`" in equal
-    assert [*creation_notices(task(budget=10)), *creation_notices(task(budget=0, **MASKED))] == []
+    assert [*creation_notices(task(budget=10, k=3)), *creation_notices(task(budget=0, **MASKED))] == []
+
+
+def test_the_creator_is_told_who_trains_in_turn_and_who_is_not_paid_for_checking():
+    ten = [f"Org{number}MSP" for number in range(10)]
+    fields = {"trainers": ten, "validators": ten[:7], "q": 4, "k": 8, "budget": 10}
+
+    turns, checking = creation_notices(task(**fields))
+
+    assert turns.startswith("Only 8 of the 10 trainers are selected for each round")
+    assert "set `k: 10`" in turns
+    assert "the 25% of the reward budget that pays for checking, and Org7MSP, Org8MSP and Org9MSP are not" in checking
+    assert "seven are drawn by lot" in checking
+    assert [*creation_notices(task(**fields | {"budget": 0}))] == []
+    assert [*creation_notices(task(**fields | {"k": 10, "validators": ten, "q": 6}))] == []
+    assert [*creation_notices(task(**fields | {"k": 10, "scoring": {"rule": "merit", "checking_percent": 0}}))] == []
+
+
+@pytest.mark.parametrize("rule", ["merit", "standing"])
+def test_the_creator_is_warned_that_a_single_update_is_paid_whatever_it_does(rule):
+    assert "harmful updates are paid in full" in [*creation_notices(task(rule, k=1, min_updates=1, budget=10))][-1]
 
 
 def test_a_notebook_draws_a_line_for_each_organisation():

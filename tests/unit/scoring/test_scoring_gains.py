@@ -167,6 +167,29 @@ def test_a_round_on_disk_is_scored_whether_it_fits_into_memory_or_not(tmp_path, 
     assert scores.metrics == {"loss": round(1e6 * evaluate(after)["loss"])}
 
 
+def test_after_aborted_runs_each_member_is_credited_with_its_first_update(tmp_path):
+    inputs = make_round(tmp_path, bound=1 << 20, count=3)
+    first, second = (make_round(tmp_path / str(seed), bound=1 << 20, count=3, seed=seed).updates for seed in (1, 2))
+    result, earlier = aggregate(inputs, tmp_path), committed(tmp_path, inputs)
+    base = read_model(inputs.model.path, inputs.model.digest, inputs.model.size).tensors.flat().astype(float)
+
+    # Org1MSP delivered in both aborted runs, Org2MSP only in the second, and Org3MSP in neither.
+    scores = score_gains(inputs, result, [(earlier,)], *bowl(0.0), merit=True, aborted=[first[:1], second[:2]])
+
+    def move(file):
+        return np.frombuffer(file.path.read_bytes()[-4 * 41 :], "<i4") * -(2.0**-F) / 3
+
+    def gain(update, *readable):
+        known = np.array([base, *map(move, (earlier, *readable))]).T
+        return -slope @ (move(update) - known @ np.linalg.lstsq(known, move(update), rcond=None)[0])
+
+    slope = base + 0.5 * sum(map(move, inputs.updates))
+    helped = [-slope @ move(update) for update in inputs.updates]
+    new = [gain(first[0]), gain(second[1], first[0]), gain(inputs.updates[2], first[0], second[1])]
+    assert list(scores.scores.values()) == pytest.approx(1e6 * np.array(helped), abs=5)
+    assert list(scores.new.values()) == pytest.approx(1e6 * np.minimum(helped, new), abs=5)
+
+
 def test_the_last_rounds_updates_are_not_read_again(tmp_path):
     evaluate, gradient = bowl(3.0)
     held, earlier = Held(), []

@@ -9,12 +9,14 @@ from typing import Any
 import pytest
 from organisations import ORGANISATIONS, TASK, Consortium, patients
 
+from fabric_fl import Result
 from fabric_fl.audit import replay_task
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.learning import NumpyTrainer
 from fabric_fl.ledger import FLLedger
 from fabric_fl.reporting.contributions import read_contributions
 from fabric_fl.reporting.pay import pay_rounds
+from fabric_fl.reporting.score_findings import IdleRounds
 from fl_chaincode.records import Merit
 
 A, B, C = ORGANISATIONS
@@ -46,6 +48,10 @@ def test_wrong_labels_are_paid_less_and_an_audit_recomputes_it(
     assert totals[C].payment < min(totals[A].payment, totals[B].payment) / 2
     assert sum(round_.paid for round_ in pay_rounds(ledger, ledger.task(TASK), C)) == totals[C].payment
     assert findings(consortium, ledger, "true") == []
+    scores = Result.read(ledger, consortium.models[A], lambda: None).scores
+    assert (scores[A].idle, scores[C].idle) == (None, IdleRounds(scored=3, harmful=3))
+    assert "The updates of Org3MSP were harmful in 3 of 3 scored rounds." in str(scores)
+    assert scores[C].checking == sum(round_.checked for round_ in pay_rounds(ledger, ledger.task(TASK), C))
 
     class Flatters(FLLedger):
         def records(self, kind: type[Any], where: Mapping[str, Any] | None = None, **options: Any) -> Iterator[Any]:
@@ -54,3 +60,17 @@ def test_wrong_labels_are_paid_less_and_an_audit_recomputes_it(
                 yield dataclasses.replace(record, new=record.helped) if is_flattered else record
 
     assert findings(consortium, Flatters(ledger._contract), "flattering") == [("standings", C)]
+
+
+def test_result_scores_separate_training_from_checking_if_a_trainer_is_no_validator(consortium: Consortium) -> None:
+    consortium.create_task(k=3, min_updates=3, rounds=1, validators=[A, B], budget=1200, scoring={"rule": "merit"})
+    consortium.run()
+
+    scores = Result.read(consortium.ledgers[A], consortium.models[A], lambda: None).scores
+
+    checked = {A: "150", B: "150", C: "0"}
+    assert [line.split()[2:] for line in str(scores).splitlines()[:4]] == [
+        ["training", "checking", "payment"],
+        *([f"{scores[name].training}", checking, f"{scores[name].payment}"] for name, checking in checked.items()),
+    ]
+    assert sum(score.training for score in scores.values()) == 900

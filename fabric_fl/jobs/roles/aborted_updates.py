@@ -1,0 +1,44 @@
+"""The updates of aborted runs for a model, which members may have read before they sent their own."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from fabric_fl.aggregation import UpdateInput
+from fabric_fl.aggregation.codec import update_header, with_any_salt
+from fabric_fl.aggregation.inputs import expected_header
+from fabric_fl.blobs import BlobUnavailableError
+from fabric_fl.jobs.context import JobContext
+from fl_chaincode.records import Round
+
+
+def aborted_updates(context: JobContext, round_: Round) -> list[list[UpdateInput]]:
+    """Return the updates that can be fetched of each earlier run for this round's model, the oldest run first.
+
+    A masked round has none, because no single update of it can be read.
+    """
+    if round_.groups is not None:
+        return []
+    numbers = range(context.models.record(round_.j - 1).round + 1, round_.number)
+    runs = (context.ledger.round(context.task.id, number) for number in numbers)
+    return [list(_fetch(context, run)) for run in runs if run.set]  # files are handed over only once a run is sealed
+
+
+def _fetch(context: JobContext, run: Round) -> Iterator[UpdateInput]:
+    layout = context.models.layout(run.j - 1)
+    for _, reveal in context.ledger.updates(context.task.id, run.number):
+        if reveal is None:
+            continue
+        header = update_header(expected_header(context.task, run, reveal.participant, reveal.num_examples), layout)
+        if reveal.size != header.file_size:
+            continue
+        try:
+            sources = context.models.sources([reveal.participant, *run.validators])
+            path = context.reader.fetch(reveal.digest, reveal.size, sources)
+        except BlobUnavailableError:  # The usual cause of the abort.
+            continue
+        expected = header.encode()
+        with path.open("rb") as file:
+            is_own = with_any_salt(file.read(len(expected))) == expected  # A member can publish another's digest.
+        if is_own:
+            yield UpdateInput(reveal.participant, path, reveal.digest, reveal.size, reveal.num_examples)

@@ -6,16 +6,37 @@ import dataclasses
 import shutil
 import sys
 import tempfile
-from collections.abc import Sequence
+import traceback
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 import click
 
 from fabric_fl.cli.support.files import new_file
+from fabric_fl.cli.support.lazy import handle_errors
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.cli.support.verify_output import numbered, verified_rows, verified_value
+
+_FAILED = 4
+_INTERRUPTED = 130
+
+
+@contextmanager
+def _reserving_status_1() -> Iterator[None]:
+    """End with another exit code than 1 if a check cannot be made: 1 is a verdict, which scripts act on."""
+    try:
+        with handle_errors(_FAILED):
+            yield
+    except click.UsageError:
+        raise
+    except KeyboardInterrupt:
+        sys.exit(_INTERRUPTED)
+    except Exception:  # noqa: BLE001 -- Python itself would exit with 1
+        traceback.print_exc()
+        sys.exit(_FAILED)
 
 
 class _TaskOrCommand(click.Group):
@@ -58,15 +79,19 @@ def audit_task(task: str, profile: Path, out: Output) -> None:
     """Recompute every round of TASK from the ledger and the blob stores.
 
     The exit code is 1 if a committed result is wrong. It is 3 if nothing is known to be wrong, but blobs within the
-    task's horizon are missing, or nothing has been committed. Outvoted validators are listed, and do not change the
-    exit code.
+    task's horizon are missing, or nothing has been committed. It is 4 if the audit could not be made. Outvoted
+    validators are listed, and do not change the exit code.
     """
     from fabric_fl.audit import replay_task
     from fabric_fl.cli.support import replay_output
     from fabric_fl.reporting.masking_notice import privacy
 
     # in a directory of the system's: what is recomputed is only compared
-    with open_session(profile) as session, tempfile.TemporaryDirectory(prefix="fabric-fl-audit-") as folder:
+    with (
+        _reserving_status_1(),
+        open_session(profile) as session,
+        tempfile.TemporaryDirectory(prefix="fabric-fl-audit-") as folder,
+    ):
         outcome = replay_task(session.ledger, session.reader, task, Path(folder))
         specification = session.ledger.task(task)
     if specification.masking is not None:
@@ -112,11 +137,15 @@ def export_(task: str, file: Path, no_blobs: bool, profile: Path, out: Output) -
 )
 @with_output
 def verify_(file: Path, roots: Path | None, out: Output) -> None:
-    """Verify an export, without network, ledger or TensorFlow. The exit code is 1 if any check fails."""
+    """Verify an export, without network, ledger or TensorFlow.
+
+    The exit code is 1 if the file does not pass a check, and 4 if the checks could not be made.
+    """
     from fabric_fl.audit import verify
     from fabric_fl.audit.roots import read_roots
 
-    checked = verify(file, None if roots is None else read_roots(roots))
+    with _reserving_status_1():
+        checked = verify(file, None if roots is None else read_roots(roots))
     out.table(
         ("WHAT", "WHERE", "WHO", "RESULT"), verified_rows(checked, compare=roots is None), verified_value(checked)
     )

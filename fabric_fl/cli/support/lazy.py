@@ -19,14 +19,14 @@ from fabric_fl.errors import FabricFLError
 
 
 @contextmanager
-def handle_errors() -> Iterator[None]:
-    """Turn an error of the SDK into its lines on stderr and the exit code 1."""
+def handle_errors(status: int = 1) -> Iterator[None]:
+    """Turn an error of the SDK into its lines on stderr and the exit code `status`."""
     try:
         yield
     except FabricFLError as error:
         click.echo(f"error {error.code}: {error.message}", err=True)
         click.echo(with_runnable(remedy(error)), err=True)
-        sys.exit(1)
+        sys.exit(status)
 
 
 class LazyGroup(click.Group):

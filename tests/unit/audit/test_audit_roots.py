@@ -37,7 +37,7 @@ def test_a_folder_without_any_is_not_taken_for_no_folder(tmp_path: Path, call: A
 
     (tmp_path / "export.tar").touch()
     done = call("audit", "verify", tmp_path / "export.tar", "--roots", tmp_path / "roots")
-    assert (done.exit_code, done.stdout) == (1, "")
+    assert (done.exit_code, done.stdout) == (4, "")
     assert done.stderr.startswith("error FL-AUDIT-ROOTS: the folder")
 
 

@@ -38,6 +38,23 @@ def finish(consortium: Consortium, tmp_path: Path, *liars: str) -> None:
         shutil.copytree(consortium.folder / msp_id / "store", tmp_path / f"org{number}" / "blobs", dirs_exist_ok=True)
 
 
+def test_an_unknown_task_is_a_failure_to_check_and_not_a_difference(call: Any) -> None:
+    done = call("audit", "misspelt", "--format", "json")
+    assert (done.exit_code, done.stdout) == (4, "")
+    assert done.stderr.startswith("error FL-TASK-UNKNOWN")
+
+
+@pytest.mark.parametrize(("error", "status"), [(MemoryError, 4), (KeyboardInterrupt, 130)])
+def test_an_audit_that_breaks_off_is_not_a_difference(
+    call: Any, monkeypatch: pytest.MonkeyPatch, error: type[BaseException], status: int
+) -> None:
+    def break_off(*_: object) -> None:
+        raise error
+
+    monkeypatch.setattr("fabric_fl.audit.replay_task", break_off)
+    assert call("audit", TASK).exit_code == status
+
+
 def test_a_task_that_everybody_summed_rightly_is_identical(call: Any, consortium: Consortium, tmp_path: Path) -> None:
     finish(consortium, tmp_path)
     done = call("audit", TASK)

@@ -6,10 +6,12 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Generic
 
-from fabric_fl.ledger.transport import ContractCalls, R, decoded, parsed
+from fabric_fl.ledger.transport import ContractCalls, LedgerRefused, R, decoded, parsed
 from fl_chaincode.records import Task
+from hlf.gateway.errors import EvaluateError
 
 PAGE = 100  # records that one query asks for
+NO_HISTORY = "FL-LEDGER-HISTORY"
 
 
 @dataclass(frozen=True)
@@ -81,16 +83,58 @@ class RecordCalls(ContractCalls):
                 return
 
     def history(self, key: str, *, page_size: int = PAGE) -> Iterator[RecordVersion]:
-        """Yield every version of the record under a key, the newest first, page after page."""
+        """Yield every version of the record under a key, the newest first, page after page.
+
+        A peer that joined from a snapshot has only the versions that were written afterwards.
+
+        Raises:
+            LedgerRefused: There never was such a record, or the peer has no history of it (FL-LEDGER-HISTORY).
+        """
         bookmark: str | None = None
         while True:
             query = {"key": key, "size": page_size} | ({"bookmark": bookmark} if bookmark is not None else {})
-            answer = decoded(self._evaluate("records:History", query))
+            answer = self._history_page(key, query)
             for version in answer["versions"]:
                 yield RecordVersion(version["transaction"], version["timestamp_ms"], version["record"])
             bookmark = answer["bookmark"]
             if bookmark is None:
                 return
+
+    def _history_page(self, key: str, query: Mapping[str, object]) -> Any:
+        try:
+            return decoded(self._evaluate("records:History", query))
+        except EvaluateError as error:
+            if "history database is not enabled" not in error.message:
+                raise
+            raise LedgerRefused(
+                NO_HISTORY,
+                f"your peer keeps no history, which is needed here for {key}",
+                remedy="Set ledger.history.enableHistoryDatabase to true in the peer's core.yaml, and restart it.",
+            ) from error
+        except LedgerRefused as error:
+            if error.code != "FL-RECORD-UNKNOWN" or not self._exists(key):
+                raise
+            raise LedgerRefused(
+                NO_HISTORY,
+                f"your peer has {key}, but not its history: it joined the channel from a later snapshot",
+                remedy="In connection.json, list first a peer of your organisation that has all blocks.",
+            ) from None
+
+    def _exists(self, key: str) -> bool:
+        try:
+            self.record(key)
+        except LedgerRefused:
+            return False
+        return True
+
+    def last_written_ms(self, key: str) -> int | None:
+        """Return when a record was last written, by its writer's clock; None if the peer has no history of it."""
+        try:
+            return next(self.history(key, page_size=1)).timestamp_ms
+        except LedgerRefused as error:
+            if error.code != NO_HISTORY:
+                raise
+            return None
 
     def created_ms(self, task: str) -> int:
         """Return when a task was created: milliseconds since 1970, by its creator's clock."""

@@ -337,11 +337,12 @@ def _votes(
             yield Step(duty.what, others, "A majority of the consortium issues tokens.", duty.command)
 
 
-def quiet_on(ledger: FLLedger, task: str) -> float:
-    """Return for how many seconds nobody has helped a task's present round on, by the clocks of those who did."""
+def quiet_on(ledger: FLLedger, task: str) -> float | None:
+    """Return the seconds since a task's present round last advanced; None if the peer has no history of it."""
     status = ledger.status(task)
     round_ = status.round
     submitted = Update if round_.groups is None else Reveal
     keys = [round_.key, *(submitted.key_of(task, round_.number, msp_id) for msp_id in status.submitted)]
     keys += [Attestation.key_of(task, round_.number, msp_id) for msp_id in status.attestations]
-    return time.time() - max(next(ledger.history(key)).timestamp_ms for key in keys) / 1000
+    times = [written for key in keys if (written := ledger.last_written_ms(key)) is not None]
+    return time.time() - max(times) / 1000 if times else None

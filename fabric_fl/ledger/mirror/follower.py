@@ -13,11 +13,12 @@ from typing import Any, Protocol
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.mirror.blocks import CopiedBlock, read_block
 from fabric_fl.ledger.mirror.database import ForeignBlock, Mirror
-from hlf.gateway.errors import BlockMissing
+from hlf.gateway.errors import BlockMissing, EventsError
 from hlf.protoutil import MalformedMessage, block_header_hash
 
 _log = logging.getLogger(__name__)
 _PAUSE = 1.0  # seconds between two tries to reach the ledger
+_REFUSED_PAUSE = 60.0  # seconds, if the peer lacks the blocks or denies access to them
 _LOOK_S = 20.0  # seconds after which a ledger that sends no blocks is asked whether it is there
 
 
@@ -111,7 +112,7 @@ class Follower:
                     if said[0] != self.following.problem and not self._is_quiet:  # once, however often it is tried
                         _log.warning("the ledger cannot be followed: %s", error, exc_info=not expected)
                     self._tell(problem=said[0], remedy=said[1])
-                    self._closed.wait(_PAUSE)
+                    self._closed.wait(_REFUSED_PAUSE if _is_refusal(error) else _PAUSE)
 
     def _watch(self) -> None:
         """End a stream whose ledger does not answer: it would try to come back for minutes, without a word."""
@@ -165,6 +166,11 @@ class Follower:
         if now != self.following:
             self.following = now
             self._changed(now)
+
+
+def _is_refusal(error: Exception) -> bool:
+    """Return whether the peer will refuse the blocks again, and log a warning each time, until an operator acts."""
+    return isinstance(error, BlockMissing) or (isinstance(error, EventsError) and "FORBIDDEN" in error.message)
 
 
 def _log_calls(block: CopiedBlock) -> None:

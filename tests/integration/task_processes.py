@@ -40,7 +40,8 @@ class Network:
         spec = task_specification(self.home, store, id=task, rounds=2, k=3, min_updates=3, patience_s=30, budget=0)
         spec["scoring"] = {"rule": "leave-one-out", "cap_percent": 200}
         spec |= changes
-        self.ledgers["Org1MSP"].create_task(spec)
+        creator = self.ledgers["Org1MSP"]
+        creator.create_task(spec, [entry.id for entry in creator.entries("Org1MSP")] if spec["budget"] else ())
         for ledger in self.ledgers.values():  # another organisation's peer has the block a little later
             wait_for(lambda ledger=ledger: any(created.id == task for created in ledger.tasks()), 30)
 

@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 from fabric_programs import needs_fabric
 from task_processes import finish, running_network
+from waiting import wait_for
 
 from fabric_fl.network.consortium import Consortium
 from fabric_fl.network.engine import find_program
@@ -33,11 +34,15 @@ def folder(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
     tmp_path = tmp_path_factory.mktemp(request.param)
     consortium = Consortium.default(3).on_free_ports()
     with running_network(tmp_path / ".network", consortium, request.param) as network:
-        network.create_task("task-1")
+        for ledger in list(network.ledgers.values())[:2]:
+            ledger.issue("grant", "Org1MSP", 900)
+        wait_for(lambda: network.ledgers["Org1MSP"].balance("Org1MSP") == 900)
+        network.create_task("task-1", budget=900, scoring={"rule": "merit"})
         finish([network.start(index, "task-1") for index in range(3)])
         # the newest block holds one transaction: two organisations may have settled the last round in one block
         network.ledgers["Org1MSP"].register("Hospital 1")
         enrol_auditor(tmp_path)
+        (tmp_path / "examples").symlink_to(PAGE.parents[1] / "examples")
         yield tmp_path
 
 
@@ -54,13 +59,12 @@ def pattern(printed: str) -> re.Pattern[str]:
 
 
 def test_every_command_of_the_audit_page_prints_what_the_page_says(folder: Path) -> None:
-    programs = {str(find_program(name, os.environ).parent) for name in ("peer", "configtxgen")}
     script = "set -u\n" + "".join(f"{commands}\necho '{MARK}'\n" for commands, _ in BLOCKS)
 
     done = subprocess.run(
         ["bash", "-c", script],
         cwd=folder,
-        env={"PATH": os.pathsep.join([*sorted(programs), "/usr/bin", "/bin"]), "HOME": str(folder)},
+        env={"PATH": "/usr/bin:/bin", "HOME": str(folder)},  # `env` adds Fabric's programs
         capture_output=True,
         text=True,
         timeout=120,

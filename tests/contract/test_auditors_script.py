@@ -92,8 +92,8 @@ def play(scenario, draw, number, rule, largest):
     if rule == "none":
         return
     scenario.attest(late, number, **given[late])
-    for who in given:
-        scenario.call(who, "scores:Open", TASK, number, scenario.score_opening(who, number, {}) | given[who])
+    for who, opened in given.items():
+        scenario.call(who, "scores:Open", TASK, number, scenario.score_opening(who, number, {}) | opened)
     scenario.call(ORG1, "rounds:Settle", TASK, number)
 
 

@@ -11,7 +11,7 @@ from typing import Any
 
 from fabric_fl.data.errors import TableError
 from fabric_fl.data.formats.workbook import is_workbook
-from fabric_fl.data.mapping.infer_schema import draft_schema, headers_of
+from fabric_fl.data.mapping.infer_schema import draft_schema, flow, headers_of
 
 MOST_BYTES = 900_000
 """How much of a file the page's script sends. A longer text is cut there."""
@@ -20,8 +20,8 @@ MOST_BYTES = 900_000
 def drafted_columns(content: bytes, target: str) -> dict[str, Any]:
     """Return a table's headers and, if a target is named, the draft of its schema.
 
-    `ranges` lists the columns whose plausible range a person must give. The schema has `'???'` for each open end,
-    and the page's script fills in what the person types.
+    `ranges` lists the columns whose plausible range a person must give. Each has the beginning of its `line` in
+    the schema, into which the page's script writes what the person types.
 
     Raises:
         TableError: It is not a table, or has no such column.
@@ -39,7 +39,12 @@ def drafted_columns(content: bytes, target: str) -> dict[str, Any]:
             raise TableError(message, code=error.code, remedy=error.remedy) from error
     about = [f"{header}: {why}" for header, why in schema.left_out.items()]
     ranges = [
-        {"name": column["name"], "unit": column.get("unit", ""), "around": schema.around.get(column["name"], ("", ""))}
+        {
+            "line": f"- {flow({'name': column['name']}).removesuffix('}')},",
+            "name": column["name"],
+            "unit": column.get("unit", ""),
+            "around": schema.around.get(column["name"], ("", "")),
+        }
         for column in schema.columns
         if column["name"] in schema.questions
     ]

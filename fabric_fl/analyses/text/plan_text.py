@@ -51,7 +51,8 @@ def horizon_clause(terms: DataSpec, plan: Plan) -> str:
     if not isinstance(time, Number) or plan.model.get("kind") not in ("cox", "survival"):
         return ""
     if plan.at is None:
-        return "risks are compared as late as the follow-up allows"
+        # The results of plans from earlier versions have no risks.
+        return "risks are compared as late as the follow-up allows" if plan.requires_answers else ""
     after = duration(_in_round_units(plan.at, time.unit or ""))
     return f"risks are compared after {after}, if enough people were followed that long"
 

@@ -149,6 +149,10 @@ def test_one_choice_decides_between_masks_and_scores_and_the_form_has_the_notice
     assert "paid equally" not in scored
 
 
+def test_the_form_says_if_scoring_is_switched_off(pages):
+    assert "No contribution will be scored" in verdict(pages, updates="scored", scoring="none")
+
+
 def test_a_table_without_a_column_to_predict_is_no_task_yet(pages):
     assert "the column to predict is missing" in verdict(pages, table="chosen")
 
@@ -160,7 +164,7 @@ def test_open_ranges_of_a_table_are_listed_for_the_forms_fields(pages):
     (flux,) = draft["ranges"]
     assert flux["name"] == "flux"
     assert float(flux["around"][0]) <= 12 < 80 <= float(flux["around"][1])
-    assert draft["schema"].count("low: '???', high: '???'") == 1  # which is what the page's script replaces
+    assert f"\n{flux['line']} kind: number, low: '???', high: '???'" in draft["schema"]  # where the script writes
 
 
 PATIENTS = "Name;Alter;died\n" + "".join(f"A. {number};{30 + number};{'yn'[number % 2]}\n" for number in range(40))

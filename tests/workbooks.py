@@ -37,8 +37,8 @@ def write_xlsx(path: Path, data: str, about: str = "") -> None:
         )
 
 
-def write_ods(path: Path, table: str) -> None:
-    """Write a workbook whose only table has this XML as its content."""
+def write_ods(path: Path, table: str, styles: str = "") -> None:
+    """Write a workbook whose only table has this XML as its content, with these automatic styles."""
     with zipfile.ZipFile(path, "w", zipfile.ZIP_DEFLATED) as file:
         file.writestr("mimetype", "application/vnd.oasis.opendocument.spreadsheet", zipfile.ZIP_STORED)
         file.writestr(
@@ -49,7 +49,9 @@ def write_ods(path: Path, table: str) -> None:
         file.writestr(
             "content.xml",
             f'<office:document-content xmlns:office="{_ODF}:office:1.0" xmlns:table="{_ODF}:table:1.0" '
-            f'xmlns:text="{_ODF}:text:1.0"><office:body><office:spreadsheet><table:table table:name="S">{table}'
+            f'xmlns:text="{_ODF}:text:1.0" xmlns:style="{_ODF}:style:1.0">'
+            f"<office:automatic-styles>{styles}</office:automatic-styles>"
+            f'<office:body><office:spreadsheet><table:table table:name="S">{table}'
             "</table:table></office:spreadsheet></office:body></office:document-content>",
         )
 

@@ -64,7 +64,8 @@ class OwnData:
             self._table, self._examples = Table(self._path, columns, self._decimal, self._encoding), None
             if self._table.note != self._note:
                 self._note = self._table.note
-                logger.warning("%s", self._note)
+                if self._note is not None:
+                    logger.warning("%s", self._note)
         return self._table
 
     def examples(self, task: dict[str, Any] | None) -> Examples:

@@ -1,43 +1,83 @@
-"""Rows of a table that are not records: a program or a person has written them between those."""
+"""Rows of a table that are not records, or whose cells were not split as their writer meant."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import re
+from collections.abc import Mapping, Sequence
 
-_WORDS = (
-    "total totals subtotal sum average mean count minimum maximum min max median gesamt gesamtergebnis summe "
-    "gesamtsumme zwischensumme insgesamt mittelwert durchschnitt anzahl somme moyenne nombre suma promedio media "
-    "totale somma totaal 合计 合計 小计 小計 总计 總計 平均"
-)
-TOTALS = frozenset(_WORDS.split())
-"""What a row of totals begins with."""
+from fl_device.words import word_of
 
-SINGULAR = {
-    "empty rows": "empty row",
-    "repeated headers": "repeated header",
-    "rows of totals": "row of totals",
-    "notes": "note",
-}
-"""What `kind_of` says, and how one of them is called."""
+EMPTY, HEADERS, NOTES = "empty rows", "repeated headers", "notes"
 
-
-def begins_totals(word: str) -> bool:
-    """Return whether the first cell of a row, as `heading` gives it, announces totals."""
-    return word.partition(" ")[0] in TOTALS
+_NUMERIC = re.compile(r"[^a-z]*")
+_LINE_END = re.compile(r"\r\n?|\n")
+_FEW = 0.1  # of the records
 
 
 def kind_of(words: Sequence[str], above: Sequence[Sequence[str]]) -> str | None:
-    """Return what a row is of which half is empty or does not fit; None where it may be a record.
+    """Return what a row is of which half is empty or does not fit; None if it may be a record, or a row of totals.
 
     Args:
         words: Its cells, as `heading` gives them: a line of dashes has none.
-        above: The header in the same form, and the row of units where there is one.
+        above: The header in the same form, and the row of units if there is one.
     """
-    filled = [word for word in words if word]
+    filled = sum(map(bool, words))
     if not filled:
-        return "empty rows"
-    if any(list(words) == list(row) for row in above):  # a logger writes it again whenever it starts anew
-        return "repeated headers"
-    if begins_totals(filled[0]) or TOTALS & {*filled}:
-        return "rows of totals"
-    return "notes" if len(filled) == 1 and len(words) > 2 else None
+        return EMPTY
+    if any(list(words) == list(row) for row in above):  # A logger writes it again whenever it restarts.
+        return HEADERS
+    return NOTES if filled == 1 and len(words) > 2 else None
+
+
+class RecordShape:
+    """What the records of a table look like: how many cells they have, and in which of them numbers or dates.
+
+    Args:
+        header: The row with the columns' names.
+        records: The first rows below it, as they were split.
+    """
+
+    def __init__(self, header: Sequence[object], records: Sequence[Sequence[object]]) -> None:
+        self._width = max((position + 1 for position, cell in enumerate(header) if word_of(cell)), default=0)
+        rows = [words for row in records if sum(map(bool, words := [*map(word_of, row)])) > 1]
+        self._shortest = min([self._width, *(len(row) for row in rows if len(row) * 2 > self._width)])
+        self._writes_empty_ends = sum(len(row) >= self._width and not row[-1] for row in rows) > 1
+        self._numbers = [
+            position
+            for position in range(self._width)
+            if sum(_is_numeric(row[position]) for row in rows if position < len(row)) * 2 > len(rows)
+        ]
+
+    @property
+    def has_numbers(self) -> bool:
+        """Whether a column has numbers or dates."""
+        return bool(self._numbers)
+
+    def is_like_record(self, cells: Sequence[object]) -> bool:
+        """Return whether a row has a record's number of cells, and numbers in at least half of its places for them."""
+        numbers = sum(_is_numeric(word_of(cells[position])) for position in self._numbers if position < len(cells))
+        return len(cells) >= self._shortest and numbers * 2 >= len(self._numbers)
+
+    def swallowed(self, row: Sequence[object], separator: str) -> int:
+        """Return how many lines of a row are records themselves, which stray quotation marks have joined; else 0."""
+        lines = _LINE_END.split(separator.join(map(str, row)))
+        count = sum(self.is_like_record(line.split(separator)) for line in lines)
+        return count if count > 1 else 0
+
+    def odd_widths(self, counts: Mapping[int, int]) -> tuple[list[int], list[int]]:
+        """Return the numbers of cells that suggest a separator too many, and those that suggest one too few.
+
+        Programs may end every row with a separator, or omit the empty cells at the end of every row. Neither is odd.
+
+        Args:
+            counts: For each number of cells, how many records have it.
+        """
+        whole = [width for width in sorted(counts) if width >= self._width]
+        short = [width for width in sorted(counts) if width < self._width]
+        are_few = sum(counts[width] for width in short) <= _FEW * sum(counts.values())
+        usual = max(whole, key=counts.__getitem__, default=0)
+        return [width for width in whole if width != usual], short if are_few or self._writes_empty_ends else []
+
+
+def _is_numeric(word: str) -> bool:
+    return _NUMERIC.fullmatch(word) is not None and any(map(str.isdigit, word))

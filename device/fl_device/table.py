@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import csv
 import re
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from fractions import Fraction
 from io import StringIO
@@ -19,8 +20,9 @@ import numpy as np
 import numpy.typing as npt
 
 from fl_device.errors import DeviceError
-from fl_device.rows import kind_of
+from fl_device.rows import RecordShape, kind_of
 from fl_device.textfile import BLANKS, Encoding, encoding_of, joined, mended, told_of
+from fl_device.totals import Totals
 from fl_device.words import folded, heading, minus_first, without_zeros
 
 Float64 = npt.NDArray[np.float64]
@@ -47,7 +49,7 @@ class Table:
         encoding: The file's encoding, by Python's name; None to find out.
 
     Attributes:
-        note: What the file's owner should know of its encoding; None where it says which one it has.
+        note: What the file's owner should know of its encoding or its rows; None if there is nothing.
 
     Raises:
         DeviceError: It is not such a table. The message says where, and quotes no value.
@@ -72,9 +74,10 @@ class Table:
         read: list[Float64] = []  # steps of the last decimal, or codes of words; NaN where there is none
         for column in columns:
             position, unit = records.places[column["name"]]
-            cells = [row[position] for row in records.rows]
+            cells = records.column(position)
             read.append(_numbers(column, cells, unit, mark) if column["kind"] == "number" else _codes(column, cells))
-        keep = _are_records(records, read)
+        keep = _are_records(records, read, columns)
+        uneven = _uneven_rows(records, keep)
         self._values: list[Float64] = []
         for column, values in zip(columns, read):
             _refuse_misfits(records, column, values, keep)
@@ -85,6 +88,7 @@ class Table:
         if not keep.any():
             raise DeviceError("FL-DATA-EMPTY", f"{path.name} has no complete records")
         self._values = [values[keep] for values in self._values]
+        self.note = "; ".join(filter(None, (self.note, uneven))) or None
 
     def __len__(self) -> int:
         return len(self._values[0])
@@ -132,12 +136,22 @@ class _Found(NamedTuple):
         first: The number of the first one, as a spreadsheet counts.
         places: For each column its position and unit.
         above: The header, and the row of units where there is one.
+        widths: How many cells each row has in the file.
+        shape: What its records look like.
     """
 
     rows: list[list[str]]
     first: int
     places: Places
     above: list[list[str]]
+    widths: list[int]
+    shape: RecordShape
+
+    def column(self, position: int) -> list[str]:
+        return [row[position] for row in self.rows]
+
+    def row(self, index: int) -> list[str]:
+        return self.rows[index]
 
 
 def _find(path: Path, text: str, columns: list[dict[str, Any]]) -> _Found:
@@ -162,6 +176,14 @@ def _find(path: Path, text: str, columns: list[dict[str, Any]]) -> _Found:
     if first < len(rows) and (units := _units(rows[first], columns, places)):
         above.append(rows[first])
         places, first = {**places, **units}, first + 1
+    shape = RecordShape(rows[number], rows[first : first + _HEAD])
+    for index, row in enumerate(rows[number:], number + 1) if '"' in text else ():
+        if count := shape.swallowed(row, separator):
+            raise DeviceError(
+                "FL-DATA-INVALID",
+                f"row {index} of {path.name} has quotation marks that join {count} records into one",
+                "Remove the quotation mark that begins a cell in that row.",
+            )
     records: list[list[str]] = []
     for index, row in enumerate(rows[first:], first + 1):
         if len(row) > width and any(cell.strip() for cell in row[width:]):
@@ -169,7 +191,7 @@ def _find(path: Path, text: str, columns: list[dict[str, Any]]) -> _Found:
         if separator == BLANKS and 0 < len(row) < width:  # which of them is missing?
             raise DeviceError("FL-DATA-INVALID", f"row {index} of {path.name} has fewer cells than the header")
         records.append(row[:width] + [""] * (width - len(row)))
-    return _Found(records, first + 1, places, above)
+    return _Found(records, first + 1, places, above, [len(row) for row in rows[first:]], shape)
 
 
 def _is_separated(text: str, number: int) -> bool:
@@ -229,15 +251,34 @@ def _units(row: list[str], columns: list[dict[str, Any]], places: Places) -> Pla
     return units or None
 
 
-def _are_records(found: _Found, read: list[Float64]) -> npt.NDArray[np.bool_]:
-    """Return which rows are records. Of others half is empty or does not fit, or they are the header again."""
-    odd = np.sum([~np.isfinite(values) for values in read], axis=0)
+def _are_records(found: _Found, read: list[Float64], columns: list[dict[str, Any]]) -> npt.NDArray[np.bool_]:
+    """Return which rows are records, and not totals, notes, empty or the header again."""
+    is_sparse = np.sum([~np.isfinite(values) for values in read], axis=0) * 2 >= len(read)
     keep = np.ones(len(found.rows), np.bool_)
     above = [[heading(cell) for cell in row] for row in found.above]
     for index, row in enumerate(found.rows):
-        if odd[index] * 2 >= len(read) or row[0] == found.above[0][0]:
+        if is_sparse[index] or row[0] == found.above[0][0]:
             keep[index] = kind_of([heading(cell) for cell in row], above) is None
+    places = [index for index, width in enumerate(found.widths) if width]  # As in the SDK, empty lines are no rows.
+    if places:
+        levels = {heading(word) for column in columns if column["kind"] == "category" for word in column["words"]}
+        filled = found._replace(rows=[found.rows[index] for index in places])
+        totals = Totals(filled.rows[:_HEAD], _is_number, levels)
+        sparse = np.flatnonzero(is_sparse[places]).tolist()
+        keep[[places[index] for index in totals.among(filled, len(places), sparse)]] = False
     return keep
+
+
+def _is_number(word: str) -> bool:
+    return _PLAIN.fullmatch(minus_first(word).replace(",", ".")) is not None
+
+
+def _uneven_rows(found: _Found, keep: npt.NDArray[np.bool_]) -> str | None:
+    """Return a warning about records that have another number of cells than the rest; None if there are none."""
+    widths = {found.first + index: found.widths[index] for index in np.flatnonzero(keep).tolist()}
+    odd = [width for some in found.shape.odd_widths(Counter(widths.values())) for width in some]
+    row = next((row for row, width in widths.items() if width in odd), None)
+    return None if row is None else f"row {row} has another number of cells than most: check that none has moved"
 
 
 def _refuse_misfits(found: _Found, column: dict[str, Any], values: Float64, keep: npt.NDArray[np.bool_]) -> None:

@@ -7,7 +7,7 @@ import unicodedata
 
 _INVISIBLE = re.compile("[\u00ad\u200b-\u200f\u202a-\u202e\u2060-\u2064\ufeff\x00]")
 _SIGNS = "%‰°"  # a unit may be nothing else
-_NEGATIVE = re.compile(r"\(([0-9][0-9.,' ]*)\)|([0-9][0-9.,' ]*)-")
+_NEGATIVE = re.compile(r"\(([0-9][0-9.,' ]*)\)|([0-9][0-9.,' ]*)(?<![.,])-")  # "12,-" is a round price
 _WHOLE = re.compile(r"(-?[0-9]+)\.0+")
 
 
@@ -26,6 +26,17 @@ def heading(text: str) -> str:
         for char in folded(text)
     )
     return " ".join("".join(kept).split())
+
+
+def word_of(cell: object) -> str:
+    """Return the folded word that a cell of any type stands for; "" where it is empty."""
+    if isinstance(cell, str):
+        return folded(cell)
+    if cell is None or cell != cell:  # noqa: PLR0124 - not a number
+        return ""
+    if isinstance(cell, float) and cell.is_integer():
+        return str(int(cell))
+    return folded(str(cell))
 
 
 def without_zeros(word: str) -> str:

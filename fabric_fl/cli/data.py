@@ -13,12 +13,14 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 from fabric_fl.cli.support.output import Output, with_output
-from fabric_fl.cli.support.printed_commands import remember, remember_arguments
+from fabric_fl.cli.support.printed_commands import remember, remember_arguments, runnable
+from fabric_fl.cli.support.saved_data_args import with_confirmed
 from fabric_fl.cli.support.session import with_profile
 
 if TYPE_CHECKING:
     from fabric_fl.data import DataSpec, ReadingOptions, Schema
     from fabric_fl.data.errors import Problem
+    from fabric_fl.data.mapping.preview import TablePreview
     from fl_chaincode.records import Task
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -253,8 +255,10 @@ def check(
 ) -> None:
     """Check FILE against the schema, and list problems and open questions. The exit code is 1 if it cannot be read."""
     from fabric_fl.data import examine
+    from fabric_fl.data.errors import CELL
 
     terms = _schema_of(schema, task, profile)
+    reading = with_confirmed(reading, file, task, profile)
     values = click.get_current_context().with_resource(TemporaryDirectory()) if _is_large(file) else None
     examined = examine(file, terms, reading, None if values is None else Path(values))
     shown = sys.stdout.isatty() and not out.is_json if show_values is None else show_values
@@ -272,6 +276,8 @@ def check(
     if unknown := _unknown(terms, examined.problems):
         yes, no = (shlex.join((option, f"{unknown}=WORD")) for option in ("--yes", "--no"))
         lines.append(f"Correct the cell, or say what its word means in your file: {yes}, {no}, or --missing WORD.")
+    elif any(problem.kind == CELL for problem in examined.problems):
+        lines.append("Correct the cell. If its word means that there is no value, pass --missing WORD.")
     counted = f"{records} records, {complete} of them complete"
     if not problems and questions:
         lines.append(f"{file.name} can be read ({counted}), but answer the questions above before you use it.")
@@ -304,23 +310,34 @@ def _unknown(schema: Schema, problems: Sequence[Problem]) -> str | None:
 @data.command()
 @click.argument("file", type=click.Path(path_type=Path))
 @click.option("--task", required=True, help="The task whose schema is used.")
+@click.option("--confirm", is_flag=True, help="Confirm the matches that are guesses, after you have checked them.")
+@click.option("--reset", is_flag=True, help="Start without the options that you have confirmed for TASK.")
 @with_reading
 @with_profile
 @with_output
-def match(file: Path, task: str, reading: ReadingOptions, profile: Path, out: Output) -> None:
+def match(
+    file: Path, task: str, confirm: bool, reset: bool, reading: ReadingOptions, profile: Path, out: Output
+) -> None:
     """Match the columns of FILE to those of TASK, and print the command that takes part.
 
-    Check the matches that are guesses. Once everything fits, the next file with the same headers needs no answers.
+    Check the matches that are guesses, and confirm them. Once everything fits, `data check`, `participant run` and the
+    commands between them need no options for TASK and a file with these headers.
     """
     from fabric_fl._command_text import command_line
+    from fabric_fl.data.mapping.preview import CHECK
+    from fabric_fl.workspace.confirmed_matches import ConfirmedMatch
     from fabric_fl.workspace.folder import Desk
     from fabric_fl.workspace.matching import look_for
     from fabric_fl.workspace.saved_mappings import Choices
     from hlf.profile import ConnectionProfile
 
     loaded, terms = ConnectionProfile.load(profile), _terms(task, profile)
-    choices = Choices(Desk(loaded.folder))
-    seen = look_for(terms, file, reading, choices.known, loaded.participant)
+    choices, confirmed = Choices(Desk(loaded.folder)), ConfirmedMatch(Desk(loaded.folder), task)
+    if reset:
+        confirmed.forget()
+    reading = with_confirmed(reading, file, task, profile)
+    seen = look_for(terms, file, reading, {} if reset else choices.known, loaded.participant)
+    guesses = [] if confirm else [line.name for line in seen.lines if line.state == CHECK]
     shows = sys.stdout.isatty()  # cells are for their owner's eyes alone
     rows = [
         (
@@ -338,13 +355,37 @@ def match(file: Path, task: str, reading: ReadingOptions, profile: Path, out: Ou
         "columns": {line.name: {"header": line.header or None, "state": line.state} for line in seen.lines},
         "problems": problems,
         "options": options,
+        "confirmed": seen.is_ready and not guesses,
     }
     out.table(("COLUMN", "YOURS", "", "FIRST RECORDS"), rows, value)
     if seen.is_ready:
-        choices.remember(seen.reading)
+        choices.remember(seen.reading.without(guesses))
+    if seen.is_ready and not guesses:
+        confirmed.save(file, terms.schema, _without_obvious(seen, reading))
     if not out.is_json:
         words = command_line("participant", "run", task, "--data", str(file), *options)
+        if seen.is_ready and guesses:
+            again = runnable(
+                command_line("data", "match", str(file), "--task", task, *reading.arguments(), "--confirm")
+            )
+            problems.append(f"Check {', '.join(guesses)}. If the matches are right, confirm them: {again}")
         click.echo("\n".join(["", *problems, f"Take part: {words}" if seen.is_ready else _OPEN]))
+
+
+def _without_obvious(seen: TablePreview, given: ReadingOptions) -> ReadingOptions:
+    """Return a match's options without headers that are their column's name, so that earlier approvals still hold."""
+    from dataclasses import replace
+
+    from fabric_fl.data.mapping.preview import FITS
+    from fabric_fl.data.words import heading
+
+    obvious = {line.header for line in seen.lines if line.state == FITS and heading(line.header) == heading(line.name)}
+    columns = {
+        header: name
+        for header, name in seen.reading.columns.items()
+        if header in given.columns or header not in obvious
+    }
+    return replace(seen.reading, columns=columns)
 
 
 @data.command()
@@ -377,6 +418,7 @@ def pack(
     from fabric_fl.data.formats.packing import pack_table
 
     terms = _schema_of(schema, task, profile)
+    reading = with_confirmed(reading, file, task, profile)
     if _is_large(file):
         minutes = file.stat().st_size / _A_MINUTE
         click.echo(f"Reading {file.name} takes about {minutes:.0f} minutes, once.", err=True)
@@ -416,6 +458,7 @@ def preview(
     from fabric_fl.workspace.disclosure_preview import leaving
     from hlf.profile import ConnectionProfile
 
+    reading = with_confirmed(reading, file, task, profile)
     with new_file(target) as page:
         with open_session(profile) as session:
             record, me = Question(session.ledger, task).current, session.msp_id

@@ -13,6 +13,9 @@ from dataclasses import dataclass, field
 from typing import Self
 
 HIDDEN_ROWS, REPEATED_ROWS, ROWS = "hidden-rows", "repeated-rows", "rows"
+STRUCK_ROWS, UNEVEN_ROWS, QUOTED_ROWS = "struck-rows", "uneven-rows", "quoted-rows"
+UNITS, SIGNS, LIMITS = "units", "signs", "limits"
+"""End the keys of questions about a column that is not read, but may change what another one's numbers mean."""
 DAY_NUMBERS, PARTIAL_DATES = "day-numbers", "partial-dates"
 UNIT, PERCENT, CLOCK, FLAGS, ORDER = "unit", "percent", "clock", "flags", "order"
 SAME_PATIENTS = "same-patients"
@@ -23,6 +26,12 @@ ALL_SHEETS = "*"
 
 _OF_TABLE = {
     HIDDEN_ROWS: {"exclude": "hidden rows are excluded", "include": "hidden rows are included"},
+    STRUCK_ROWS: {"exclude": "struck-out rows are excluded", "include": "struck-out rows are included"},
+    UNEVEN_ROWS: {"correct": "rows with another number of cells are read from the left, as they are"},
+    QUOTED_ROWS: {
+        "rows": "each line of the file is a row, whatever quotation marks it has",
+        "cell": "the lines between two quotation marks are the text of one cell",
+    },
     REPEATED_ROWS: {"exclude": "copies of a row are excluded", "include": "equal rows count as different records"},
     ROWS: {
         "counts": "each row stands for as many records as its count says",
@@ -55,6 +64,13 @@ _OF_COLUMN = {
         "yes": "the outcome counts as possible in each category of {name}",
         "no": "the outcome is impossible in a category of {name}, so the plan must exclude its people",
     },
+    UNITS: {"convert": "numbers are converted from the unit or currency in {name}", "ignore": "{name} is ignored"},
+    SIGNS: {
+        "debit": "numbers with a debit or a minus in {name} are negative",
+        "credit": "numbers with a credit or a plus in {name} are negative",
+        "ignore": "{name} is ignored",
+    },
+    LIMITS: {"missing": "numbers with < or > in {name} count as missing", "ignore": "{name} is ignored"},
     FLAGS: {"ignore": "H and L after a number in {name} are ignored"},
     ORDER: {
         "swapped": "day and month in {name} are swapped back",

@@ -110,7 +110,8 @@ def _dates(name: str, column: Sequence[object], options: ReadingOptions | None) 
     """Return dates in the order of day and month under which most cells are one."""
     asked, answers = (options.dates, options.answers) if options is not None else (None, {})
     is_swapped = answers.get(f"{name}:{ORDER}") == "swapped"
-    read = {order: days_of(column, order, answers, is_swapped=is_swapped) for order in ((asked,) if asked else ORDERS)}
+    orders = (asked,) if asked else ORDERS
+    read = {order: days_of(column, order, answers, is_swapped=is_swapped, is_told=bool(asked)) for order in orders}
     counts = {order: sum(map(bool, days)) for order, days in read.items()}
     best = [order for order, count in counts.items() if count == max(counts.values())]
     if any(read[order] != read[best[0]] for order in best):

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import shlex
 import stat
-from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from importlib.util import find_spec
@@ -19,17 +18,18 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 import numpy.typing as npt
 
-from fabric_fl.data.clarifications import ALL_SHEETS, HIDDEN_ROWS, Question, meanings_of
+from fabric_fl.data.clarifications import ALL_SHEETS, QUOTED_ROWS, Question, meanings_of
 from fabric_fl.data.errors import MORE_CELLS, RANGE, OpenQuestionError, Problem, TableError
 from fabric_fl.data.formats.column_buffer import new_parts
 from fabric_fl.data.formats.delimited import text_layouts
-from fabric_fl.data.formats.sheets import hidden_rows_question, joined_sheets, sheet_question
+from fabric_fl.data.formats.sheets import joined_sheets, marked_rows_question, sheet_question
 from fabric_fl.data.formats.sniff import refuse_other_kinds
 from fabric_fl.data.formats.source import (
     HEAD,
     ROWS_OF_PART,
     Columns,
     Layout,
+    Multiline,
     Row,
     Skipped,
     Stretch,
@@ -56,12 +56,14 @@ from fabric_fl.data.parsing.header import (
     Header,
     HeaderFinder,
     distinct_names,
+    header_variants,
     units_row,
-    with_two_header_rows,
     with_units,
 )
+from fabric_fl.data.parsing.qualifiers import Qualifiers
 from fabric_fl.data.parsing.units import conversions, offered_units
 from fabric_fl.data.quality.constant_outcome import one_answer
+from fabric_fl.data.quality.row_account import MERGED, TOTALS, RowAccount
 from fabric_fl.data.quality.row_grain import RowMeaning
 from fabric_fl.data.quality.total_rows import Totals
 from fabric_fl.data.read_report import Findings
@@ -70,7 +72,7 @@ from fabric_fl.data.schemafile import units_of
 from fabric_fl.data.table import Table
 from fabric_fl.data.values import Block, Integers, Mask, missing_in
 from fabric_fl.data.words import folded, heading, word_of
-from fl_device.rows import SINGULAR, kind_of
+from fl_device.rows import EMPTY, HEADERS, kind_of
 from hlf.osutil import portability
 
 if TYPE_CHECKING:
@@ -83,8 +85,6 @@ _TYPED_MEMORY = 2 << 30  # With less, polars is not used: it would end the proce
 _LEAD = 100  # a reading with so many more misfits than another one is given up
 _OUTSIDE = 0.05  # of a column's numbers may be implausible, and count as missing
 _LISTED = 20
-_MERGED = "rows that only continue merged cells"
-_ONE = SINGULAR | {"hidden rows": "hidden row", _MERGED: "row that only continues merged cells"}
 _ANSWERS = {
     DECIMAL: {",": "a comma, as in 1,5", ".": "a point, as in 1.5"},
     DATES: {"day-first": "the day: 03/04 is in April", "month-first": "the month: 03/04 is in March"},
@@ -304,12 +304,12 @@ def layouts_of(
             f"{path} cannot be read: {error.strerror}", code="FL-DATA-FILE", remedy="Name a file."
         ) from None
     if is_workbook(start):
-        layouts = sheet_layouts(path, options.sheet, skips_hidden=options.answers.get(HIDDEN_ROWS) == "exclude")
+        excluded = [key for key, answer in options.answers.items() if answer == "exclude"]
+        layouts = sheet_layouts(path, options.sheet, excluded=excluded)
     else:
-        layouts = text_layouts(
-            path, options.encoding, "" if schema is None else str(schema.to_json()), any_size=any_size
-        )
-    layouts = [each for layout in layouts for each in (with_two_header_rows(layout), layout) if each is not None]
+        known, by_line = "" if schema is None else str(schema.to_json()), options.answers.get(QUOTED_ROWS) == "rows"
+        layouts = text_layouts(path, options.encoding, known, any_size=any_size, by_line=by_line)
+    layouts = [variant for layout in layouts for variant in header_variants(layout)]
     if is_workbook(start) and (options.sheet == ALL_SHEETS or "/" in (options.sheet or "")):
         return [joined_sheets(layouts, is_chosen=options.sheet != ALL_SHEETS)]
     return layouts
@@ -419,13 +419,23 @@ class _Reading:
         first = list(islice(self._rows, HEAD))
         self._rows = chain(first, self._rows)
         header = with_units(header, [self._header_row, *first], schema, units or {})
+        self._account = RowAccount(layout.head[: number + 1], layout.first, first, options.answers)
+        self._qualifiers = Qualifiers([self._header_row, *first], header, schema, options.answers)
         self._width = len(self._header_row)
         self._layout = layout
         self._typed = _typed_reader(layout, self._width)
         self._uneven = 0
         missing = (*schema.missing, *options.missing)
         self._plans = [
-            ColumnPlan(column, header.places.get(column.name), self._header_row, missing, options, folder)
+            ColumnPlan(
+                column,
+                header.places.get(column.name),
+                self._header_row,
+                missing,
+                options,
+                folder,
+                self._qualifiers.applied(column.name),
+            )
             for column in schema.of_files
         ]
         self._positions = {position for place in header.places.values() for position in place.positions.values()}
@@ -440,7 +450,6 @@ class _Reading:
             if answer is not None:
                 self._possible[question] = (answer,)
         self._numbers = new_parts(folder)
-        self._passed: Counter[str] = Counter()
         self._findings = Findings(doubts=list(layout.notes if _takes_any_word(schema) else ()))
         self._wide = 0
 
@@ -455,6 +464,8 @@ class _Reading:
         findings.ask(about_sheets)
         self._judge_rows(places)
         values = {plan.column.name: self._values(plan) for plan in self._plans}
+        for question in self._qualifiers.questions():
+            findings.ask(question)
         groups = None if self._schema.group is None else values.pop(self._schema.group.name)
         if not len(places):
             findings.problems.append(Problem("there are no records below the header"))
@@ -473,11 +484,7 @@ class _Reading:
     def _judge_rows(self, places: Numbers) -> None:
         """Say which rows are no records, and what a spreadsheet hides or merges."""
         findings, layout = self._findings, self._layout
-        findings.notes += [
-            f"{count} {what if count > 1 else _ONE[what]} passed over"
-            for what, count in sorted(self._passed.items())
-            if what
-        ]
+        self._account.report(findings)
         if self._wide and self._each_by_itself:
             findings.notes.append(f"row {self._wide} has another number of cells than the header")
         elif self._wide:
@@ -489,9 +496,9 @@ class _Reading:
                 "spaces"
             )
             findings.problems.append(Problem(f"{text}: save the table as CSV"))
-        hidden = int(np.isin(layout.hidden_rows, places).sum()) if layout.hidden_rows else 0
-        if hidden and HIDDEN_ROWS not in self._options.answers:
-            findings.ask(hidden_rows_question(hidden, len(places)))
+        for key, rows in layout.marked_rows.items():
+            if key not in self._options.answers and (marked := int(np.isin(rows, places).sum())):
+                findings.ask(marked_rows_question(key, marked, len(places)))
         for position in sorted(self._positions):
             if position in layout.hidden_columns:
                 findings.doubts.append(f"the column {self._header_row[position]} is hidden in the sheet, and is read")
@@ -543,8 +550,10 @@ class _Reading:
             self._next += len(rows)
             if self._continued:
                 rows = [
-                    Skipped(_MERGED) if at in self._continued else row for at, row in zip(numbers, rows, strict=True)
+                    Skipped(MERGED) if at in self._continued else row for at, row in zip(numbers, rows, strict=True)
                 ]
+            if Multiline in set(map(type, rows)):
+                self._account.check_quotes(numbers, rows)
             if set(map(len, rows)) != {self._width}:
                 numbers, rows = self._even(numbers, rows)
             if rows:
@@ -558,7 +567,7 @@ class _Reading:
         kept: list[tuple[int, Row]] = []
         for number, row in zip(numbers.tolist(), rows, strict=True):
             if not row:
-                self._passed[row.kind if isinstance(row, Skipped) else "empty rows"] += 1
+                self._account.exclude(row.kind if isinstance(row, Skipped) else EMPTY, number)
                 continue
             is_uneven = self._layout.exact and len(row) != self._width
             is_wide = len(row) > self._width and any(map(word_of, row[self._width :]))
@@ -571,6 +580,8 @@ class _Reading:
             elif is_wide:
                 self._wide = self._wide or number
                 continue
+            elif len(row) != self._width:
+                self._account.note_width(number, len(row))
             kept.append((number, [*row[: self._width], *[""] * (self._width - len(row))]))
         return np.array([number for number, _ in kept], np.int64), [row for _, row in kept]
 
@@ -585,15 +596,13 @@ class _Reading:
             if len(absent) == len(blocks) and plan.column is not self._schema.group:
                 odd += np.logical_and.reduce(absent)
         half = odd * _ANY_SHARE >= len(self._schema.columns)
-        suspects = np.flatnonzero(half | self._repeats_name(taken)).tolist()
-        passed = [index for index in suspects if self._is_no_record(rows.row(index))]
-        totals = self._totals.among(rows, len(numbers), self._later) - {*passed}
-        self._passed += Counter({"rows of totals": len(totals)})
-        passed = sorted({*passed, *totals})
+        passed = self._exclude(numbers, rows, half, self._repeats_name(taken))
+        self._qualifiers.add(rows, passed)
         is_record = np.ones(len(numbers), np.bool_)
         is_record[passed] = False
         numbers = numbers[is_record]
         self._numbers.add(numbers)
+        self._account.add_records(numbers)
         if self._meaning is not None:
             self._meaning.add(rows, is_record, numbers, None if self._typed is None else self._typed.hashes)
         for plan, cells, blocks in taken:
@@ -615,12 +624,15 @@ class _Reading:
             return cells.are_in(names)
         return np.fromiter((cell in names for cell in cells), np.bool_, len(cells))
 
-    def _is_no_record(self, row: Row) -> bool:
-        """Return whether a row of which half is empty or does not fit is one of totals, a note or nothing."""
-        what = kind_of(_headings(row), self._above)
-        if what:
-            self._passed[what] += 1
-        return what is not None
+    def _exclude(self, numbers: Numbers, rows: Stretch, is_sparse: Mask, repeats_name: Mask) -> list[int]:
+        """Return the indices of the rows that are not records, and note why."""
+        suspects = np.flatnonzero(is_sparse | repeats_name).tolist()
+        kinds = {index: kind for index in suspects if (kind := kind_of(_headings(rows.row(index)), self._above))}
+        totals = self._totals.among(rows, len(numbers), np.flatnonzero(is_sparse).tolist(), self._later)
+        kinds |= {index: TOTALS for index in totals if kinds.get(index) != HEADERS}
+        for index in sorted(kinds):
+            self._account.exclude(kinds[index], int(numbers[index]))
+        return sorted(kinds)
 
     def _settle(self, lead: int) -> None:
         """Give up readings under which so many more cells do not fit than under the best one."""

@@ -5,8 +5,7 @@ from __future__ import annotations
 import re
 import unicodedata
 
-from fl_device.rows import TOTALS
-from fl_device.words import folded, heading, minus_first, without_zeros
+from fl_device.words import folded, heading, minus_first, without_zeros, word_of
 
 __all__ = [
     "BIRTHDAYS",
@@ -14,7 +13,6 @@ __all__ = [
     "NO",
     "NOTHING",
     "PERSONAL",
-    "TOTALS",
     "YES",
     "folded",
     "heading",
@@ -81,14 +79,3 @@ def is_birthday(header: str) -> bool:
 def with_ascii_digits(word: str) -> str:
     """Return a word with 0 to 9 for the digits of other scripts, such as Arabic, Persian and Devanagari."""
     return word if word.isascii() else _DIGIT.sub(lambda digit: str(unicodedata.decimal(digit[0])), word)
-
-
-def word_of(cell: object) -> str:
-    """Return the folded word that a cell of any type stands for; "" where it is empty."""
-    if isinstance(cell, str):
-        return folded(cell)
-    if cell is None or cell != cell:  # noqa: PLR0124 - not a number
-        return ""
-    if isinstance(cell, float) and cell.is_integer():
-        return str(int(cell))
-    return folded(str(cell))

@@ -5,18 +5,22 @@ from __future__ import annotations
 import csv
 import re
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
 from pathlib import Path
-from typing import TextIO
+from typing import TYPE_CHECKING, TextIO
 
+from fabric_fl.data.clarifications import QUOTED_ROWS
 from fabric_fl.data.errors import TableError
-from fabric_fl.data.formats.source import HEAD, Layout, Row
+from fabric_fl.data.formats.source import HEAD, Layout, Multiline, Row
 from fabric_fl.data.parsing.header import header_row
 from fl_device.textfile import BLANKS, OR_WINDOWS, Encoding, encoding_of, joined, mended, told_of
+
+if TYPE_CHECKING:
+    from _csv import Reader
 
 MAX_BYTES = 2 << 30
 MAX_LINE = 1 << 20  # characters
@@ -26,7 +30,9 @@ _MANY_ZEROS = re.compile("\0{5,}")
 _SEPARATED = re.compile(r"[;|,]$")  # where cells end so, blanks separate nothing
 
 
-def text_layouts(path: Path, encoding: str | None = None, known: str = "", *, any_size: bool = False) -> list[Layout]:
+def text_layouts(
+    path: Path, encoding: str | None = None, known: str = "", *, any_size: bool = False, by_line: bool = False
+) -> list[Layout]:
     """Return the file as a table with each separator.
 
     Args:
@@ -34,6 +40,7 @@ def text_layouts(path: Path, encoding: str | None = None, known: str = "", *, an
         encoding: Its encoding; None for finding it out.
         known: A text with words that may stand there, such as the schema.
         any_size: Whether it may be larger than what is read into memory.
+        by_line: Whether each line is a row, so that a quotation mark which it does not close is part of the text.
 
     Raises:
         TableError: It is too large, or no text.
@@ -52,7 +59,7 @@ def text_layouts(path: Path, encoding: str | None = None, known: str = "", *, an
     layouts: list[Layout] = []
     errors: list[TableError] = []
     for name, separator in _SEPARATORS.items():
-        text = _Text(path, chosen, separator)
+        text = _Text(path, chosen, separator, by_line)
         rows: Callable[[], Iterator[Row]] = text.rows
         head: list[Row] = []
         try:
@@ -128,6 +135,7 @@ class _Text:
     path: Path
     encoding: Encoding
     separator: str
+    by_line: bool
 
     @property
     def size(self) -> int:
@@ -150,27 +158,53 @@ class _Text:
         try:
             with self.opened() as file:
                 file.seek(position)
-                for row in self._split(file):
+                if self.by_line:
+                    yield from self._split(file)
+                    return
+                reader = self._reader(self._lines(file))
+                line = 0
+                for row in reader:
                     number += 1
-                    yield row
+                    line += 1
+                    if reader.line_num == line:
+                        yield row
+                    else:
+                        line = reader.line_num
+                        yield Multiline(row, self.separator)
         except csv.Error as error:
             raise TableError(
                 f"{self.path.name}, row {number + 1}: a quotation mark is not closed, or is in the middle of a cell "
                 f"({error})",
                 code="FL-DATA-QUOTES",
-                remedy="Open the file in a spreadsheet and save it again as CSV.",
+                remedy=f"Correct that row. If no cell has several lines, pass --answer {QUOTED_ROWS}=rows instead.",
             ) from None
 
-    def _split(self, file: TextIO) -> Iterator[Row]:
+    def _lines(self, file: TextIO) -> Iterator[str]:
         lines = _lines(file, self.path)
-        lines = map(joined, lines) if self.separator == BLANKS else lines
+        return map(joined, lines) if self.separator == BLANKS else lines
+
+    def _reader(self, lines: Iterable[str]) -> Reader:
         return csv.reader(lines, delimiter=self.separator, skipinitialspace=True, strict=True)
+
+    def _split(self, file: TextIO) -> Iterator[Row]:
+        return map(self._cells, self._lines(file)) if self.by_line else self._reader(self._lines(file))
+
+    def _cells(self, line: str) -> Row:
+        """Return the cells of one line. If its quotation marks do not pair up, those around single cells count."""
+        try:
+            return next(self._reader([line]))
+        except csv.Error:
+            cells = (cell.lstrip(" ") for cell in line.rstrip("\r\n").split(self.separator))
+            return [cell[1:-1] if len(cell) > 1 and cell[0] == cell[-1] == '"' else cell for cell in cells]
 
 
 def _lines(file: TextIO, path: Path) -> Iterator[str]:
     """Yield the lines as the program wrote them, without what a power cut left."""
     line = ""
     while part := file.readline(MAX_LINE):
+        if not line and len(part) < MAX_LINE and "\0" not in part:  # Nearly every line is such a one.
+            yield part
+            continue
         line += part
         if len(part) == MAX_LINE:  # perhaps because zeros stand there
             line = _MANY_ZEROS.sub("\0" * 4, line)

@@ -1,4 +1,4 @@
-"""Which part of a workbook is the table: one sheet or several, such as one for each month, and its hidden rows."""
+"""Which part of a workbook is the table: one sheet or several, such as one for each month, and its marked rows."""
 
 from __future__ import annotations
 
@@ -6,12 +6,13 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import islice
 
-from fabric_fl.data.clarifications import ALL_SHEETS, HIDDEN_ROWS, Question
+from fabric_fl.data.clarifications import ALL_SHEETS, HIDDEN_ROWS, STRUCK_ROWS, Question
 from fabric_fl.data.errors import TableError
 from fabric_fl.data.formats.source import HEAD, Layout, Row, Skipped
 from fabric_fl.data.parsing.header import distinct_names, headed_layout, header_row
 from fabric_fl.data.words import heading
 
+_MARKS = {HIDDEN_ROWS: "hidden in the sheet, by hand or by a filter", STRUCK_ROWS: "struck out in the sheet"}
 _ABOVE = Skipped("")  # a title or header of a later sheet
 
 
@@ -22,10 +23,10 @@ def sheet_question(names: Sequence[str], assumed: str = "") -> Question:
     return Question(f"{len(names)} sheets have these columns. Which should be read?", "", choices, "sheet", assumed)
 
 
-def hidden_rows_question(hidden: int, rows: int) -> Question:
-    """Return the question whether the rows that a spreadsheet hides belong to the table."""
-    text = f"{hidden:,} of {rows:,} rows are hidden in the sheet, by hand or by a filter. Should they be excluded?"
-    return Question.of(HIDDEN_ROWS, text, assumed="include")
+def marked_rows_question(key: str, marked: int, rows: int) -> Question:
+    """Return the question whether a sheet's hidden rows, or its struck-out ones, belong to the table."""
+    text = f"{marked:,} of {rows:,} rows are {_MARKS[key]}. Should they be excluded?"
+    return Question.of(key, text, assumed="include")
 
 
 def like_sheets(layouts: Sequence[Layout]) -> list[Layout]:
@@ -66,12 +67,14 @@ def joined_sheets(layouts: Sequence[Layout], *, is_chosen: bool) -> Layout:
             for row in islice(sheet.rows(), number + 1, None):
                 yield ["" if position is None else row[position] for position in positions] if row else row
 
-    start, starts, hidden, notes = 0, [], [], []
+    start, starts, notes = 0, [], []
+    marked: dict[str, list[int]] = defaultdict(list)
     merged: dict[int, list[range]] = defaultdict(list)
     uncalculated, hidden_columns = set[int](), set[int]()
     for sheet, positions in zip(sheets, places, strict=True):
         starts.append(f"{sheet.sheet} from row {start + 1}")
-        hidden += [start + row for row in sheet.hidden_rows]
+        for key, numbers in sheet.marked_rows.items():
+            marked[key] += [start + row for row in numbers]
         for place, position in enumerate(positions):
             if position is None:
                 notes.append(
@@ -90,7 +93,7 @@ def joined_sheets(layouts: Sequence[Layout], *, is_chosen: bool) -> Layout:
         rows,
         uncalculated=frozenset(uncalculated),
         notes=tuple(notes),
-        hidden_rows=hidden,
+        marked_rows=marked,
         hidden_columns=frozenset(hidden_columns),
         merged=merged,
     )

@@ -40,6 +40,22 @@ class Skipped(list[object]):
         self.kind = kind
 
 
+class Labels(Skipped):
+    """A further row of the header, such as the wording of a survey's questions. `cells` has its texts."""
+
+    def __init__(self, cells: Row) -> None:
+        super().__init__("further header rows")
+        self.cells = cells
+
+
+class Multiline(list[object]):
+    """A row of a text file that takes several lines, because a quoted cell has line breaks."""
+
+    def __init__(self, cells: Row, separator: str) -> None:
+        super().__init__(cells)
+        self.separator = separator
+
+
 class Text(Protocol):
     """A text file with a separator, which can be read from any row on."""
 
@@ -71,7 +87,7 @@ class Layout:
         uncalculated: Positions of cells in a row that are formulas without a result.
         notes: What its owner should know of how it was opened.
         sheet: The name of the sheet, if it is one sheet of a workbook.
-        hidden_rows: Numbers of the rows that a spreadsheet hides, and that are read all the same.
+        marked_rows: By the key of their question, the numbers of hidden and of struck-out rows that are read.
         hidden_columns: Positions of the cells in a row that a spreadsheet hides.
         merged: By position, the numbers of the rows whose cell continues a merged cell above it.
         text: The file, if it is a text with one separator between cells.
@@ -86,7 +102,7 @@ class Layout:
     uncalculated: frozenset[int] = frozenset()
     notes: tuple[str, ...] = ()
     sheet: str = ""
-    hidden_rows: Sequence[int] = field(default=(), repr=False)
+    marked_rows: Mapping[str, Sequence[int]] = field(default_factory=dict, repr=False)
     hidden_columns: frozenset[int] = frozenset()
     merged: Mapping[int, Sequence[range]] = field(default_factory=dict, repr=False)
     text: Text | None = None

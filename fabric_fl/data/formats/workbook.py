@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import zipfile
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from xml.parsers import expat
 
-from fabric_fl.data.clarifications import ALL_SHEETS
+from fabric_fl.data.clarifications import ALL_SHEETS, HIDDEN_ROWS, STRUCK_ROWS
 from fabric_fl.data.errors import TableError
 from fabric_fl.data.formats.source import HEAD, Layout, Row, Skipped
 from fabric_fl.data.formats.workbook_styles import Appearance, TooLargeError, appearances
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 MAX_CELLS = 20_000_000
 MAX_BYTES = 512 << 20
 _OLE = b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1"
+_CALLED = {HIDDEN_ROWS: "hidden rows", STRUCK_ROWS: "struck-out rows"}
 _MEMORY = 20_000  # numbers of a column whose cell is remembered
 
 
@@ -31,13 +32,13 @@ def is_workbook(start: bytes) -> bool:
     return start.startswith((b"PK\x03\x04", _OLE))
 
 
-def sheet_layouts(path: Path, wanted: str | None = None, *, skips_hidden: bool = False) -> list[Layout]:
+def sheet_layouts(path: Path, wanted: str | None = None, *, excluded: Collection[str] = ()) -> list[Layout]:
     """Return each visible sheet, or those that are named.
 
     Args:
         path: The workbook.
         wanted: A sheet's name, or several names separated by "/".
-        skips_hidden: Whether hidden rows are excluded.
+        excluded: Which marked rows are not read: `HIDDEN_ROWS`, `STRUCK_ROWS` or both.
 
     Raises:
         TableError: It is too large, protected by a password, damaged, or has no such sheet.
@@ -69,25 +70,22 @@ def sheet_layouts(path: Path, wanted: str | None = None, *, skips_hidden: bool =
             code="FL-DATA-FILE",
             remedy="Open it in a spreadsheet and save it as .xlsx.",
         ) from error
-    return [
-        _Sheet(sheet, seen.get(name, Appearance()), skips_hidden=skips_hidden).layout(name) for name, sheet in chosen
-    ]
+    return [_Sheet(sheet, seen.get(name, Appearance()), excluded).layout(name) for name, sheet in chosen]
 
 
 class _Sheet:
     """The rows of a sheet as they look: 46% for 0.46, and the value of a merged cell in each of its rows."""
 
-    def __init__(self, sheet: calamine.CalamineSheet, seen: Appearance, *, skips_hidden: bool) -> None:
-        self._sheet, self._seen, self._skips_hidden = sheet, seen, skips_hidden
+    def __init__(self, sheet: calamine.CalamineSheet, seen: Appearance, excluded: Collection[str]) -> None:
+        self._sheet, self._seen, self._excluded = sheet, seen, excluded
         self._left = sheet.start[1] if sheet.start is not None else 0  # empty columns before the table are not read
         head = list(islice(self._values(), HEAD))
         first = (
             header_row(Layout("", head, self._values)) or 0
         ) + 1  # a title or a header is neither filled nor hidden
         end = sheet.end[0] + 1 if sheet.end is not None else 0
-        self._hidden = sorted(
-            {row for rows in seen.hidden_rows for row in range(max(rows.start, first), min(rows.stop, end))}
-        )
+        hidden = {row for rows in seen.hidden_rows for row in range(max(rows.start, first), min(rows.stop, end))}
+        self._marked = {HIDDEN_ROWS: sorted(hidden), STRUCK_ROWS: [row for row in self._struck() if row >= first]}
         self._merged: dict[int, list[range]] = defaultdict(list)
         for rows, column in seen.merged:
             if first <= rows.start < rows.stop - 1 and 0 <= column - self._left < sheet.width:
@@ -101,13 +99,25 @@ class _Sheet:
             self._rows,
             uncalculated=frozenset(column - self._left for column in self._seen.uncalculated),
             sheet=name,
-            hidden_rows=() if self._skips_hidden else [row + 1 for row in self._hidden],
+            marked_rows={
+                key: [row + 1 for row in rows]
+                for key, rows in self._marked.items()
+                if rows and key not in self._excluded
+            },
             hidden_columns=frozenset(column - self._left for column in self._seen.hidden_columns),
             merged={
                 position: [range(rows.start + 1, rows.stop + 1) for rows in merged]
                 for position, merged in self._merged.items()
             },
         )
+
+    def _struck(self) -> Iterator[int]:
+        """Yield the indices of the rows in which more than half of the cells with a value are struck out."""
+        for index, row in enumerate(self._values()) if self._seen.struck else ():
+            if columns := self._seen.struck.get(index):
+                filled = {self._left + position for position, cell in enumerate(row) if cell != ""}
+                if len(filled.intersection(columns)) * 2 > len(filled):
+                    yield index
 
     def _values(self) -> Iterator[list[object]]:
         return iter(self._sheet.iter_rows() if self._sheet.start is not None else ())  # type: ignore[arg-type]
@@ -123,9 +133,10 @@ class _Sheet:
             rows = _with_units(rows, units)
         if self._merged:
             rows = _filled(rows, self._merged)
-        if self._skips_hidden:
-            hidden = frozenset(self._hidden)
-            return (Skipped("hidden rows") if index in hidden else row for index, row in enumerate(rows))
+        if skipped := {
+            row: Skipped(_CALLED[key]) for key in _CALLED if key in self._excluded for row in self._marked[key]
+        }:
+            return (skipped.get(index, row) for index, row in enumerate(rows))
         return rows
 
 

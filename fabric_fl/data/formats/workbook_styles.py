@@ -1,4 +1,4 @@
-"""What a spreadsheet shows beside the values of a workbook: number formats, merged cells, hidden rows and columns.
+"""What a spreadsheet shows beside the values of a workbook: number formats, and merged, hidden or struck-out cells.
 
 python-calamine reads values only. The rest is collected in the pass that measures each sheet before it is loaded:
 calamine reserves memory for every cell between the first and the last, so a small file could ask for any amount.
@@ -14,11 +14,12 @@ import zipfile
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
-from functools import lru_cache
+from functools import lru_cache, partial
 from pathlib import Path
 from typing import IO
 from xml.parsers import expat
 
+from fabric_fl.data.parsing.currencies import is_currency
 from fabric_fl.data.parsing.units import is_common_unit
 
 MAX_XML = 1 << 30  # bytes of a sheet when unpacked
@@ -50,6 +51,7 @@ _AFTER_NUMBER = re.compile(r"[-0-9.,' \u00a0\u202f]+([^0-9]{1,20})")
 # records of .xls files, as Microsoft's specification [MS-XLS] numbers them
 _BEGIN, _END, _BOUNDSHEET, _ROW, _COLINFO, _MERGECELLS, _MULRK = 0x809, 0x0A, 0x85, 0x208, 0x7D, 0xE5, 0xBD
 _NUMBERS = frozenset((0x203, 0x27E, 0x06, _MULRK))  # Number, RK, Formula, and several RK in one record
+_CELLS = _NUMBERS | {0xFD, 0x204, 0x205}  # also LabelSst, Label and BoolErr
 _RECORD, _TAB = struct.Struct("<HH"), struct.Struct("<IBB")
 
 Attributes = Mapping[str, str]
@@ -70,6 +72,7 @@ class Appearance:
         merged: The rows and the first column of each merged cell.
         hidden_rows: Rows that are hidden by hand or by a filter.
         hidden_columns: Likewise.
+        struck: By row, the columns of the cells that are struck out.
         uncalculated: Columns that have formulas without a result.
     """
 
@@ -79,6 +82,7 @@ class Appearance:
     merged: list[tuple[range, int]] = field(default_factory=list)
     hidden_rows: list[range] = field(default_factory=list)
     hidden_columns: set[int] = field(default_factory=set)
+    struck: dict[int, list[int]] = field(default_factory=lambda: defaultdict(list))
     uncalculated: set[int] = field(default_factory=set)
 
 
@@ -121,7 +125,7 @@ def unit_of_format(code: str) -> str | None:
 def _shown_unit(text: str) -> str | None:
     """Return the text after a number if it is a unit. Currencies and a literal % change nothing about the number."""
     unit = text.strip()
-    return unit if is_common_unit(unit) and unit.upper() not in ("%", "€", "$", "£", "EUR", "USD", "K", "M") else None
+    return unit if is_common_unit(unit) and unit.upper() not in ("%", "K", "M") and not is_currency(unit) else None
 
 
 def _parse(
@@ -144,7 +148,8 @@ def _of_xlsx(archive: zipfile.ZipFile, parts: Mapping[str, zipfile.ZipInfo]) -> 
                 _parse(file, lambda tag, attributes: tags.append((_local(tag), attributes)))
         return tags
 
-    book, units = elements("xl/workbook.xml"), _units_of_styles(elements("xl/styles.xml"))
+    book, styles = elements("xl/workbook.xml"), elements("xl/styles.xml")
+    units, struck = _units_of_styles(styles), _struck_styles(styles)
     targets = {each.get("Id"): each.get("Target", "") for _, each in elements("xl/_rels/workbook.xml.rels")}
     # some programs write 0 for each formula, and ask the spreadsheet to calculate all of them
     zeros = any(attributes.get("fullCalcOnLoad") in _TRUE for _, attributes in book)
@@ -154,7 +159,7 @@ def _of_xlsx(archive: zipfile.ZipFile, parts: Mapping[str, zipfile.ZipInfo]) -> 
         name = posixpath.normpath(posixpath.join("xl", target)).lstrip("/").lower()
         if (part := parts.get(name) or parts.get(target.lower())) is None:
             raise ValueError("a sheet is missing")
-        sheets[attributes.get("name", "")] = _XlsxSheet(units, zeros=zeros).read(lambda part=part: archive.open(part))  # type: ignore[misc]
+        sheets[attributes.get("name", "")] = _XlsxSheet(units, struck, zeros=zeros).read(partial(archive.open, part))
     return sheets
 
 
@@ -174,6 +179,20 @@ def _units_of_styles(elements: list[tuple[str, Attributes]]) -> dict[str, str]:
     return {str(style): unit for style, code in enumerate(styles) if (unit := unit_of_format(formats.get(code, "")))}
 
 
+def _struck_styles(elements: list[tuple[str, Attributes]]) -> set[str]:
+    """Return the numbers of the styles of cells whose font is struck out."""
+    fonts, struck, styles, section = 0, set(), [], ""
+    for tag, attributes in elements:
+        section = tag if tag in ("fonts", "cellStyleXfs", "cellXfs", "dxfs") else section
+        if (section, tag) == ("fonts", "font"):
+            fonts += 1
+        elif (section, tag) == ("fonts", "strike") and attributes.get("val", "1") in _TRUE:
+            struck.add(str(fonts - 1))
+        elif (section, tag) == ("cellXfs", "xf"):
+            styles.append(attributes.get("fontId", "0"))
+    return {str(style) for style, font in enumerate(styles) if font in struck}
+
+
 class _XlsxSheet:
     """Collect the appearance of a sheet from its XML.
 
@@ -182,12 +201,13 @@ class _XlsxSheet:
 
     Args:
         units: By style, the unit that it shows.
+        struck: The styles that strike a cell out.
         zeros: Whether a formula whose result is 0 has not been calculated either.
     """
 
-    def __init__(self, units: Mapping[str, str], *, zeros: bool) -> None:
-        self._units, self._zeros = units, zeros
-        self._styled = re.compile(b'<c r="([A-Z]+)([0-9]+)" s="(%s)"' % "|".join(units).encode())
+    def __init__(self, units: Mapping[str, str], struck: Collection[str], *, zeros: bool) -> None:
+        self._units, self._struck, self._zeros = units, struck, zeros
+        self._styled = re.compile(b'<c r="([A-Z]+)([0-9]+)" s="(%s)"' % "|".join((*units, *struck)).encode())
         self._sheet = Appearance()
         self._row = self._column = -1
 
@@ -213,11 +233,17 @@ class _XlsxSheet:
         if columns := set(_COLUMN.findall(text)):
             sheet.width = max(sheet.width, *(_index(column.decode()) + 1 for column in columns))
             sheet.height = max(sheet.height, *map(int, set(_ROW_NUMBER.findall(text))))
-        for column, row, style in self._styled.findall(text) if self._units else ():
-            sheet.units[_index(column.decode()), self._units[style.decode()]].append(int(row) - 1)
+        for column, row, style in self._styled.findall(text) if self._units or self._struck else ():
+            self._note_style(int(row) - 1, _index(column.decode()), style.decode())
         if any(word in text for word in (b"hidden=", b"<mergeCell ", b' ht="0"', b"<col ")):
             for tag, attributes in _LAYOUT_TAG.findall(text):
                 self._start(tag.decode(), dict(_ATTRIBUTE.findall(attributes.decode(errors="replace"))))
+
+    def _note_style(self, row: int, column: int, style: str) -> None:
+        if unit := self._units.get(style):
+            self._sheet.units[column, unit].append(row)
+        if style in self._struck:
+            self._sheet.struck[row].append(column)
 
     def _start(self, tag: str, attributes: Attributes) -> None:
         sheet = self._sheet
@@ -225,8 +251,7 @@ class _XlsxSheet:
             place = _REFERENCE.fullmatch(attributes.get("r", ""))
             row, self._column = (int(place[2]) - 1, _index(place[1])) if place else (self._row, self._column + 1)
             sheet.height, sheet.width = max(sheet.height, row + 1), max(sheet.width, self._column + 1)
-            if unit := self._units.get(attributes.get("s", "0")):
-                sheet.units[self._column, unit].append(row)
+            self._note_style(row, self._column, attributes.get("s", "0"))
         elif tag == "row":
             self._row, self._column = int(attributes.get("r", self._row + 2)) - 1, -1
             if attributes.get("hidden") in _TRUE or attributes.get("ht") == "0":
@@ -269,23 +294,33 @@ class _OdsDocument:
         self._declared = self._width = 0
         self._units: list[tuple[range, str]] = []  # of the current row
         self._is_number = False
+        self._style = ""  # The style that is being defined.
+        self._struck_styles = set[str]()
+        self._struck_columns: list[range] = []  # Their cells are struck out unless they have another style.
+        self._struck: list[range] = []  # of the current row
 
     def start(self, name: str, attributes: Attributes) -> None:
         if name in ("table:table-cell", "table:covered-table-cell"):
             self._start_cell(attributes)
         elif name == "table:table-row":
             self._rows = _next(self._rows.stop, attributes.get("table:number-rows-repeated", "1"))
-            self._columns, self._width, self._units = range(0), 0, []
+            self._columns, self._width, self._units, self._struck = range(0), 0, [], []
             if attributes.get("table:visibility", "visible") != "visible":
                 self._sheet.hidden_rows.append(self._rows)
         elif name == "table:table-column":
             columns = _next(self._declared, attributes.get("table:number-columns-repeated", "1"))
             self._declared = columns.stop
+            if attributes.get("table:default-cell-style-name") in self._struck_styles:
+                self._struck_columns.append(columns)
             if attributes.get("table:visibility", "visible") != "visible":
                 self._sheet.hidden_columns.update(columns[:_MOST_COLUMNS] if columns.start < _MOST_COLUMNS else ())
         elif name == "table:table":
             self._sheet = self.sheets[attributes.get("table:name", "")] = Appearance()
-            self._rows, self._declared = range(0), 0
+            self._rows, self._declared, self._struck_columns = range(0), 0, []
+        elif name == "style:style":
+            self._style = attributes.get("style:name", "")
+        elif name == "style:text-properties" and attributes.get("style:text-line-through-style", "none") != "none":
+            self._struck_styles.add(self._style)
 
     def _start_cell(self, attributes: Attributes) -> None:
         self._columns = _next(self._columns.stop, attributes.get("table:number-columns-repeated", "1"))
@@ -294,6 +329,11 @@ class _OdsDocument:
         if kind is None:
             return
         self._width = self._columns.stop
+        style = attributes.get("table:style-name")
+        if style in self._struck_styles or (
+            not style and any(self._columns[0] in some for some in self._struck_columns)
+        ):
+            self._struck.append(self._columns)
         if kind == "percentage":
             self._units.append((self._columns, "%"))
         if spanned := attributes.get("table:number-rows-spanned"):
@@ -313,6 +353,8 @@ class _OdsDocument:
             for columns, unit in self._units:
                 for column in columns:
                     sheet.units[column, unit] += self._rows
+            for row in self._rows if self._struck else ():
+                sheet.struck[row] = [column for some in self._struck for column in some]
 
 
 def _next(start: int, count: str) -> range:
@@ -330,9 +372,13 @@ def _of_xls(path: Path) -> dict[str, Appearance]:
         stream = document.get_named_stream("Workbook") or document.get_named_stream("Book")
         formats = {key: unit_of_format(each.format_str or "") for key, each in book.format_map.items()}
         units = {index: unit for index, style in enumerate(book.xf_list) if (unit := formats.get(style.format_key))}
+        fonts = {index for index, font in enumerate(book.font_list) if font.struck_out}
+        struck = {index for index, style in enumerate(book.xf_list) if style.font_index in fonts}
         tabs = [_TAB.unpack_from(stream, at) for _, at, _ in _records(stream, 0, {_BOUNDSHEET})]
         starts = [start for start, _, kind in tabs if kind == 0]  # others are charts and macros
-        return {name: _xls_sheet(stream, at, units) for name, at in zip(book.sheet_names(), starts, strict=True)}
+        return {
+            name: _xls_sheet(stream, at, units, struck) for name, at in zip(book.sheet_names(), starts, strict=True)
+        }
     except Exception as error:  # xlrd raises errors of many kinds on a damaged file
         raise ValueError("not an .xls workbook") from error
 
@@ -349,14 +395,16 @@ def _records(stream: bytes, at: int, kinds: Collection[int]) -> Iterator[tuple[i
             return
 
 
-def _xls_sheet(stream: bytes, start: int, units: Mapping[int, str]) -> Appearance:
-    sheet = Appearance()
-    for kind, at, size in _records(stream, start, {_ROW, _COLINFO, _MERGECELLS, *(_NUMBERS if units else ())}):
-        if kind in _NUMBERS:
+def _xls_sheet(stream: bytes, start: int, units: Mapping[int, str], struck: Collection[int]) -> Appearance:
+    sheet, cells = Appearance(), _CELLS if struck else _NUMBERS if units else ()
+    for kind, at, size in _records(stream, start, {_ROW, _COLINFO, _MERGECELLS, *cells}):
+        if kind in _CELLS:
             words = _words(size // 2 if kind == _MULRK else 4).unpack_from(stream, at)
             for column, style in enumerate(words[2:-1:3], words[1]):
-                if style in units:
+                if style in units and kind in _NUMBERS:
                     sheet.units[column, units[style]].append(words[0])
+                if style in struck:
+                    sheet.struck[words[0]].append(column)
         elif kind == _ROW and stream[at + 12] & 0x20:
             row = _RECORD.unpack_from(stream, at)[0]
             sheet.hidden_rows.append(range(row, row + 1))

@@ -21,13 +21,14 @@ from typing import Any, TypeVar
 
 import yaml
 
-from fabric_fl.data.clarifications import HIDDEN_ROWS, ROWS
+from fabric_fl.data.clarifications import ROWS
 from fabric_fl.data.errors import TableError
-from fabric_fl.data.formats.sheets import hidden_rows_question, like_sheets, sheet_question
+from fabric_fl.data.formats.sheets import like_sheets, marked_rows_question, sheet_question
 from fabric_fl.data.formats.source import HEAD, Layout, Row, Stretch, columns_of
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.parsing.booleans import Meanings
 from fabric_fl.data.parsing.categories import WordCells
+from fabric_fl.data.parsing.currencies import split_currency
 from fabric_fl.data.parsing.dates import is_date
 from fabric_fl.data.parsing.header import HeaderFinder, distinct_names, headed_layout, unit_columns, units_below
 from fabric_fl.data.parsing.numbers import (
@@ -70,10 +71,11 @@ from fabric_fl.data.words import (
     heading,
     is_birthday,
     is_personal,
+    minus_first,
     without_zeros,
     word_of,
 )
-from fl_device.rows import begins_totals
+from fl_device.totals import begins_totals
 
 _LIMITS = "<>≤≥"
 _MOST_ROWS = 50_000
@@ -289,7 +291,7 @@ class _Cells:
         self.codes: tuple[tuple[str, int], ...] = ()
         self._counts: Counter[str] = Counter()
         self._spelled: dict[str, object] = {}  # for each word, as most cells have it
-        counts = _with_hours(counts)
+        counts = _with_currency_behind(_with_hours(counts))
         words = {cell: without_zeros(word_of(cell)) for cell in counts}
         if sum(counts[cell] for cell, word in words.items() if word[-1:].isdigit()) * 4 > counts.total():
             words = {cell: _without_flag(word) for cell, word in words.items()}
@@ -579,8 +581,9 @@ def _read(data: Any, options: ReadingOptions, most: int = _MOST_ROWS, target: st
     notes, unused = list(layout.notes), dict.fromkeys(layout.hidden_columns, "it is hidden in the sheet")
     if len(sheets := [sheet.sheet for sheet in like_sheets(layouts)]) > 1:
         notes.append(sheet_question(sheets, layout.sheet).sentence)
-    if layout.hidden_rows and HIDDEN_ROWS not in options.answers:
-        notes.append(hidden_rows_question(len(layout.hidden_rows), max(len(rows), len(layout.hidden_rows))).sentence)
+    for key, marked in layout.marked_rows.items():
+        if key not in options.answers:
+            notes.append(marked_rows_question(key, len(marked), max(len(rows), len(marked))).sentence)
     weights = [1] * len(rows)
     counted = count_column(header, rows, options.answers.get(ROWS))
     if counted is not None and heading(names[counted]) != heading(target or ""):
@@ -611,10 +614,10 @@ def _records(rows: Iterable[Row], header: Row) -> list[list[object]]:
     width = len(header)
     even = [[*row[:width], *[""] * (width - len(row))] for row in rows if not _is_no_record(row, header)]
     labels = [_label_of_totals(row) for row in even]
-    counts = Counter(labels)  # A label that many full rows have is a value, such as "Total knee replacement".
-    pairs = zip(even, labels, strict=True)
-    even = [row for row, label in pairs if not label or (counts[label] > 1 and 2 * row.count("") < width)]
-    totals = Totals(even[:HEAD]).among(Stretch([columns_of(even)]), len(even)) if even else set()
+    # Without a schema, no value is known to be implausible: a row whose label no other row has may be such a one.
+    single = {label for label, count in Counter(labels).items() if label and count == 1}
+    sparse = [index for index, row in enumerate(even) if labels[index] in single or 2 * row.count("") >= width]
+    totals = Totals(even[:HEAD]).among(Stretch([columns_of(even)]), len(even), sparse) if even else set()
     return [row for index, row in enumerate(even) if index not in totals]
 
 
@@ -627,6 +630,15 @@ def _with_hours(counts: Counter[object]) -> Counter[object]:
     for cell, count in counts.items():
         converted[Quantity(round(hours[cell], 2), "hours") if cell in hours else cell] += count
     return converted
+
+
+def _with_currency_behind(counts: Counter[object]) -> Counter[object]:
+    """Return a column with "-12.50 $" in place of "($12.50)", so that a currency is a unit like any other."""
+    moved = Counter[object]()
+    for cell, count in counts.items():
+        amount, currency = split_currency(folded(cell)) if isinstance(cell, str) else ("", "")
+        moved[f"{minus_first(amount)} {currency.upper()}" if currency and is_number(amount) else cell] += count
+    return moved
 
 
 def _without_flag(word: str) -> str:

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import numpy as np
 import numpy.typing as npt
 
-from fabric_fl.data.clarifications import UNIT, Question
+from fabric_fl.data.clarifications import LIMITS, SIGNS, UNIT, UNITS, Question
 from fabric_fl.data.errors import Problem
 from fabric_fl.data.formats.column_buffer import Parts, new_parts
 from fabric_fl.data.formats.source import Columns, Row, Stretch, TypedCells
@@ -19,6 +19,7 @@ from fabric_fl.data.parsing.categories import WordCells, missing_words
 from fabric_fl.data.parsing.dates import ORDERS, YEAR_FIRST, DateCells
 from fabric_fl.data.parsing.header import SINCE, UNTIL, VALUE, Place
 from fabric_fl.data.parsing.numbers import MARKS, POINT, Glance, NumberCells
+from fabric_fl.data.parsing.qualifiers import with_signs, without_limits
 from fabric_fl.data.parsing.units import is_common_unit
 from fabric_fl.data.quality.outliers import atypical, code_questions, unit_question
 from fabric_fl.data.quality.rounding_loss import Rounded
@@ -90,6 +91,7 @@ class ColumnPlan:
         missing: Words for no value.
         options: What the table's owner has said.
         folder: Where values are written; None for keeping them in memory.
+        qualifiers: By kind, the position of a column that qualifies the numbers, and the owner's answer about it.
     """
 
     def __init__(
@@ -100,7 +102,11 @@ class ColumnPlan:
         missing: Sequence[str],
         options: ReadingOptions,
         folder: Path | None = None,
+        qualifiers: Mapping[str, tuple[int, str]] | None = None,
     ) -> None:
+        self._beside = dict(qualifiers or {})
+        if place is not None and place.unit_position is not None:
+            self._beside[UNITS] = place.unit_position, ""
         self.column = column
         self.place = place
         self.named = None if place is None else place.unit
@@ -132,7 +138,7 @@ class ColumnPlan:
 
     def glance(self, columns: Columns) -> None:
         """Look at a few rows that are to be read with others."""
-        if self.place is None or self.place.unit_position is not None:
+        if self.place is None or self._beside:
             return
         if self.numbers is not None:
             self._seen.append(self.numbers.glance(columns[self.place.positions[VALUE]]))
@@ -162,8 +168,7 @@ class ColumnPlan:
     def read(self, rows: Stretch, cells: Sequence[object], readings: Sequence[str]) -> dict[str, Block]:
         """Read a stretch of rows under these readings."""
         if self.numbers is not None:
-            if self.place is not None and self.place.unit_position is not None:
-                cells = self.numbers.with_units(cells, rows.column(self.place.unit_position))
+            cells = self._qualified(self.numbers, rows, cells)
             seen = Glance.of(self._seen or [self.numbers.glance(cells)])
             self._seen.clear()
             first = self.numbers.read(cells, readings[0], seen)
@@ -177,6 +182,15 @@ class ColumnPlan:
         block = self._words.read(self._looked_up or [self._words.glance(cells)])
         self._looked_up.clear()
         return {readings[0]: block}
+
+    def _qualified(self, numbers: NumberCells, rows: Stretch, cells: Sequence[object]) -> Sequence[object]:
+        """Return the cells with what other columns say of them."""
+        beside = {kind: rows.column(position) for kind, (position, _) in self._beside.items()}
+        if LIMITS in beside:
+            cells = without_limits(cells, beside[LIMITS])
+        if SIGNS in beside:
+            cells = with_signs(cells, beside[SIGNS], self._beside[SIGNS][1])
+        return numbers.with_units(cells, beside[UNITS]) if UNITS in beside else cells
 
     def at_fault(self, rows: Stretch, cells: Sequence[object], reading: str, block: Block) -> Sequence[object]:
         """Return the cells that a message quotes: of two dates, the one that does not fit."""
@@ -229,7 +243,7 @@ class ColumnPlan:
         unknown = sorted(unit for unit in units if not numbers.can_convert(unit))
         common = [unit for unit in unknown if is_common_unit(unit)]
         if place.other_unit is not None:
-            cause, is_certain = f"the header names the unit {place.other_unit}", column.unit is not None
+            cause, is_certain = f"the header names {place.other_unit.text}", place.other_unit.is_certain
         elif unknown == [""]:
             cause, is_certain = "some values have no unit, while others are converted", False
         elif unknown and (column.unit is not None or len(units) > 1):

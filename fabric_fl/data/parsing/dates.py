@@ -17,9 +17,11 @@ from fabric_fl.data.words import folded, with_ascii_digits, without_zeros, word_
 
 DAY_FIRST, MONTH_FIRST = "day-first", "month-first"
 ORDERS = (DAY_FIRST, MONTH_FIRST)
-"""How 03/04/2020 is read; a file has one of them. With points the day is always first."""
+"""How 03/04/2020 is read; a file has one of them. With points the day is first, unless the owner says otherwise."""
 YEAR_FIRST = "year-first"
 """How 24-01-30 is read if neither of the other orders fits as well."""
+
+_POINTS_TOO = "month-first, also with points"
 
 _MEMORY = 200_000  # cells whose reading is remembered
 _MISSING, _MISFIT = 0, -1
@@ -45,8 +47,8 @@ _MONTHS = {
 } | {"mrz": 3, "jän": 1, "jänner": 1, "feber": 2, "sept": 9}
 _ZONE = r"(?:z| ?utc| ?[+-][0-9]{2}(?::?[0-9]{2})?)?"
 _TIME = r"(?:(?:[t:]|,? )[0-9]{1,2}:[0-9]{2}(?::[0-9]{2}(?:[.,][0-9]+)?)? ?(?:[ap]m)?" + _ZONE + ")?"
-_YEAR_FIRST = re.compile(r"([0-9]{4})([-/.])([0-9]{1,2})\2([0-9]{1,2})" + _TIME)
-_YEAR_LAST = re.compile(r"([0-9]{1,2})([-/.])([0-9]{1,2})\2([0-9]{4}|[0-9]{2})" + _TIME)
+_YEAR_FIRST = re.compile(r"([0-9]{4})([-/.]) ?([0-9]{1,2})\2 ?([0-9]{1,2})\.?" + _TIME)
+_YEAR_LAST = re.compile(r"([0-9]{1,2})([-/.]) ?([0-9]{1,2})\2 ?([0-9]{4}|[0-9]{2})\.?" + _TIME)
 _COMPACT = re.compile(
     r"((?:19|20)[0-9]{2})([0-9]{2})([0-9]{2})(?:t?(?:[0-9]{2}){1,3}(?:\.[0-9]{1,6})?)?(?:z|[+-][0-9]{4})?"
 )
@@ -100,6 +102,7 @@ class DateCells:
         self._step = 10**column.decimals
         self._type = smallest_type(self._low, self._high)
         self._headers, self._answers = headers, options.answers
+        self._has_open_points = options.dates == MONTH_FIRST
         swapped = [options.answers.get(f"{header}:{ORDER}") == "swapped" for header in headers]
         self._known = {
             order: [_Known(order, missing, options.answers, is_swapped=each) for each in swapped]
@@ -110,6 +113,10 @@ class DateCells:
         self, since: Sequence[object] | None, until: Sequence[object] | None, orders: Sequence[str]
     ) -> dict[str, Block]:
         """Read the cells of both dates in these orders. One of the dates may be the schema's own."""
+        if self._has_open_points:
+            self._has_open_points = False
+            for known, cells in zip(self._known[MONTH_FIRST], (since, until), strict=True):
+                known.order = _order_with_points(cells or ())
         first = self._read(since, until, orders[0])
         if not any(known.has_order for known in self._known[orders[0]]):
             return dict.fromkeys(orders, first)
@@ -124,7 +131,10 @@ class DateCells:
         word = with_ascii_digits(folded(cell))
         if (match := _YEAR_FIRST.fullmatch(word)) and int(match[1]) in _OTHER_CALENDARS:
             return "is a date of the Persian or Islamic calendar: convert the column to the Gregorian calendar"
-        if order in ORDERS and _parse(word, order) == _MISFIT and is_date(word):
+        if _parse(word, MONTH_FIRST) == _MISFIT != _parse(word, _POINTS_TOO):
+            return "has points and the month first: if all dates have the month first, pass --dates month-first"
+        order = _POINTS_TOO if any(known.order == _POINTS_TOO for known in self._known[order]) else order
+        if order != YEAR_FIRST and _parse(word, order) == _MISFIT and is_date(word):
             own, other = ("month", "day") if order == DAY_FIRST else ("day", "month")
             return f"has the {own} first, and the other dates are read with the {other} first: write all in one order"
         return "is not a date, or its century is unclear"
@@ -207,11 +217,12 @@ class _Known(dict[object, int]):
     """The codes of cells, each found once.
 
     Attributes:
+        order: How day and month are read.
         has_order: Whether another order would read one of the cells differently.
     """
 
     def __init__(self, order: str, missing: frozenset[str], answers: Mapping[str, str], *, is_swapped: bool) -> None:
-        self._order = order
+        self.order = order
         self._missing = missing
         self._epoch = _EPOCHS.get(answers.get(DAY_NUMBERS, ""))
         self._partial = answers.get(PARTIAL_DATES)
@@ -236,10 +247,17 @@ class _Known(dict[object, int]):
         if self._epoch is not None and (number := _DAY_NUMBER.fullmatch(word)):
             return _code(self._epoch + timedelta(int(number[1])))
         self.has_order = self.has_order or _YEAR_LAST.fullmatch(_without_weekday(word)) is not None
-        code = _parse(word, self._order)
+        code = _parse(word, self.order)
         if code == _MISFIT and self._partial is not None and (middle := _middle(word)) != _MISFIT:
             return middle if self._partial == "middle" else _MISSING
         return code
+
+
+def _order_with_points(cells: Sequence[object]) -> str:
+    """Return the order for a column of a table that has the month first. 30.01.2024 shows that it is an exception."""
+    dotted = [match for cell in cells if (match := _YEAR_LAST.fullmatch(word_of(cell))) and match[2] == "."]
+    days_first, days_second = (sum(int(match[part]) > 12 for match in dotted) for part in (1, 3))
+    return MONTH_FIRST if days_first > days_second else _POINTS_TOO
 
 
 def _without_weekday(word: str) -> str:
@@ -264,7 +282,8 @@ def _parse(word: str, order: str) -> int:
     if match := _YEAR_LAST.fullmatch(word):
         if order == YEAR_FIRST:
             return _checked(match[1], match[3], match[4]) if len(match[1]) == len(match[4]) else _MISFIT
-        first, second = (match[3], match[1]) if order == DAY_FIRST or match[2] == "." else (match[1], match[3])
+        is_day_first = order == DAY_FIRST or (match[2] == "." and order != _POINTS_TOO)
+        first, second = (match[3], match[1]) if is_day_first else (match[1], match[3])
         return _checked(match[4], first, second)
     if match := _COMPACT.fullmatch(word) or _EAST_ASIAN.fullmatch(word):
         return _checked(*match.groups())
@@ -279,7 +298,7 @@ def _parse(word: str, order: str) -> int:
 
 def is_date(word: str) -> bool:
     """Return whether a folded word is a date, whatever comes first in it; a number of eight digits may be another."""
-    return any(_parse(with_ascii_digits(word), order) != _MISFIT for order in (*ORDERS, YEAR_FIRST))
+    return any(_parse(with_ascii_digits(word), order) != _MISFIT for order in (DAY_FIRST, _POINTS_TOO, YEAR_FIRST))
 
 
 def _checked(year: str, month: str, day: str) -> int:
@@ -308,8 +327,14 @@ def _days(codes: Codes) -> Codes:
     return months.astype("datetime64[M]").astype("datetime64[D]").astype(np.int64) + codes % 100
 
 
-def days_of(cells: Sequence[object], order: str, answers: Mapping[str, str], *, is_swapped: bool) -> list[str]:
-    """Return dates as 1980-12-31; "" where there is none, and where two digits of a year leave the century open."""
+def days_of(
+    cells: Sequence[object], order: str, answers: Mapping[str, str], *, is_swapped: bool, is_told: bool = False
+) -> list[str]:
+    """Return dates as 1980-12-31; "" where there is none, and where two digits of a year leave the century open.
+
+    If the table's owner has named the order (`is_told`), it also holds for dates with points.
+    """
+    order = _order_with_points(cells) if is_told and order == MONTH_FIRST else order
     known = _Known(order, frozenset(), answers, is_swapped=is_swapped)
     codes = (known[cell] for cell in cells)
     return [f"{code // 10_000}-{code // 100 % 100:02d}-{code % 100:02d}" if code >= 1_000_000 else "" for code in codes]

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from fabric_fl.data.clarifications import UNIT
 from fabric_fl.data.errors import TableError
-from fabric_fl.data.formats.source import Layout, Row
+from fabric_fl.data.formats.source import Labels, Layout, Row
 from fabric_fl.data.options import ReadingOptions, meanings
 from fabric_fl.data.parsing.dates import is_date
+from fabric_fl.data.parsing.header_units import OtherUnit, is_unit, unit_of_header
 from fabric_fl.data.parsing.numbers import is_number
 from fabric_fl.data.parsing.units import (
     conversions,
@@ -26,6 +28,7 @@ from fabric_fl.data.schemafile import units_of
 from fabric_fl.data.words import NOTHING, heading, word_of
 
 VALUE, SINCE, UNTIL = "value", "since", "until"
+_METADATA = re.compile(r'\{"\w+":.*\}')  # Qualtrics writes {"ImportId":"QID1"} below each question.
 
 
 @dataclass(frozen=True)
@@ -35,13 +38,13 @@ class Place:
     Attributes:
         positions: Of its cells in a row, by what they hold: the value, or the dates since and until.
         unit: The unit that the header names, if the column can be converted from it.
-        other_unit: The unit that the header names, if it cannot.
+        other_unit: The unit or scale that the header names, if it cannot.
         unit_position: Of the cells that hold the unit of each value; None if no column does.
     """
 
     positions: Mapping[str, int]
     unit: str | None = None
-    other_unit: str | None = None
+    other_unit: OtherUnit | None = None
     unit_position: int | None = None
 
 
@@ -70,14 +73,14 @@ class HeaderFinder:
     def __init__(self, schema: Schema, options: ReadingOptions) -> None:
         self._schema = schema
         self._options = options
-        self._other_units: dict[str, str] = {}
+        self._other_units: dict[tuple[str, str], OtherUnit] = {}  # by header and column
         self._names: dict[str, dict[tuple[str, str], str | None]] = {}  # a date may begin one span and end another
         for column in schema.of_files:
             for name in (column.name, *column.aliases):
                 self._know(name, column.name, VALUE)
             if isinstance(column, Number):
                 for alias in column.aliases:
-                    self._know(alias, column.name, VALUE, self._unit_of(alias, column)[0])
+                    self._know_number(alias, column, is_alias=True)
                 for name in (column.name, *column.aliases):
                     for unit in units_of(column):
                         self._know(f"{name} {unit}", column.name, VALUE, unit)
@@ -100,6 +103,7 @@ class HeaderFinder:
         """Return what a row names; perhaps nothing."""
         positions_of: dict[str, dict[str, list[int]]] = {}
         units: dict[str, str | None] = {}
+        others: dict[str, OtherUnit | None] = {}
         unused = []
         names = distinct_names(row)
         for position, cell in enumerate(row):
@@ -112,6 +116,7 @@ class HeaderFinder:
             for (column, role), unit in self._names[name].items():
                 positions_of.setdefault(column, {}).setdefault(role, []).append(position)
                 units[column] = unit or units.get(column)
+                others[column] = self._other_units.get((name, column))
         matched = {name for name, roles in positions_of.items() if VALUE in roles or self._has_both_ends(name, roles)}
         for position, column, unit in [*self._with_units(row, unused, {*matched, *self._options.absent})]:
             positions_of.setdefault(column, {}).setdefault(VALUE, []).append(position)
@@ -130,7 +135,7 @@ class HeaderFinder:
                     for position in positions
                 )
             first = {role: positions[0] for role, positions in chosen.items()}
-            places[name] = Place(first, units[name], self._other_units.get(name))
+            places[name] = Place(first, units[name], others.get(name))
         return Header(places, twice, tuple(unused))
 
     def _with_units(self, row: Row, unused: Sequence[int], settled: set[str]) -> Iterator[tuple[int, str, str]]:
@@ -163,16 +168,20 @@ class HeaderFinder:
         for known in self._names.values():
             known.pop((name, role), None)  # nothing else stands for it any more
         column = self._schema.column(name)
-        unit, other = self._unit_of(header, column) if isinstance(column, Number) and role == VALUE else (None, None)
-        self._know(header, name, role, unit)
-        if other is not None:
-            self._other_units[name] = other
+        if isinstance(column, Number) and role == VALUE:
+            self._know_number(header, column, is_alias=False)
+        else:
+            self._know(header, name, role)
 
-    def _unit_of(self, header: str, column: Number) -> tuple[str | None, str | None]:
-        """Return the unit that a header names, as `unit_in` does, unless the table's owner has said otherwise."""
+    def _know_number(self, header: str, column: Number, *, is_alias: bool) -> None:
+        """Note a header with the unit that it names, unless the table's owner has said otherwise."""
         if column.name in self._options.units or UNIT in self._options.answers_about(column.name):
-            return unit_in(header, units_of(column))[0], None
-        return unit_in(header, conversions(column))
+            unit, other = unit_in(header, units_of(column))[0], None
+        else:
+            unit, other = unit_of_header(header, column)
+        self._know(header, column.name, VALUE, unit)
+        if other is not None:  # The schema's author may have meant an alias as it is.
+            self._other_units[heading(header), column.name] = other._replace(is_certain=False) if is_alias else other
 
 
 def distinct_names(row: Row) -> list[str]:
@@ -188,7 +197,7 @@ def distinct_names(row: Row) -> list[str]:
 
 
 def units_row(row: Row, header: Header, schema: Schema) -> dict[str, str] | None:
-    """Return the units that stand below the header, by column; None where the row is not a row of units."""
+    """Return the units below the header, known or not, by column; None if the row is not a row of units."""
     units = {}
     for name, place in header.places.items():
         column = schema.column(name)
@@ -198,10 +207,14 @@ def units_row(row: Row, header: Header, schema: Schema) -> dict[str, str] | None
         cell = str(row[position]) if position < len(row) and row[position] is not None else ""
         if not heading(cell):  # empty, or a dash where a number has no unit
             continue
+        if is_number(word_of(cell)):  # "$ -" is 0.
+            return None
         if unit := find_unit(cell, conversions(column)):
             units[name] = unit
-        elif column.unit or not is_common_unit(cell):
+        elif not is_unit(cell):
             return None
+        elif column.unit:
+            units[name] = cell.strip()
     return units or None
 
 
@@ -231,10 +244,19 @@ def with_units(header: Header, head: Sequence[Row], schema: Schema, below: Mappi
         below: What `units_row` has found.
     """
     places, beside = dict(header.places), unit_columns(head[0], head[1:])
+    labels = next((row.cells for row in head if isinstance(row, Labels)), ())
     for name, place in header.places.items():
-        if isinstance(schema.column(name), Number) and VALUE in place.positions:
-            position = beside.get(place.positions[VALUE])
-            places[name] = replace(place, unit=below.get(name, place.unit), unit_position=position)
+        if not isinstance(column := schema.column(name), Number) or VALUE not in place.positions:
+            continue
+        position, unit, other = place.positions[VALUE], place.unit, place.other_unit
+        if name in below and below[name] in conversions(column):
+            unit = below[name]
+        elif name in below:
+            other = OtherUnit(f"the unit {below[name]}", is_certain=True)
+        elif unit is None and other is None and position < len(labels):
+            named, other = unit_of_header(str(labels[position]), column)
+            unit = named if named != column.unit else None
+        places[name] = replace(place, unit=unit, other_unit=other, unit_position=beside.get(position))
     return replace(header, places=places)
 
 
@@ -269,14 +291,46 @@ def header_row(layout: Layout) -> int | None:
     return None
 
 
-def with_two_header_rows(layout: Layout) -> Layout | None:
+def header_variants(layout: Layout) -> list[Layout]:
+    """Return the ways to read a layout's header, the likeliest first. It may take two rows, or have labels below it."""
+    if layout.explicit or layout.exact:
+        return [layout]
+    if (joined := _with_two_header_rows(layout)) is not None:
+        return [joined, layout]
+    if (number := header_row(layout)) is None:
+        return [layout]
+    below = dict(enumerate(layout.head[number + 1 : number + 3], number + 1))
+    metadata = [at for at, row in below.items() if row and all(_METADATA.fullmatch(str(cell)) for cell in row)]
+    layout = _with_rows(layout, {at: Labels(()) for at in metadata}) if metadata else layout
+    if number + 2 in metadata or (
+        below and _are_labels(below[number + 1], layout.head[number], layout.head[number + 2 :])
+    ):
+        return [_with_rows(layout, {number + 1: Labels(below[number + 1])}), layout]
+    return [layout]
+
+
+def _are_labels(row: Row, header: Row, records: Sequence[Row]) -> bool:
+    """Return whether the row below a header words each column again: it has phrases above numbers, and no value."""
+    words = [*map(word_of, row)]
+    if len(row) != len(header) or not all(words) or any(map(is_number, words)) or words == [*map(word_of, header)]:
+        return False
+    rows = [[*map(word_of, record)] for record in records if len(record) == len(row)]
+    above_numbers = []
+    for word, cells in zip(words, zip(*rows, strict=True), strict=False):
+        if word in cells or word in NOTHING or is_date(word):
+            return False
+        if sum(is_number(cell) or is_date(cell) for cell in cells) * 2 > len(cells):
+            above_numbers.append(word)
+    are_phrases = all(word[0].isalpha() and not is_unit(word) for word in above_numbers)
+    return len(above_numbers) > 1 and are_phrases and len({*words}) == len(words) and " " in "".join(above_numbers)
+
+
+def _with_two_header_rows(layout: Layout) -> Layout | None:
     """Return a table whose names take two rows with these joined, as "Glucose baseline" and "Glucose month 6".
 
     Returns:
         None if one row has all names.
     """
-    if layout.explicit or layout.exact:
-        return None
     single = header_row(layout)
     for number, (top, bottom) in enumerate(zip(layout.head, layout.head[1:], strict=False)):
         if single is not None and number > single:

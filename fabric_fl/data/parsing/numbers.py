@@ -18,6 +18,7 @@ import numpy.typing as npt
 
 from fabric_fl.data.clarifications import CLOCK, FLAGS, PERCENT, Question
 from fabric_fl.data.formats.source import TypedCells
+from fabric_fl.data.parsing.currencies import can_be_same, split_currency
 from fabric_fl.data.parsing.units import SECONDS, Conversion, Quantity, conversions, find_unit, unit_key
 from fabric_fl.data.schema import Number
 from fabric_fl.data.values import Block, Integers, Mask, smallest_type
@@ -38,7 +39,7 @@ _HUGE = Fraction(1 << 98)  # stands for any larger number, such as 1e400, which 
 def _form(mark: str, other: str) -> re.Pattern[str]:
     """Return how a number is written with this decimal mark, in folded text; the other mark may group its digits."""
     return re.compile(
-        r"(?P<before>[^0-9.,+-]*?)\s*(?P<sign>[+-]?)\s*"
+        r"'?\s*(?P<sign>[+-]?)\s*"  # Programs write '-5, so that a spreadsheet does not take it for a formula.
         rf"(?:(?P<grouped>[1-9][0-9]{{0,2}}(?P<by>[ '’{re.escape(other)}])[0-9]{{3}}(?:(?P=by)[0-9]{{3}})*"  # noqa: RUF001
         + (r"|[1-9][0-9]?(?:,[0-9]{2})+,[0-9]{3})" if mark == POINT else ")")  # 12,34,567 as in India
         + r"|(?P<whole>[0-9]*))"
@@ -216,7 +217,7 @@ class NumberCells:
         marked = [index for index, cell in enumerate(cells) if isinstance(cell, str) and mark in cell]
         doubtful = np.zeros(len(cells), np.bool_)
         for index in marked:
-            word = folded(str(cells[index]))
+            word = split_currency(folded(str(cells[index])))[0]
             if _GROUPED[mark].fullmatch(word) is None:
                 if self.exact(word, mark) is not None:
                     self.proven.add(mark)
@@ -235,15 +236,26 @@ class NumberCells:
         if ":" in word or word.startswith("pt"):
             seconds, conversion = self._seconds(word), self._conversion("seconds")
             return None if seconds is None or conversion is None else seconds * conversion[1] * self._step
-        parts = _parts_of(minus_first(word) if self._low < 0 else word, mark)  # elsewhere it may mean something else
-        if parts is None:
+        amount, currency = split_currency(word)
+        parts = _parts_of(
+            minus_first(amount) if self._low < 0 else amount, mark
+        )  # Elsewhere it may mean something else.
+        if parts is None or (currency and parts["after"]):
             return None
-        named = f"{parts['before']}{parts['after'] or ''}".strip()
+        named = currency or (parts["after"] or "").strip()
+        if currency and self._column.unit is None:
+            self._note_currency(currency)
+            named = ""
         applied = self._conversion(named) if named else conversion or (self._zero, self._factor)
         if applied is None:
             return self._without_flag(word, mark, conversion)
         value: Fraction = (Fraction(_value_of(parts)) - applied[0]) * applied[1] * self._step
         return value
+
+    def _note_currency(self, currency: str) -> None:
+        """Note a currency in a column without a unit. The reader asks if there are several."""
+        if not any(can_be_same(currency, unit) for unit in self.units):
+            self.units.add(currency)
 
     def _seconds(self, word: str) -> Fraction | None:
         """Return the length of a time such as 36:15:00; None if it is none, or if 36:15 can mean two things."""
@@ -284,8 +296,9 @@ class NumberCells:
             return "is a limit, not a number: replace it with a number, or pass it to --missing"
         if _clock(word):
             return "is a time, and the schema gives this column no unit of time, such as hours"
-        parts = _parts_of(word, mark)
-        if parts and parts["after"] and not parts["before"] and _UNIT.fullmatch(parts["after"]):
+        amount, currency = split_currency(word)
+        parts = _parts_of(amount, mark)
+        if parts and (_UNIT.fullmatch(parts["after"]) if parts["after"] else currency):
             return "has a unit that the schema does not name"
         return "is not a number"
 
@@ -430,7 +443,7 @@ class NumberCells:
 
 
 def _parts_of(word: str, mark: str) -> re.Match[str] | None:
-    """Return the parts of a folded word that has a number in it, perhaps with something before or after."""
+    """Return the parts of a folded word that has a number in it, perhaps with something after it."""
     if len(word) > _LONGEST:
         return None
     if not word.isascii():
@@ -450,7 +463,7 @@ def number_in(word: str, mark: str) -> Decimal | None:
     if plain := _PLAIN.fullmatch(word):  # as most are; three digits behind the mark may be a group
         return Decimal(word) if mark == POINT or plain[1] is None else None
     parts = _parts_of(minus_first(word), mark)
-    return None if parts is None or parts["before"] or parts["after"] else _value_of(parts)
+    return None if parts is None or parts["after"] else _value_of(parts)
 
 
 def unit_behind(word: str) -> str:
@@ -458,7 +471,7 @@ def unit_behind(word: str) -> str:
     if word[-1:].isdigit():
         return ""
     parts = _parts_of(word, POINT) or _parts_of(word, COMMA)
-    return "" if parts is None or parts["before"] else parts["after"] or ""
+    return "" if parts is None else parts["after"] or ""
 
 
 def without_flag(word: str) -> str:
@@ -489,8 +502,9 @@ def _as_timedelta(length: time | timedelta) -> timedelta:
 
 
 def is_number(word: str) -> bool:
-    """Return whether a folded word is a number with one of the decimal marks."""
-    return any(number_in(word, mark) is not None for mark in MARKS)
+    """Return whether a folded word is a number with one of the decimal marks, or an amount of money."""
+    amount = word if word[-1:].isdigit() and word[0].isdigit() else split_currency(word)[0]
+    return any(number_in(amount, mark) is not None for mark in MARKS)
 
 
 def _typed_numbers(cells: Sequence[object]) -> Floats | None:

@@ -8,6 +8,7 @@ from fractions import Fraction
 from functools import lru_cache
 from typing import NamedTuple
 
+from fabric_fl.data.parsing.currencies import can_be_same, is_currency
 from fabric_fl.data.schema import SPANS, Number
 from fabric_fl.data.schemafile import units_of
 from fabric_fl.data.words import heading
@@ -52,7 +53,7 @@ _OTHERS = frozenset(
         "l dl ml µl mmol mol mmol/l nmol/l pmol/l mol/l mg/dl ng/dl g/dl g/l mg/l",
         "ng/l ng/ml pg/ml µg/ml ug/ml mmol/mol meq/l iu/l iu/ml u/l miu/l mmhg kpa hpa bar mbar psi °c °f c f k",
         "celsius fahrenheit kelvin ‰ bpm /min 1/min",
-        "ml/min km/h mph kj kcal j w kw kwh mpa gpa n kn € $ £ eur usd",
+        "ml/min km/h mph kj kcal j w kw kwh mpa gpa n kn",
     )
     for unit in units.split()
 )
@@ -87,7 +88,12 @@ def unit_key(text: str) -> str:
 
 def is_common_unit(text: str) -> bool:
     """Return whether people write this unit after a column's name."""
-    return heading(text) in _NAMES or heading(text) in _OTHERS
+    return heading(text) in _NAMES or heading(text) in _OTHERS or is_currency(heading(text))
+
+
+def is_plain_unit(word: str) -> bool:
+    """Return whether a word, as `heading` writes it, names a unit even without brackets: "lbs" does, "day" does not."""
+    return word in _PLAIN
 
 
 def usual_name(unit: str) -> str:
@@ -125,7 +131,10 @@ def offered_units(column: Number) -> list[str]:
 
 def find_unit(text: str, units: Iterable[str]) -> str | None:
     """Return which of these units a text names, in any spelling; None if it names none of them."""
-    same = [unit for unit in units if unit_key(unit) == unit_key(text) or heading(unit) == heading(text)]
+    known = list(units)
+    same = [unit for unit in known if unit_key(unit) == unit_key(text) or heading(unit) == heading(text)]
+    if not same and len(currencies := [unit for unit in known if can_be_same(text, unit)]) == 1:
+        return currencies[0]
     return min(same, key=lambda unit: heading(unit) != heading(text), default=None)
 
 

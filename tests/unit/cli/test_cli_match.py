@@ -9,7 +9,8 @@ import pytest
 from click.testing import CliRunner
 
 from fabric_fl.cli import data, main
-from fabric_fl.data import DataSpec
+from fabric_fl.cli.support.saved_data_args import with_confirmed
+from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.data.schema import Number, Schema, YesNo
 from hlf.profile import ConnectionProfile
 
@@ -38,6 +39,60 @@ def test_it_says_how_dates_give_an_age(file, tmp_path):
 
     assert why == "Should “age” be counted from “born” to “surgery”?"
     assert "Take part: " in CliRunner().invoke(main, [*given, *shlex.split(options)], catch_exceptions=False).stdout
+
+
+@pytest.fixture
+def command(file, tmp_path):
+    def run(name, *options, task="heart"):
+        given = ["data", name, str(file), "--task", task, "--profile", str(tmp_path), *options]
+        return CliRunner().invoke(main, given, catch_exceptions=False)
+
+    return run
+
+
+def ages(header, first=30):
+    return f"{header}\n" + "".join(f"{first + number};{('yes', 'no')[number % 2]}\n" for number in range(20))
+
+
+def test_check_uses_a_guess_only_after_it_is_confirmed(file, command):
+    file.write_text(ages("age at entry;death"))
+
+    for _ in range(2):
+        assert "a guess" in command("match").stdout
+        assert "no column for age" in command("check").stdout
+    confirming = command("match").stdout.partition("confirm them: ")[2].splitlines()[0]
+    CliRunner().invoke(main, shlex.split(confirming)[1:], catch_exceptions=False)
+
+    checked = command("check")
+    assert (checked.exit_code, "confirmed in `data match`" in checked.stderr) == (0, True)
+    assert command("check", task="heart-data").exit_code == 0
+    assert command("check", task="lung").exit_code == 1
+    assert "a guess" in command("match", "--reset").stdout
+    assert command("check").exit_code == 1
+
+
+def test_a_confirmed_match_holds_for_the_same_headers_and_its_answers_about_rows_for_the_same_file(file, command):
+    file.write_text(ages("years;death") + ages("years;death"))
+    command("match", "--column", "years=age", "--answer", "repeated-rows=exclude")
+    assert "fits: 20 records" in command("check").stdout
+    assert "fits: 40 records" in command("check", "--answer", "repeated-rows=include").stdout
+
+    file.write_text(ages("years;death", 50) + ages("years;death", 50))
+    assert "Were they exported twice?" in command("check").stdout
+    file.write_text(ages("years;death;ward"))
+    assert "no column for age" in command("check").stdout
+
+
+def test_a_match_of_the_schemas_own_headers_changes_no_option_that_an_approval_holds(file, command, tmp_path):
+    file.write_text(ages("Age;death"))
+    assert json.loads(command("match", "--format", "json").stdout)["confirmed"]
+    assert with_confirmed(ReadingOptions(), file, "heart", tmp_path) == ReadingOptions()
+
+
+def test_check_names_the_option_for_a_code_that_means_no_value(file, command):
+    file.write_text(ages("age;death").replace("33", "\\N"))
+    assert "--missing WORD" in command("check").stdout
+    assert command("check", "--missing", "\\N").exit_code == 0
 
 
 def test_it_prints_the_options_of_a_match_and_remembers_it(file, tmp_path):

@@ -86,8 +86,53 @@ def test_each_kind_of_workbook_shows_per_cent_and_merged_cells_and_asks_about_hi
     assert open_questions(path, SHOWN, answers={"hidden-rows": "include"}) == {}
     visible = read_table(path, SHOWN, ReadingOptions(answers={"hidden-rows": "exclude"}))
     assert visible.rows.tolist() == [3, 4]
-    assert "1 hidden row passed over" in visible.notes
+    assert "1 hidden row passed over (row 5)" in visible.notes
     assert draft_schema(path, None).left_out["note"] == "it is hidden in the sheet"
+
+
+AGES = [["age", "note", "sick"], [30, "a", "no"], [40, "b", "yes"], [50, "c", "yes"]]
+STRUCK = {(2, 0), (2, 1), (2, 2), (3, 1)}  # The whole second record, and only the third one's note.
+
+
+def struck_xlsx(path):
+    with xlsxwriter.Workbook(path) as written:
+        sheet, struck = written.add_worksheet(), written.add_format({"font_strikeout": True})
+        for row, cells in enumerate(AGES):
+            for column, cell in enumerate(cells):
+                sheet.write(row, column + 1, cell, struck if (row, column) in STRUCK else None)
+
+
+def struck_xls(path):
+    written = xlwt.Workbook()
+    sheet = written.add_sheet("S")
+    for row, cells in enumerate(AGES):
+        for column, cell in enumerate(cells):
+            sheet.write(row, column + 1, cell, xlwt.easyxf("font: struck_out on" * ((row, column) in STRUCK)))
+    written.save(str(path))
+
+
+def struck_ods(path):
+    def cell(value, is_struck):
+        style = ' table:style-name="gone"' * is_struck
+        return f'<table:table-cell office:value-type="string"{style}><text:p>{value}</text:p></table:table-cell>'
+
+    rows = ("".join(cell(each, (at, to) in STRUCK) for to, each in enumerate(row)) for at, row in enumerate(AGES))
+    style = (
+        '<style:style style:name="gone"><style:text-properties style:text-line-through-style="solid"/></style:style>'
+    )
+    write_ods(path, "".join(f"<table:table-row>{row}</table:table-row>" for row in rows), style)
+
+
+@pytest.mark.parametrize("write", [struck_xlsx, struck_xls, struck_ods])
+def test_each_kind_of_workbook_asks_about_struck_out_rows(tmp_path, write):
+    write(path := tmp_path / f"table.{write.__name__[7:]}")
+    schema = schema_with(number("age"))
+
+    assert open_questions(path, schema) == {"struck-rows": "include"}
+    assert "1 of 3 rows are struck out" in draft_schema(path, None).notes[0]
+    assert column_of(path, schema, "age", answers={"struck-rows": "include"}) == ["30", "40", "50"]
+    table = read_table(path, schema, ReadingOptions(answers={"struck-rows": "exclude"}))
+    assert (table.rows.tolist(), table.notes) == ([2, 4], ("1 struck-out row passed over (row 3)",))
 
 
 def test_rows_are_found_hidden_in_xml_that_numbers_no_cells(tmp_path):

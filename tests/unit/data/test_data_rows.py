@@ -32,7 +32,7 @@ def test_subtotals_with_plausible_numbers_are_no_records(tmp_path, label, last):
     path = write_csv(tmp_path, [*rows, [last, 50, 1]])
 
     assert column_of(path, AGE, "age") == ["40", "60", "40", "60"]
-    assert read_table(path, AGE).notes == ("3 rows of totals passed over",)
+    assert read_table(path, AGE).notes == ("3 rows of totals passed over (rows 4, 7, 8)",)
     assert count_records(path) == 4
 
 

@@ -134,6 +134,35 @@ def _by_the_sdk(path: Path) -> tuple[np.ndarray, np.ndarray]:
     return examples.x, examples.y
 
 
+@pytest.mark.parametrize(
+    ("more", "records"),
+    [
+        (["Max,,,0.5", "Ann,7,60,1", "Max,7,60,1"], 3),
+        (["Max,,,0.5", *["Ann,7,60,1"] * 5], 6),
+        (["Grand Total,7,60,1"], 0),
+        (["Min,,,0.1", "Max,,,0.9", *["Ann,7,60,1"] * 5], 5),
+        (["Total of both presses,,,4"], 0),
+    ],
+)
+def test_device_and_sdk_tell_totals_from_an_operator_named_max(tmp_path: Path, more: list[str], records: int) -> None:
+    numbers = (Number(name, high="99", decimals=1, flagged=name != "wear") for name in ("force", "oil", "wear"))
+    data = DataSpec(Schema(tuple(numbers), "wear", least=3)).to_text()
+    path = written(tmp_path, "\n".join(["operator,force,oil,wear", *["Lea,5,60,1"] * 20, *more, ""]))
+
+    assert len(Table(path, columns_of(data))) == len(OwnTable(path).examples(data)[0]) == 20 + records
+
+
+def test_a_device_names_rows_that_are_split_wrongly(tmp_path: Path) -> None:
+    header, row = "force,oil,alarm,tool,hardened,wear,remark\n", "5,60,no,steel,yes,1,"
+    swallowed = f'{header}{row}\n{row}"loud\n{row}\n{row}\n'
+    with pytest.raises(DeviceError, match=r"row 3 of records\.csv has quotation marks that join 3 records"):
+        Table(written(tmp_path, swallowed), columns_of(DATA))
+    shifted = Table(written(tmp_path, f"{header}{row}\n{row}5,\n{row}\n"), columns_of(DATA))
+    assert str(shifted.note).startswith("row 3 has another number of cells")
+    two_lines = Table(written(tmp_path, f'{header}{row}"loud,\nthen quiet"\n{row}\n'), columns_of(DATA))
+    assert (len(two_lines), two_lines.note) == (2, None)
+
+
 def test_a_code_page_is_guessed_told_and_can_be_named(tmp_path: Path) -> None:
     schema = Schema((Category("hall", levels=(Level("Süd"), Level("Köln"))), Number("wear", high="5")), "wear")
     columns = columns_of(DataSpec(schema).to_text())

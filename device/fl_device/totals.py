@@ -1,0 +1,185 @@
+"""Rows of totals, such as "Total" or "Ward A Average". Devices, the SDK and drafts all find them by this rule."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Sequence
+from itertools import islice
+from typing import Protocol
+
+from fl_device.words import heading, word_of
+
+Row = Sequence[object]
+
+_TOTALS = (
+    "total totals subtotal sum average mean count minimum maximum min max median gesamt gesamtergebnis summe "
+    "gesamtsumme zwischensumme insgesamt mittelwert durchschnitt anzahl somme moyenne nombre suma promedio media "
+    "totale somma totaal 合计 合計 小计 小計 总计 總計 平均"
+)
+TOTALS = frozenset(_TOTALS.split())
+"""Words with which the label of a row of totals begins."""
+_LABELS = (
+    "subtotal,gesamtergebnis,gesamtsumme,gesamtmittelwert,zwischensumme,teilergebnis,sous total,total général,"
+    "total general,moyenne générale,合计,合計,小计,小計,总计,總計,総計,平均值,总计平均值"
+)
+_CERTAIN = {*_LABELS.split(","), *(f"grand {word}" for word in TOTALS)}
+"""Labels that no record has."""
+_WORDS = TOTALS | {"ergebnis", "result", "汇总", "集計", "平均值"}
+_NAMES = {"max", "min", "media", "nombre", "count", "suma", "somma"}  # These are names or values, too.
+_ALONE = TOTALS - _NAMES
+_HINTS = tuple({word.split()[-1] for word in (*_CERTAIN, *_WORDS)})
+_LAST = 5  # rows at the end of a table that may be totals
+_FILLED = 0.6  # of the first records have text in a column of text
+
+
+class Rows(Protocol):
+    """Some rows of one width."""
+
+    def column(self, position: int) -> Sequence[object]:
+        """Return the cells at this position of each row."""
+
+    def row(self, index: int) -> Row:
+        """Return one row."""
+
+
+def begins_totals(word: str) -> bool:
+    """Return whether a cell, as `heading` writes it, begins with a word for totals."""
+    return word.partition(" ")[0] in TOTALS
+
+
+class Totals:
+    """Find the rows of totals in a table, a stretch at a time.
+
+    Such a row has a label that no record has as a value. If its numbers are plausible, it has nothing in the other
+    columns of text, and the label is a usual one or the value above it with a word such as "Average". If half of it is
+    empty or does not fit, any text that begins with a word for totals can be its label.
+
+    Args:
+        records: The first rows below the header, all of one width.
+        is_number: Whether a folded word is a number.
+        values: Words that the schema names as levels, as `heading` writes them.
+    """
+
+    def __init__(self, records: Sequence[Row], is_number: Callable[[str], bool], values: Collection[str] = ()) -> None:
+        filled = [row for row in records if any(map(word_of, row))]
+        self._texts = [
+            position
+            for position, cells in enumerate(zip(*filled))
+            if sum(bool(word := word_of(cell)) and not is_number(word) for cell in cells) >= _FILLED * len(filled)
+        ]
+        self._is_number, self._values = is_number, set(values)
+        self._in_records: set[tuple[int, str]] = set()  # Position and text of labels that whole records have.
+        self._above: Row = ()
+
+    def among(
+        self, rows: Rows, count: int, sparse: Collection[int] = (), later: Callable[[], Iterable[Row]] = tuple
+    ) -> set[int]:
+        """Return the indices of the rows of totals.
+
+        Args:
+            rows: The next rows of the table.
+            count: Their number.
+            sparse: Indices of the rows of which half is empty or does not fit.
+            later: Returns the rows after these.
+        """
+        totals = self._plausible(rows, count, later)
+        totals |= self._sparse(rows, count, set(sparse) - totals, totals, later)
+        self._above = rows.row(count - 1)
+        return totals
+
+    def texts_of(self, cells: Sequence[object]) -> set[str]:
+        """Return the different cells that may be labels."""
+        return {cell for cell in cells if isinstance(cell, str)}
+
+    def _plausible(self, rows: Rows, count: int, later: Callable[[], Iterable[Row]]) -> set[int]:
+        """Return the rows of totals that are recognised whatever their numbers are."""
+        totals: set[int] = set()
+        for position in {0, *self._texts[:_LAST]}:
+            others = [other for other in self._texts if other != position]
+            cells = rows.column(position)
+            if others and all(rows.column(others[0])):
+                if position in self._texts and not self._above:
+                    self._values.update(map(heading, self._labels(cells)))
+                continue
+            labels = self._labels(cells)
+            places: dict[str, list[int]] = {}
+            for index, cell in enumerate(cells) if labels else ():
+                if isinstance(cell, str) and cell in labels:
+                    places.setdefault(cell, []).append(index)
+            for label, indices in places.items():
+                word = heading(label)
+                is_bare = all(not word_of(rows.row(index)[other]) for index in indices for other in others)
+                is_only_text = not others and position in self._texts
+                is_alone = word in _ALONE and (not is_only_text or self._is_last(indices, count, later))
+                is_label = (
+                    word in _CERTAIN or is_alone or all(self._follows(word, rows, at, position) for at in indices)
+                )
+                is_value = word in self._values or (not others and _is_operation(word, cells, indices, is_only_text))
+                if is_bare and is_label and not is_value:
+                    totals.update(indices)
+                else:
+                    self._values.add(word)
+        return totals
+
+    def _sparse(
+        self, rows: Rows, count: int, sparse: set[int], known: set[int], later: Callable[[], Iterable[Row]]
+    ) -> set[int]:
+        """Return the rows of totals among the sparse ones. `known` are those that were found already."""
+        labels = {index: label for index in sparse if (label := self._label_of(rows.row(index))) is not None}
+        for position in {position for position, _ in {*labels.values()} - self._in_records}:
+            cells = enumerate(rows.column(position))
+            whole = [cell for index, cell in cells if index not in sparse and index not in known]
+            self._in_records.update((position, heading(text)) for text in self._labels(whole))
+        labels = {index: label for index, label in labels.items() if label not in self._in_records}
+
+        def is_name(index: int) -> bool:
+            """Return whether "Max" is among records, and neither beside another summary nor at the end."""
+            label = position, word = labels[index]
+            if word not in _NAMES or position not in self._texts or self._is_last([index], count, later):
+                return False
+            return all(other not in known and labels.get(other, label) == label for other in (index - 1, index + 1))
+
+        return {index for index in labels if not is_name(index)}
+
+    def _label_of(self, row: Row) -> tuple[int, str] | None:
+        """Return the position and text of a sparse row's label; None if it has none, or has a record's other texts."""
+        filled = [(position, word) for position, cell in enumerate(row) if (word := heading(word_of(cell)))]
+        if filled and (filled[0][1] in _ALONE or filled[0][1] in _CERTAIN):
+            return filled[0]
+        for order, (position, word) in enumerate(filled):
+            if word in TOTALS or (not order and begins_totals(word)):
+                others = (word_of(row[other]) for other, _ in filled if other != position and other in self._texts)
+                return (position, word) if all(map(self._is_number, others)) else None
+        return None
+
+    def _is_last(self, indices: Sequence[int], count: int, later: Callable[[], Iterable[Row]]) -> bool:
+        """Return whether a label occurs once, in one of the last rows of the whole table."""
+        room = _LAST - (count - indices[0])  # for rows after this stretch
+        if len(indices) > 1 or room < 0 or (indices[0] < 2 and not self._above):
+            return False
+        return next(islice((row for row in later() if any(map(word_of, row))), room, None), None) is None
+
+    def _follows(self, label: str, rows: Rows, index: int, position: int) -> bool:
+        """Return whether a label is the value above it and a word such as "Average", as a spreadsheet writes it."""
+        above = rows.row(index - 1) if index else self._above
+        value = heading(word_of(above[position])) if above else ""
+        return bool(value) and any(label in (f"{value} {word}", f"{word} {value}") for word in _WORDS)
+
+    def _labels(self, cells: Sequence[object]) -> set[str]:
+        """Return the texts that contain a word for totals. Most columns have none, which one search shows."""
+        texts = self.texts_of(cells)
+        joined = "\n".join(texts).lower()
+        hints = [hint for hint in _HINTS if hint in joined]
+        return {text for text in texts if any(hint in text.lower() for hint in hints)} if hints else set()
+
+
+def _is_operation(word: str, cells: Sequence[object], indices: Sequence[int], is_text: bool) -> bool:
+    """Return whether "total" or "subtotal" is a value, as of a resection, because it does not close a group of rows.
+
+    It then occurs twice in succession, or the text above it comes again below it.
+    """
+    if word not in ("total", "subtotal"):
+        return False
+    if any(one + 1 == other for one, other in zip(indices, indices[1:])):
+        return True
+    last = {cell: index for index, cell in enumerate(cells)} if is_text and word == "subtotal" else {}
+    return any(index and last.get(cells[index - 1], 0) > index for index in indices)

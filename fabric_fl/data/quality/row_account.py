@@ -1,0 +1,134 @@
+"""Account for each row of a table that is not an ordinary record: why it is excluded, or how it was split wrongly."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.data.clarifications import QUOTED_ROWS, UNEVEN_ROWS, Question
+from fabric_fl.data.formats.source import Labels, Multiline, Row
+from fabric_fl.data.read_report import Findings
+from fabric_fl.data.words import word_of
+from fl_device.rows import EMPTY, HEADERS, NOTES, RecordShape
+
+TOTALS, MERGED, TITLES = "rows of totals", "rows that only continue merged cells", "rows above the header"
+_ONE = {
+    EMPTY: "empty row",
+    HEADERS: "repeated header",
+    NOTES: "note",
+    TOTALS: "row of totals",
+    MERGED: "row that only continues merged cells",
+    TITLES: "row above the header",
+}
+_NAMED = 5  # rows of one kind
+
+
+class _Rows:
+    """How many rows are of one kind, and the numbers of the first ones."""
+
+    def __init__(self) -> None:
+        self.count = 0
+        self.first: list[int] = []
+
+    def add(self, number: int) -> None:
+        self.count += 1
+        if len(self.first) < _NAMED:
+            self.first.append(number)
+
+    def __str__(self) -> str:
+        more = ", …" if self.count > len(self.first) else ""
+        return f"{'row' if self.count == 1 else 'rows'} {', '.join(map(str, self.first))}{more}"
+
+
+class RowAccount:
+    """Collect the rows that are excluded or irregular, and name them.
+
+    Args:
+        above: The rows up to the header, which is the last of them.
+        first: The number of the first row.
+        records: The first rows below the header.
+        answers: What the table's owner has answered.
+    """
+
+    def __init__(self, above: Sequence[Row], first: int, records: Sequence[Row], answers: Mapping[str, str]) -> None:
+        *titles, header = above
+        self._shape, self._width, self._answers = RecordShape(header, records), len(header), answers
+        self._excluded: dict[str, _Rows] = defaultdict(_Rows)
+        self._widths: dict[int, _Rows] = defaultdict(_Rows)  # Of the records that are not as wide as the header.
+        self._regular, self._joined, self._lost = _Rows(), _Rows(), _Rows()
+        self._pending: dict[int, int] = {}  # The width of each irregular row that is not known to be a record yet.
+        self._swallowed = 0
+        self.check_quotes(range(first, first + len(above)), above)
+        for number, row in enumerate(titles, first):
+            if isinstance(row, Labels):
+                self.exclude(row.kind, number)
+            elif any(map(word_of, row)):
+                self.exclude(TITLES, number)
+                if self._shape.has_numbers and self._shape.is_like_record(row):
+                    self._lost.add(number)
+
+    def exclude(self, kind: str, number: int) -> None:
+        """Note a row that is no record. `kind` is what such rows are called; "" if they need no note."""
+        if kind:
+            self._excluded[kind].add(number)
+
+    def check_quotes(self, numbers: Iterable[int], rows: Sequence[Row]) -> None:
+        """Note the rows in which a cell holds whole records."""
+        for number, row in zip(numbers, rows, strict=True):
+            if isinstance(row, Multiline) and (count := self._shape.swallowed(row, row.separator)):
+                self._joined.add(int(number))
+                self._swallowed += count
+
+    def note_width(self, number: int, width: int) -> None:
+        """Note a row of the present block that is not as wide as the header."""
+        self._pending[number] = width
+
+    def add_records(self, numbers: npt.NDArray[np.int64]) -> None:
+        """Take the numbers of the records in the present block."""
+        regular = numbers
+        if self._pending:
+            is_irregular = np.isin(numbers, [*self._pending])
+            for number in numbers[is_irregular].tolist():
+                self._widths[self._pending[number]].add(number)
+            regular = numbers[~is_irregular]
+            self._pending.clear()
+        self._regular.first += regular[: _NAMED - len(self._regular.first)].tolist()
+        self._regular.count += len(regular)
+
+    def report(self, findings: Findings) -> None:
+        """Add what the table's owner should know or answer."""
+        if self._joined.count and QUOTED_ROWS not in self._answers:
+            text = (
+                f"In {self._joined}, quotation marks join {self._swallowed:,} lines that look like records. This "
+                "happens when one cell begins with a quotation mark and a later one ends with one. Are they rows?"
+            )
+            findings.ask(Question.of(QUOTED_ROWS, text))
+        for kind, rows in sorted(self._excluded.items()):
+            called = kind if rows.count > 1 else _ONE.get(kind, kind.removesuffix("s"))
+            findings.notes.append(f"{rows.count} {called} passed over" + (f" ({rows})" if kind != EMPTY else ""))
+        if self._lost.count:
+            findings.doubts.append(f"the header is below {self._lost}: if these are records, move it to the top")
+        if UNEVEN_ROWS not in self._answers:
+            self._report_widths(findings)
+
+    def _report_widths(self, findings: Findings) -> None:
+        widths = {**self._widths, self._width: self._regular}
+        counts = +Counter({width: rows.count for width, rows in widths.items()})
+        wide, short = self._shape.odd_widths(counts)
+        if wide:
+            usual = max(counts.keys() - {*wide, *short}, key=counts.__getitem__)
+            found = " and ".join(f"{width} in {widths[width]}" for width in wide[:_NAMED])
+            text = (
+                f"Most rows have {usual} cells, but there are {found}. A separator within a number or a text moves the "
+                "later values into other columns: correct such rows in your file. Are all values in their columns?"
+            )
+            findings.ask(Question.of(UNEVEN_ROWS, text, assumed="correct"))
+        if short:
+            found = " and ".join(str(widths[width]) for width in short[:_NAMED])
+            findings.doubts.append(
+                f"there are fewer cells than the header has in {found}: the last ones count as empty, which is wrong "
+                "if a separator is missing"
+            )

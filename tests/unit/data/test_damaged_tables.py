@@ -1,0 +1,125 @@
+"""Stray quotation marks and separators: the values are right, or the reader names the row."""
+
+import random
+import re
+
+import pytest
+from owntables import column_of, number, open_questions, schema_with
+from soaking import times
+
+from fabric_fl.data import ReadingOptions, TableError, examine, read_table
+
+# Every number fits every column, so that a value that has moved is not noticed by its range.
+SCHEMA = schema_with(*(number(name, "if_missing: flag", 10**6) for name in ("visits", "drugs")))
+
+
+def saved(tmp_path, lines):
+    (tmp_path / "table.csv").write_text("".join(f"{line}\n" for line in lines), encoding="utf-8")
+    return tmp_path / "table.csv"
+
+
+def clean_file(draw):
+    """Return a separator, the lines of a table as one of several programs writes it, and its records."""
+    separator, ending = draw.choice(",;\t|"), draw.random() < 0.2
+    names = ["id", "visits", "drugs", "sick", *draw.sample(["weight", "remark", "ward"], draw.randrange(4))]
+    draw.shuffle(names)
+    quote = draw.choice(["{}", "{}", '"{}"']).format
+    lines, records = [separator.join(map(quote, names))], []
+    for index in range(draw.choice((30, 30, 450))):
+        cells = {name: str(draw.randrange(100)) for name in ("visits", "drugs", "weight")}
+        cells |= {"id": str(index), "sick": draw.choice("01"), "ward": "A", "remark": draw.choice(["", "", "seen"])}
+        lines.append(separator.join(quote(cells[name]) for name in names) + separator * ending)
+        records.append({"visits": cells["visits"], "drugs": cells["drugs"], "sick": cells["sick"] == "1"})
+    return separator, lines, records
+
+
+def damage(draw, lines, separator):
+    """Add or remove a separator or a quotation mark in up to three rows, and return the numbers of these."""
+    rows, kind = draw.sample(range(1, len(lines)), draw.randint(1, 3)), draw.choice(["more", "fewer", "any", "pair"])
+    for order, row in enumerate(sorted(rows)):
+        line = lines[row]
+        edges = [at for at, char in enumerate(line) if char == separator]
+        if kind == "fewer":
+            at = draw.choice(edges)
+            lines[row] = line[:at] + line[at + 1 :]
+            continue
+        at = draw.randrange(len(line) + 1)
+        if kind == "pair":  # One cell begins with a quotation mark, and a later one ends with one.
+            at = draw.choice([*edges, len(line)] if order % 2 else [0, *(edge + 1 for edge in edges)])
+        elif kind == "more" and separator == "," and line[:at].count('"') % 2:
+            at = draw.choice(edges)  # Within quotation marks, "2,5" is a correct cell with another number.
+        lines[row] = line[:at] + (separator if kind == "more" else '"') + line[at:]
+    return {row + 1 for row in rows}
+
+
+def test_damaged_files_give_the_right_values_or_a_message_with_a_damaged_row(tmp_path):
+    named, seeds = 0, range(times(300, 5000))
+    for seed in seeds:
+        draw = random.Random(seed)
+        separator, lines, records = clean_file(draw)
+        if seed % 10 == 0:
+            table = read_table(saved(tmp_path, lines), SCHEMA)
+            assert ([*table.records()], table.notes) == (records, ()), seed
+        rows = damage(draw, lines, separator)
+        try:
+            examined = examine(saved(tmp_path, lines), SCHEMA)
+        except TableError as error:
+            said, rows = [error.message], {*range(min(rows), max(rows) + 1)}  # Joined lines count as one row.
+        else:
+            if not examined.problems and [*examined.table.records()] == records:
+                continue
+            said = [*(each.text for each in (*examined.problems, *examined.questions)), *examined.notes]
+        places = {
+            int(row) for some in re.findall(r"rows? ([\d, ]+)", " ".join(said)) for row in re.findall(r"\d+", some)
+        }
+        assert places & rows, (seed, said)
+        named += 1
+    assert named > len(seeds) / 2
+
+
+def remarks(**texts):
+    return ["id,visits,drugs,sick,remark", *(f"{at},{at},3,{at % 2},{texts.get(f'r{at}', '')}" for at in range(30))]
+
+
+def test_rows_between_stray_quotation_marks_are_rejected_until_the_owner_says_what_they_are(tmp_path):
+    path = saved(tmp_path, remarks(r3='"dizzy', r20='scar of 2"', r25='"one, quoted"'))
+
+    with pytest.raises(TableError, match="In row 5, quotation marks join 18 lines"):
+        read_table(path, SCHEMA)
+    assert column_of(path, SCHEMA, "visits", answers={"quoted-rows": "rows"}) == [*map(str, range(30))]
+    assert len(column_of(path, SCHEMA, "visits", answers={"quoted-rows": "cell"})) == 13
+
+
+def test_the_remedy_for_a_quotation_mark_that_is_never_closed_works(tmp_path):
+    path = saved(tmp_path, remarks(r3='"dizzy'))
+    with pytest.raises(TableError, match="--answer quoted-rows=rows"):
+        read_table(path, SCHEMA)
+    assert len(column_of(path, SCHEMA, "visits", answers={"quoted-rows": "rows"})) == 30
+
+
+def test_a_remark_of_several_lines_with_commas_is_one_cell(tmp_path):
+    table = read_table(saved(tmp_path, remarks(r3='"seen\npale, tired, thin, weak, dizzy\n2 visits"')), SCHEMA)
+    assert (len(table), table.notes) == (30, ())
+
+
+def test_a_few_rows_with_an_empty_cell_too_many_are_asked_about(tmp_path):
+    lines = remarks()
+    lines[8] += ","
+    path = saved(tmp_path, lines)
+
+    assert open_questions(path, SCHEMA) == {"uneven-rows": "correct"}
+    assert "Most rows have 5 cells, but there are 6 in row 9." in read_table(path, SCHEMA).doubts[0]
+    assert read_table(path, SCHEMA, ReadingOptions(answers={"uneven-rows": "correct"})).notes == ()
+
+
+def test_a_program_that_omits_empty_cells_at_the_end_raises_no_doubt(tmp_path):
+    lines = [line.removesuffix(",") for line in remarks(r3="seen", r9="seen")]
+    assert read_table(saved(tmp_path, [*lines, "Total,435,,,,,"]), SCHEMA).doubts == ()
+
+
+def test_rows_above_the_header_are_counted_and_records_among_them_are_named(tmp_path):
+    header, *rows = remarks()
+    table = read_table(saved(tmp_path, ["Export of May", "", header, *rows]), SCHEMA)
+    assert (table.notes, table.doubts) == (("1 row above the header passed over (row 1)",), ())
+    (doubt,) = read_table(saved(tmp_path, [*rows[:2], header, *rows[2:]]), SCHEMA).doubts
+    assert doubt.startswith("the header is below rows 1, 2")

@@ -42,9 +42,13 @@ def ending(story: Story) -> Iterator[str]:
         score = result.scores[outcome.name]
         contribution = "-" if score.contribution is None else f"{score.contribution:.2f}"
         errors = f"{outcome.alone:.0f} g", f"{outcome.common:.0f} g"
-        rows.append((outcome.name, str(outcome.records), *errors, contribution, f"{score.payment:,}"))
+        rows.append(
+            (outcome.name, str(outcome.records), *errors, contribution, f"{score.training:,}", f"{score.checking:,}")
+        )
     yield ""
-    yield from aligned(("organisation", "records", "own model", "common model", "contribution", "payment"), rows)
+    yield from aligned(
+        ("organisation", "records", "own model", "common model", "contribution", "for training", "for checking"), rows
+    )
     yield ""
     yield "The models' columns give the typical error on each clinic's held-out records. Payments are tokens."
     if result.committed.task.masking is None:
@@ -54,6 +58,7 @@ def ending(story: Story) -> Iterator[str]:
     yield f"Model {result.number}: {result.digest}"
     verdict = "every digest is identical" if story.replay["identical"] else "THE DIGESTS DIFFER"
     yield f"Audit: a separate process recomputed {story.replay['rounds']} rounds, and {verdict}."
+    yield from result.scores.findings
 
 
 def write(story: Story, folder: Path, seconds: float) -> tuple[Path, Path]:

@@ -85,13 +85,14 @@ def example(trade: str, home: Path | None, plain: bool, seeds: int | None, out: 
             f"{organisation.alone:.4g}",
             f"{organisation.common:.4g}",
             organisation.verdict,
+            organisation.paid - organisation.checking,
+            organisation.checking,
             organisation.paid,
         )
         for organisation in outcomes
     ]
-    out.table(
-        ("ORGANISATION", "RECORDS", f"OWN MODEL ({running.measure})", "COMMON MODEL", "TOGETHER", "PAID"), rows, value
-    )
+    models = (f"OWN MODEL ({running.measure})", "COMMON MODEL", "TOGETHER")
+    out.table(("ORGANISATION", "RECORDS", *models, "TRAINING", "CHECKING", "PAID"), rows, value)
     if not plain:
         tell(_MASKED)
 

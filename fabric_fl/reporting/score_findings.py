@@ -22,10 +22,14 @@ from fl_chaincode.records import Merit, Opening, Settlement, Task
 if TYPE_CHECKING:
     from fabric_fl.ledger import FLLedger
 
-_NEGLIGIBLE = 50
-"""A score is as good as 0 if the typical update's is this many times as large."""
+# The limits were chosen with `make bench-scores`, which shows how often each finding occurs for honest members.
+_MEASURABLE = 50
+"""If the typical score has fewer millionths, a score of 0 may be due to rounding."""
 
-_BY_CHANCE = 4
+_NEGLIGIBLE = 500
+"""A score for new work is as good as 0 if the typical update's is this many times as large."""
+
+_BY_CHANCE = 10
 """Honest updates do harm now and then. Harm is reported if it occurs in more than one of this many rounds."""
 
 _DOUBTFUL = 3
@@ -33,10 +37,7 @@ _DOUBTFUL = 3
 
 _NEAR_AVERAGE = AVERAGE // 5
 
-INDISTINCT = (
-    "The scorers could not tell the members apart: they disagree too much about the same updates, so every "
-    "contribution stays near 1. This does not show that all members' data are equally useful."
-)
+INDISTINCT = "The scorers could not tell the members apart: they disagree too much, so every contribution is near 1."
 UNCOMPARED = "The scorers could not tell the members apart: each round had only one update, which counts as average."
 
 
@@ -47,7 +48,8 @@ class IdleRounds:
     Attributes:
         scored: Rounds in which at least two others scored the update.
         zero: Rounds in which it changed nothing.
-        copies: Rounds in which it only repeated what all members could read, while the typical update did not.
+        copies: Rounds in which it only repeated what all members could read, while the typical update did not. A copy
+            with added noise is not recognised, nor is one that helped fewer than two scorers.
         harmful: Rounds in which it raised the others' loss, clearly more than the typical update did. 0 if that was
             rare enough to be chance.
     """
@@ -146,9 +148,9 @@ def _kinds(
     # The score for new work is never above that for helping, so harm alone says nothing about what was new.
     novelty = median_high(max(abs(new - min(0, score)) for score, new in scores) for scores in given.values())
     for unit, tally in helped.items():
-        if effect >= _NEGLIGIBLE and _is_majority([scores == (0, 0) for scores in given[unit]]):
+        if effect >= _MEASURABLE and _is_majority([scores == (0, 0) for scores in given[unit]]):
             yield unit, "zero"
-        elif novelty >= _NEGLIGIBLE and _is_copy(given[unit], novelty // _NEGLIGIBLE):
+        elif novelty >= _MEASURABLE and _is_copy(given[unit], max(1, novelty // _NEGLIGIBLE)):
             yield unit, "copies"
         elif _is_harmful(tally, [score for score, _ in given[unit]]):
             yield unit, "harmful"
@@ -164,12 +166,12 @@ def _is_harmful(tally: merit_rule.Tally, scores: Sequence[int]) -> bool:
     """
     gap = tally.typical - tally.score
     is_unanimous = max(scores) < 0 < tally.typical and gap > merit_rule.CAUTION * tally.disagreement
-    return tally.score < 0 and (gap > tally.typical_disagreement or is_unanimous)
+    return tally.score < 0 and (gap > 2 * tally.typical_disagreement or is_unanimous)
 
 
 def _is_copy(scores: Sequence[tuple[int, int]], negligible: int) -> bool:
     """Return whether the scorers that an update helped found nothing new in it."""
-    found_nothing = [abs(new) <= negligible for helped, new in scores if helped > _NEGLIGIBLE * negligible // 5]
+    found_nothing = [abs(new) <= negligible for helped, new in scores if helped > 10 * negligible]
     return len(found_nothing) >= SCORERS and _is_majority(found_nothing)
 
 

@@ -9,6 +9,7 @@ from fabric_fl._command_text import command_line
 from fabric_fl.blobs import BlobStore
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.coin_selection import entries_covering, pay_from
+from fabric_fl.ledger.display_names import named
 from fabric_fl.tasks.masking_check import require_hidden
 from fabric_fl.tasks.notices import task_notices
 from fabric_fl.tasks.resolve import resolve, with_msp_ids
@@ -43,8 +44,10 @@ def create_task(
     store.put(draft.initial)
     budget = draft.spec["budget"]
     created = pay_from(ledger, msp_id, budget, lambda inputs: ledger.create_task(draft.spec, inputs))
-    for notice in task_notices(created):
-        notify(notice)
+    notices = task_notices(created)
+    names = {member.msp_id: member.name for member in ledger.participants()} if notices else {}
+    for notice in notices:
+        notify(named(notice, names))
     return created
 
 

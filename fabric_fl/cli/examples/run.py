@@ -30,6 +30,7 @@ from fabric_fl.learning.local_training import train_alone
 from fabric_fl.learning.registry import part_of
 from fabric_fl.models import CommittedModels
 from fabric_fl.network import Consortium
+from fabric_fl.reporting.payments import split_payments
 from fabric_fl.tabular.benefit.local_baseline import trainer_alone
 
 Tell = Callable[[str], None]
@@ -62,7 +63,8 @@ class Outcome:
         measure: What the two errors are.
         alone: The error of the model that it trained by itself.
         common: The error of the common one.
-        paid: Tokens for its part in the training.
+        paid: Tokens for training and for checking.
+        checking: The part of them that was for checking.
     """
 
     name: str
@@ -71,6 +73,7 @@ class Outcome:
     alone: float
     common: float
     paid: int
+    checking: int = 0
 
     @property
     def verdict(self) -> str:
@@ -164,17 +167,17 @@ class RunningExample:
         with open_session(next(iter(self._files))) as session:
             task = session.ledger.task(self.task)
             initial = CommittedModels(session.ledger, session.reader, task).read(0)
-            settled = [
-                round_.settlement for round_ in session.ledger.scores(self.task).rounds if round_.settlement is not None
-            ]
+            payments = split_payments(task, session.ledger.scores(self.task).rounds)
         self._tell("each also trains a model on its own data, for as many epochs and with the same scaling")
         training = replace(TrainingTask.from_spec(task), epochs=_EPOCHS * self._example.rounds)
         reached = []
         for (profile, (site, file)), member in zip(self._files.items(), task.trainers, strict=True):
             alone = self.error(task.data or "", _alone(file, training, task.id, member, initial))
             common = self.error(task.data or "", losses[profile])
-            paid = sum(settlement.payments.get(member, 0) for settlement in settled)
-            reached.append(Outcome(site.name, len(site.records), self.measure, alone, common, paid))
+            paid = payments[member]
+            reached.append(
+                Outcome(site.name, len(site.records), self.measure, alone, common, paid.total, paid.checking)
+            )
         return reached
 
     def findings(self, processes: Processes) -> Report:

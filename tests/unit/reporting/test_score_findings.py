@@ -62,7 +62,8 @@ def test_harm_is_found_though_its_sender_disputes_all_other_updates():
 
 
 def test_rare_harm_counts_as_chance():
-    assert findings(*map(beside_useful, (USEFUL, USEFUL, USEFUL, HARMFUL))) == ScoreFindings()
+    assert findings(*map(beside_useful, (*[USEFUL] * 9, HARMFUL))) == ScoreFindings()
+    assert findings(*map(beside_useful, (*[USEFUL] * 8, HARMFUL))).idle == {D: IdleRounds(9, harmful=1)}
 
 
 @pytest.mark.parametrize("lie", [(0, 0), (9000, 0), (-(10**9), -(10**9))])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 import threading
 import warnings
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self
 
@@ -15,13 +15,15 @@ from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.waiting import waits
 from fabric_fl.reporting.contributions import Contributions
-from fabric_fl.reporting.history import history_rows
-from fabric_fl.reporting.model_quality import guesses, outcome, terms_of
+from fabric_fl.reporting.history import history_rows, metrics_of_row
+from fabric_fl.reporting.model_quality import curve_metric, guesses, terms_of
 from fabric_fl.tasks.taskgroup import name_of
 
 if TYPE_CHECKING:
     import pandas as pd
     from matplotlib.axes import Axes
+
+    from fl_chaincode.records import Task
 
 
 _DOES = {
@@ -83,7 +85,9 @@ class TaskBar:
 def history(ledger: FLLedger, task: str) -> pd.DataFrame:
     """Return the metrics of a task's models, with a row for each model's number.
 
-    Metrics are the median of what the organisations measured on their held-out records.
+    A metric's column, such as `loss`, has the median of what the validators measured on their held-out records.
+    `loss_mean` is their mean weighted by these records, if the task reveals their numbers. `loss_min` and `loss_max`
+    are the range.
 
     Raises:
         NotebookPackageError: pandas is not installed.
@@ -95,51 +99,64 @@ def history(ledger: FLLedger, task: str) -> pd.DataFrame:
         raise NotebookPackageError("a history is a DataFrame, and pandas is not installed") from error
     rows = history_rows(ledger, task)
     for row in rows:
-        row["organisations"] = len(row.pop("trainers"))
-        del row["digest"]
+        measured = metrics_of_row(row)
+        row["organisations"] = len(row["trainers"])
+        for key in ("trainers", "digest", "mean", "validators"):
+            row.pop(key, None)
+        row |= {f"{name}_mean": value for name, value in measured.mean.items()}
+        for name in measured.median:
+            row[f"{name}_min"], row[f"{name}_max"] = measured.range(name)
     return pd.DataFrame(rows, columns=None if rows else ["model", "round", "organisations"]).set_index("model")
 
 
 def plot(ledger: FLLedger, task: str, metric: str | None = None) -> Axes:
-    """Draw a metric over a task's models, beside the simplest guess.
+    """Read a task's history, and draw it as `plot_history` does."""
+    return plot_history(ledger.task(task), history_rows(ledger, task), metric)
+
+
+def plot_history(task: Task, rows: Sequence[Mapping[str, Any]], metric: str | None = None) -> Axes:
+    """Draw a metric over a task's models: the validators' mean and range, beside the simplest guess.
 
     Args:
-        ledger: The contract.
-        task: ID of the task.
-        metric: Its name; by default, the most informative one.
+        task: The task's record.
+        rows: Its `history_rows`.
+        metric: The metric's name; by default, the most informative one.
 
     Raises:
-        NotebookPackageError: matplotlib or pandas is not installed.
+        NotebookPackageError: matplotlib is not installed.
         FabricFLError: No model was measured by this metric.
     """
     pyplot = _pyplot()
-    record, table = ledger.task(task), history(ledger, task)
-    if metric is None and kind_of(record.model.kind).answers:
+    if metric is None and kind_of(task.model.kind).answers:
         raise FabricFLError(
-            f"{task} is an analysis, and has no metrics to plot",
+            f"{task.id} is an analysis, and has no metrics to plot",
             code="FL-NOTEBOOK-METRIC",
-            remedy=f"Read its table: me.analysis_table({task!r}).",
+            remedy=f"Read its table: me.analysis_table({task.id!r}).",
         )
-    settled = {scored.round: scored.settlement.metrics for scored in ledger.scores(task).rounds if scored.settlement}
-    told = outcome(record.model.loss, record.data, settled)
-    chosen = metric or (told.curve if told else "")
-    if chosen not in table:
-        measured = [name for name in table if name not in ("round", "examples", "organisations")]
+    measured = {row["model"]: metrics_of_row(row) for row in rows}
+    names = sorted({name for metrics in measured.values() for name in metrics.median})
+    is_counted = any(metrics.examples for metrics in measured.values())
+    chosen = metric or (curve_metric(names, is_counted=is_counted) if names else "")
+    if chosen not in names:
         raise FabricFLError(
-            f"no model of {task} was measured by {chosen}" if chosen else f"no model of {task} was measured yet",
+            f"no model of {task.id} was measured " + (f"by {chosen}" if chosen else "yet"),
             code="FL-NOTEBOOK-METRIC",
-            remedy=f"Choose among {', '.join(measured)}." if measured else "Plot it when the first round is settled.",
+            remedy=f"Choose among {', '.join(names)}." if names else "Plot it when the first round is settled.",
         )
+    points = {number: metrics for number, metrics in measured.items() if chosen in metrics.median}
     axes: Axes
     _, axes = pyplot.subplots(figsize=(7, 3.5), layout="constrained")
-    axes.plot(
-        table.index, table[chosen], color="#08685a", linewidth=2.5, marker="o", markersize=4, label="common model"
-    )
-    guess = guesses(record.model.loss, terms_of(record.data)).get(chosen)
+    label = "mean, weighted by held-out records" if all(own.mean for own in points.values()) else "median"
+    values = [(own.median if label == "median" else own.mean)[chosen] for own in points.values()]
+    axes.plot(list(points), values, color="#08685a", linewidth=2.5, marker="o", markersize=4, label=label)
+    lowest, highest = zip(*(metrics.range(chosen) for metrics in points.values()), strict=True)
+    if lowest != highest:
+        axes.fill_between(list(points), lowest, highest, color="#08685a", alpha=0.15, label="range of the validators")
+    guess = guesses(task.model.loss, terms_of(task.data)).get(chosen)
     if guess is not None:
         axes.axhline(guess, color="#87949b", linestyle="--", label="simplest guess")
-        axes.legend(frameon=False)
-    return _finished(axes, xlabel="model", ylabel=chosen, title=task)
+    axes.legend(frameon=False)
+    return _finished(axes, xlabel="model", ylabel=chosen, title=task.id)
 
 
 def plot_contributions(found: Contributions, names: Mapping[str, str] | None = None, title: str = "") -> Axes:

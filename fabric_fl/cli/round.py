@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from fabric_fl.aggregation.millionths import CAP, ERRORS, NUM_EXAMPLES
+from fabric_fl.aggregation.millionths import ERRORS, NUM_EXAMPLES, examples_in, is_capped, metric_values
 from fabric_fl.cli.support.live_output import LiveLines
 from fabric_fl.cli.support.output import Output, with_decimals, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
@@ -42,7 +42,7 @@ def list_(task: str, profile: Path, out: Output) -> None:
     for round_ in rounds:
         if round_.refused:
             click.echo(f"Round {round_.round}: {round_.refused}.")
-    if note := rounding_note(record, {name for round_ in rounds for name in round_.metrics}):
+    if note := rounding_note(record, {name for round_ in rounds for name in round_.values}):
         click.echo(note)
 
 
@@ -98,9 +98,8 @@ def _short(progress: RoundProgress) -> str:
 
     if progress.status == COMMITTED:
         measured = (
-            f"{name} {metric_text(name, value) if value >= CAP else f'{value / 1e6:.3g}'}"
-            for name, value in sorted(progress.metrics.items())
-            if name != NUM_EXAMPLES
+            f"{name} {metric_text(name, value) if is_capped(value) else f'{value:.3g}'}"
+            for name, value in metric_values(progress.metrics).items()
         )
         return ", ".join((f"round {progress.round}: model {progress.j} committed", *measured))
     if progress.status == WAITING:
@@ -147,12 +146,9 @@ def _details(progress: RoundProgress) -> Iterator[str]:
 
 
 def _metrics(progress: RoundProgress) -> str:
-    listed = " ".join(
-        f"{name} {metric_text(name, progress.metrics[name])}"
-        for name in sorted(progress.metrics.keys() - {NUM_EXAMPLES})
-    )
-    examples = progress.metrics.get(NUM_EXAMPLES)
-    return listed if examples is None else f"{listed} on {metric_text(NUM_EXAMPLES, examples)} examples"
+    listed = " ".join(f"{name} {metric_text(name, value)}" for name, value in metric_values(progress.metrics).items())
+    examples = examples_in(progress.metrics)
+    return listed if examples is None else f"{listed} on {examples} examples"
 
 
 def rounding_note(task: Task, names: Iterable[str]) -> str:
@@ -167,8 +163,10 @@ def rounding_note(task: Task, names: Iterable[str]) -> str:
     )
 
 
-def metric_text(name: str, value: int) -> str:
-    """Return a metric as people read it; on the ledger it is in millionths, and a capped one stands for any above."""
+def metric_text(name: str, value: float) -> str:
+    """Return a metric, given as an ordinary number, as people read it. A capped one stands for any above."""
+    from fabric_fl.reporting import history
+
     if name == NUM_EXAMPLES:
-        return f"{value / 1e6:.0f}"
-    return f"≥{CAP // 10**6} (capped)" if value >= CAP else f"{value / 1e6:.4f}"
+        return f"{value:.0f}"
+    return f"≥{value:.0f} (capped)" if value > 0 and is_capped(value) else history.metric_text(value)

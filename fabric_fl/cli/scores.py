@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from fabric_fl._command_text import command_line
-from fabric_fl.aggregation.millionths import NUM_EXAMPLES
+from fabric_fl.aggregation.millionths import NUM_EXAMPLES, with_examples
 from fabric_fl.cli.shapley import NEWEST, show_values
 from fabric_fl.cli.support.allow_option import with_allow
 from fabric_fl.cli.support.files import require_files
@@ -220,10 +220,11 @@ def _measured(ledger: FLLedger, task: str, settlement: Settlement) -> dict[str, 
 def _show_metrics(task: Task, j: int, measured: Mapping[str, Mapping[str, int]]) -> None:
     from fabric_fl.cli.round import metric_text, rounding_note
 
-    names = sorted({name for metrics in measured.values() for name in metrics})
+    values = {msp_id: with_examples(metrics) for msp_id, metrics in measured.items()}
+    names = sorted({name for metrics in values.values() for name in metrics})
     rows = [
         (msp_id, *(metric_text(name, metrics[name]) if name in metrics else "" for name in names))
-        for msp_id, metrics in measured.items()
+        for msp_id, metrics in values.items()
     ]
     click.echo(f"\nModel {j} on each validator's held-out records:")
     for line in aligned([("VALIDATOR", *(_HEADINGS.get(name, name.upper()) for name in names)), *rows]):

@@ -18,6 +18,7 @@ from dataclasses import asdict, dataclass, field
 
 from fabric_fl.aggregation import BlobError
 from fabric_fl.aggregation.header import decode_header, header_length
+from fabric_fl.aggregation.millionths import metric_values
 from fabric_fl.blobs import BlobRefusedError, BlobUnreachableError
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.roles.publisher import ModelPublisher
@@ -55,7 +56,7 @@ class ExpiredRounds:
     left: list[str] = field(default_factory=list)
     unsettled: dict[str, str] = field(default_factory=dict)
     best: str = ""
-    loss: int = 0
+    loss: float = 0
 
 
 class Horizon:
@@ -198,9 +199,9 @@ class Horizon:
             settlement = Settlement.from_json(self._part.ledger.record(Settlement.key_of(self._part.task.id, number)))
         except LedgerRefused:  # there is none
             return
-        loss = settlement.metrics.get("loss")
-        if loss is not None and (not passed.best or loss < passed.loss):
-            passed.best, passed.loss = digest, loss
+        loss = metric_values(settlement.metrics).get("loss")
+        if loss is not None and (not passed.best or loss * 1e6 < passed.loss):
+            passed.best, passed.loss = digest, loss * 1e6
 
     def _sweep(self, needed: frozenset[str], passed: ExpiredRounds) -> None:
         """Delete what nothing needs any more."""

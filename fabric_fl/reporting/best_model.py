@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from fabric_fl.aggregation.millionths import CAP
+from fabric_fl.aggregation.millionths import is_capped, metric_values
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import in_words
@@ -20,16 +20,18 @@ class BestModel:
 
     Attributes:
         number: Which one.
-        loss: The median of what they measured, in millionths.
+        loss: The median of what they measured, in millionths, and not capped.
         after: How many later models were measured; none of them is better.
+        value: The same loss as an ordinary number.
     """
 
     number: int
     loss: int
     after: int
+    value: float
 
     def __str__(self) -> str:
-        told = f"best: model {self.number} (loss {self.loss / 1e6:.4g})"
+        told = f"best: model {self.number} (loss {self.value:.4g})"
         if not self.after:
             return told
         return f"{told}; the {in_words(self.after)} after it {'was' if self.after == 1 else 'were'} worse"
@@ -37,15 +39,11 @@ class BestModel:
 
 def best_model(board: ScoreBoard) -> BestModel | None:
     """Return a task's best model; None where nobody has measured a loss."""
-    losses = {
-        scored.j: scored.settlement.metrics["loss"]
-        for scored in board.rounds
-        if scored.settlement is not None and "loss" in scored.settlement.metrics
-    }
+    losses = _losses(board)
     if not losses:
         return None
     number = min(losses, key=lambda j: (losses[j], j))
-    return BestModel(number, losses[number], sum(j > number for j in losses))
+    return BestModel(number, round(losses[number] * 1e6), sum(j > number for j in losses), losses[number])
 
 
 def number_to_use(ledger: FLLedger, task: str) -> int:
@@ -60,9 +58,16 @@ def number_to_use(ledger: FLLedger, task: str) -> int:
 
 def diverges(board: ScoreBoard) -> bool:
     """Return whether the newest settled model's loss is beyond all bounds, or far above the best one before it."""
-    settled = [round_.settlement for round_ in board.rounds if round_.settlement is not None]
-    losses = [settlement.metrics["loss"] for settlement in settled if "loss" in settlement.metrics]
+    losses = _losses(board)
     if not losses:
         return False
-    *before, newest = losses
-    return newest >= CAP or (bool(before) and newest > _TIMES * max(1, min(before)))
+    *before, newest = losses.values()
+    if is_capped(newest):
+        return newest > 0
+    return bool(before) and newest > _TIMES * (min(before) if min(before) > 0 else 1e-6)
+
+
+def _losses(board: ScoreBoard) -> dict[int, float]:
+    """Return the median loss of each model that was measured, by its number."""
+    settled = [scored.settlement for scored in board.rounds if scored.settlement is not None]
+    return {each.j: metric_values(each.metrics)["loss"] for each in settled if "loss" in each.metrics}

@@ -1,34 +1,155 @@
-"""A task's committed models, one row each: what was measured of them, and who trained them."""
+"""A task's committed models, one row each: what was measured of them, and who trained them.
+
+Decisions, such as stopping and the best model, use the median of the validators' figures, which one liar cannot move.
+With uneven organisations the median describes only one of them, so people are shown the mean and the range.
+"""
 
 from __future__ import annotations
 
+import math
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
 from typing import Any
 
-from fabric_fl.aggregation.millionths import NUM_EXAMPLES
+from fabric_fl.aggregation.millionths import examples_in, metric_values
 from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.display_names import distinct
+from fl_chaincode.records import Opening, Settlement
+
+MEAN = "mean over the validators, weighted by their held-out records"
+MEDIAN = "median of the validators"
+
+
+@dataclass(frozen=True)
+class Figures:
+    """What one validator measured of a model.
+
+    Attributes:
+        metrics: Ordinary numbers by name.
+        examples: Number of its held-out records; None if the task does not reveal it.
+    """
+
+    metrics: Mapping[str, float]
+    examples: int | None
+
+
+@dataclass(frozen=True)
+class RoundMetrics:
+    """What the validators measured of one committed model, in ordinary numbers.
+
+    Attributes:
+        median: The lower median of each metric, as the settlement has it.
+        validators: By MSP ID, the figures that went into the settlement.
+    """
+
+    median: Mapping[str, float]
+    validators: Mapping[str, Figures]
+
+    @property
+    def examples(self) -> int | None:
+        """The held-out records of all validators together; None unless each has revealed its number."""
+        counts = [figures.examples or 0 for figures in self.validators.values()]
+        return sum(counts) if counts and min(counts) > 0 else None
+
+    @property
+    def mean(self) -> dict[str, float]:
+        """Each metric's mean, weighted by held-out records. Empty if `examples` is None."""
+        if self.examples is None:
+            return {}
+        weighted = {name: self._weighted(name) for name in self.median}
+        return {
+            name: math.fsum(value * count for value, count in pairs) / sum(count for _, count in pairs)
+            for name, pairs in weighted.items()
+            if pairs
+        }
+
+    @property
+    def shown(self) -> Mapping[str, float]:
+        """The figures to show to people: `mean`, or `median` if there is no mean."""
+        return self.mean or self.median
+
+    @property
+    def label(self) -> str:
+        """A phrase that says what `shown` is."""
+        return MEDIAN if self.examples is None else MEAN
+
+    def range(self, name: str) -> tuple[float, float]:
+        """Return the lowest and the highest value that a validator measured of one of the metrics in `median`."""
+        values = [value for value, _ in self._weighted(name)] or [self.median[name]]
+        return min(values), max(values)
+
+    def _weighted(self, name: str) -> list[tuple[float, int]]:
+        return [(own.metrics[name], own.examples or 0) for own in self.validators.values() if name in own.metrics]
+
+
+def round_metrics(settlements: Iterable[Settlement], openings: Iterable[Opening]) -> dict[int, RoundMetrics]:
+    """Return the metrics of each settled round that has some, by its number.
+
+    Args:
+        settlements: The rounds to look at.
+        openings: The openings of at least these rounds. One that came after its round's settlement does not count.
+    """
+    opened: dict[int, dict[str, Figures]] = defaultdict(dict)
+    for opening in openings:
+        if values := metric_values(opening.metrics):
+            opened[opening.round][opening.organisation] = Figures(values, examples_in(opening.metrics))
+    return {
+        settled.round: RoundMetrics(
+            median, {msp_id: own for msp_id, own in opened[settled.round].items() if msp_id in settled.scorers}
+        )
+        for settled in settlements
+        if (median := metric_values(settled.metrics))
+    }
+
+
+def read_round_metrics(ledger: FLLedger, task: str, settlements: Iterable[Settlement]) -> dict[int, RoundMetrics]:
+    """Return `round_metrics` for a task's settlements, for which this reads all openings of the task."""
+    measured = [settled for settled in settlements if settled.metrics]
+    return round_metrics(measured, ledger.records(Opening, {"task": task}) if measured else ())
 
 
 def history_rows(ledger: FLLedger, task: str) -> list[dict[str, Any]]:
     """Return a row for each committed round.
 
-    A row has the numbers of `model` and `round`; the metrics, each the median of what the validators measured on
-    held-out records; how many `examples` those were; the `trainers` by name; and the model's `digest`.
+    A row has the numbers of `model` and `round`, the `trainers` by name, and the model's `digest`. Once validators have
+    measured the model, it also has the median of each metric and of their numbers of `examples`; `validators`, with
+    each one's own figures by its name; and `mean`, as in `RoundMetrics`.
 
     Raises:
         LedgerRefused: There is no such task.
     """
     scored_rounds = ledger.scores(task).rounds
     names = {member.msp_id: member.name for member in ledger.participants()}
+    keys = distinct(names)  # Two organisations may have registered the same name.
     digests = {model.j: model.digest for model in ledger.models(task)}
+    measured = read_round_metrics(ledger, task, (scored.settlement for scored in scored_rounds if scored.settlement))
     rows = []
     for scored in scored_rounds:
-        metrics = dict(scored.settlement.metrics) if scored.settlement is not None else {}
-        examples = metrics.pop(NUM_EXAMPLES, None)
-        rows.append(
-            {"model": scored.j, "round": scored.round}
-            | {name: value / 1e6 for name, value in sorted(metrics.items())}
-            | ({} if examples is None else {"examples": examples // 10**6})
-            | {"trainers": tuple(names.get(msp_id, msp_id) for msp_id in scored.included or ())}
-            | {"digest": digests[scored.j]}
-        )
+        row: dict[str, Any] = {"model": scored.j, "round": scored.round}
+        if scored.settlement is not None and (metrics := measured.get(scored.round)):
+            row |= _cells(Figures(metrics.median, examples_in(scored.settlement.metrics)))
+            row["mean"] = metrics.mean
+            row["validators"] = {keys.get(msp_id, msp_id): _cells(own) for msp_id, own in metrics.validators.items()}
+        row["trainers"] = tuple(names.get(msp_id, msp_id) for msp_id in scored.included or ())
+        rows.append(row | {"digest": digests[scored.j]})
     return rows
+
+
+def metrics_of_row(row: Mapping[str, Any]) -> RoundMetrics:
+    """Return the metrics in one of `history_rows`, with the validators by name."""
+    validators = {
+        name: Figures({key: value for key, value in own.items() if key != "examples"}, own.get("examples"))
+        for name, own in row.get("validators", {}).items()
+    }
+    names = sorted({name for own in validators.values() for name in own.metrics})
+    return RoundMetrics({name: row[name] for name in names}, validators)
+
+
+def metric_text(value: float) -> str:
+    """Write a metric with four decimals, or with four digits and an exponent if it is very large or very small."""
+    return f"{value:.4f}" if value == 0 or 1e-3 <= abs(value) < 1e5 else f"{value:.3e}"
+
+
+def _cells(figures: Figures) -> dict[str, float]:
+    return {**figures.metrics} | ({} if figures.examples is None else {"examples": figures.examples})

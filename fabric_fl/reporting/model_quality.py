@@ -11,7 +11,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
 
-from fabric_fl.aggregation.millionths import CAP, NUM_EXAMPLES
+from fabric_fl.aggregation.millionths import examples_in, is_capped, metric_values
 from fabric_fl.data import DataSpec, SchemaError
 from fabric_fl.data.schema import CELLS, Number
 
@@ -58,7 +58,7 @@ def outcome(loss: str, data: str | None, settled: Mapping[int, Mapping[str, int]
         data: What the task says of everybody's tables; None where it says nothing.
         settled: Metrics in millionths, by round.
     """
-    measured = {number: metrics for number, metrics in settled.items() if metrics}
+    measured = {number: values for number, metrics in settled.items() if (values := metric_values(metrics))}
     if not measured:
         return None
     last = max(measured)
@@ -67,14 +67,16 @@ def outcome(loss: str, data: str | None, settled: Mapping[int, Mapping[str, int]
     judge = "loss" if "loss" in newest else told
     known = {number: metrics[judge] for number, metrics in measured.items() if judge in metrics}
     best = min(known, key=lambda number: (-known[number] if rises(judge) else known[number], number))
-    examples = newest.get(NUM_EXAMPLES)
-    terms = terms_of(data)
-    value, guess = measured[best].get(told, newest[told]) / 1e6, guesses(loss, terms).get(told)
-    count = None if examples is None else examples // 10**6
-    wrong = newest.get("loss", 0) >= CAP
-    sentence = _WRONG if wrong else _sentence(told, value, guess, terms, count)
-    curve = "loss" if count is None and "loss" in newest else told
-    return Outcome(told, curve, newest[told] / 1e6, guess, best, last, count, sentence, value)
+    terms, count = terms_of(data), examples_in(settled[last])
+    value, guess = measured[best].get(told, newest[told]), guesses(loss, terms).get(told)
+    sentence = _WRONG if is_capped(newest.get("loss", 0)) else _sentence(told, value, guess, terms, count)
+    curve = curve_metric(newest, is_counted=count is not None)
+    return Outcome(told, curve, newest[told], guess, best, last, count, sentence, value)
+
+
+def curve_metric(metrics: Collection[str], *, is_counted: bool) -> str:
+    """Return the metric to plot. A task that does not reveal its numbers of records rounds shares, but not the loss."""
+    return "loss" if not is_counted and "loss" in metrics else main_metric(metrics)
 
 
 def main_metric(metrics: Collection[str]) -> str:
@@ -154,7 +156,8 @@ def _sentence(metric: str, value: float, guess: float | None, terms: DataSpec | 
         return f"The common model is {usually} off by {_short(off * scale)}{unit}{beside}."
     digits = decimals(examples)
     beside = f"; the simplest guess has {guess:.{digits}f}" if guess is not None else ""
-    return f"The common model's {metric} is {value:.{digits}f}{beside}."
+    written = f"{value:.{digits}f}" if value == 0 or 10**-digits <= abs(value) < 1e5 else f"{value:.3g}"
+    return f"The common model's {metric} is {written}{beside}."
 
 
 def _short(value: float) -> str:

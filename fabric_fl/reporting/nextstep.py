@@ -21,6 +21,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from fabric_fl._command_text import command_line
+from fabric_fl.aggregation.millionths import metric_values
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.display_names import all_of, called, organisations
 from fabric_fl.ledger.refusals import last_refusals
@@ -288,13 +289,13 @@ def _refused(ledger: FLLedger, status: TaskStatus) -> Iterator[Step]:
 def _stalled(ledger: FLLedger, status: TaskStatus) -> Iterator[Step]:
     """Yield, for the sponsor of a task that learns no more, what its remaining rounds cost."""
     task, head = status.task, status.head
-    losses: list[int] = []
+    losses: list[float] = []
     for number in range(head.round, 0, -1):
         if len(losses) == 2 * _STALLED or number < head.round - 3 * _STALLED:
             break
         with suppress(LedgerRefused):  # a round that is not settled, or ended without a model
             metrics = ledger.record(Settlement.key_of(task.id, number))["metrics"]
-            losses += [metrics["loss"]] if "loss" in metrics else []
+            losses += [metric_values(metrics)["loss"]] if "loss" in metrics else []
     if len(losses) < 2 * _STALLED or min(losses[:_STALLED]) < min(losses[_STALLED:]):
         return
     left = ledger.record(Escrow.key_of(task.id))["amount"] if task.budget else 0

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from math import isqrt
 
+from fabric_fl.aggregation.millionths import metric_values
 from fabric_fl.ledger.display_names import called, joined, organisations
 from fabric_fl.reporting.contributions import relative
 from fabric_fl.reporting.masking_notice import graded_together
@@ -57,8 +58,10 @@ def masked(task: Task) -> Iterator[str]:
 
 def loss_text(settlement: Settlement) -> str:
     """Return the loss of a round's model, the median of what validators measured; empty if none did."""
-    loss = settlement.metrics.get("loss")
-    return "" if loss is None else f"{loss / 1e6:.{3 if abs(loss) >= 10_000 else 6}f}"
+    loss = metric_values(settlement.metrics).get("loss")
+    if loss is None:
+        return ""
+    return f"{loss:.{3 if abs(loss) >= 0.01 else 6}f}" if loss == 0 or 1e-4 <= abs(loss) <= 1e6 else f"{loss:.3e}"
 
 
 def _loss(before: Settlement | None, after: Settlement) -> Iterator[str]:

@@ -7,6 +7,7 @@ from collections.abc import Container, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
+from fabric_fl.aggregation.millionths import with_examples
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import joined
 from fabric_fl.ledger.refusals import refusals
@@ -23,7 +24,7 @@ class RoundProgress:
         model: Digest of the model that it committed; "" before that.
         attested: Who has attested in the round's present attempt.
         agreeing: How many of the attestations name the same result, at most.
-        metrics: Lower medians of the opened metrics, in millionths; empty until the round is settled.
+        metrics: Lower medians of the opened metrics, in millionths; empty until the round is settled. See `values`.
         awaits: For whom the round waits, as a sentence; "" where there is nobody, or an open one has no update yet.
         refused: Whose updates were refused, and why; "" where nobody's was.
     """
@@ -42,6 +43,11 @@ class RoundProgress:
     metrics: dict[str, int]
     awaits: str = ""
     refused: str = ""
+
+    @property
+    def values(self) -> dict[str, float]:
+        """The `metrics` as ordinary numbers."""
+        return with_examples(self.metrics)
 
     def to_json(self) -> dict[str, Any]:
         return {name: list(value) if isinstance(value, tuple) else value for name, value in vars(self).items()}
@@ -134,8 +140,7 @@ def watch_and_release(ledger: FLLedger, task: str, managers: Sequence[ReleaseMan
     for round_ in watch(ledger, task):
         if round_.metrics and round_.round not in released:
             released.add(round_.round)
-            values = {name: value / 1e6 for name, value in sorted(round_.metrics.items())}
-            asyncio.run(_release(managers, values, round_.j))
+            asyncio.run(_release(managers, round_.values, round_.j))
         yield round_
 
 

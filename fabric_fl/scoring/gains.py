@@ -30,7 +30,7 @@ from typing import NamedTuple
 import numpy as np
 
 from fabric_fl.aggregation import AggregationResult, ModelBlob, RoundInputs, Tensors, UpdateInput
-from fabric_fl.aggregation.millionths import millionths
+from fabric_fl.aggregation.millionths import millionths, opened_metrics
 from fabric_fl.aggregation.tensors import Array
 from fabric_fl.scoring.leave_one_out import Scores
 from fabric_fl.scoring.updates import Float64, Held, Row, Updates
@@ -69,6 +69,7 @@ def score_gains(
     *,
     merit: bool = False,
     aborted: Sequence[Sequence[UpdateInput]] = (),
+    scale: float = 1.0,
 ) -> Scores:
     """Score a round that was just aggregated; of a masked one each group, under the name of its first member.
 
@@ -83,6 +84,7 @@ def score_gains(
         held: What was read for the round before, and keeps what is read for this one.
         merit: Whether to give the two scores of the rule `merit`, and not the one of `standing`.
         aborted: The unmasked updates of each aborted run for the same model, the oldest run first.
+        scale: The factor of all scores, from `score_scale`.
 
     Raises:
         BlobError: A file is not what it was.
@@ -97,7 +99,7 @@ def score_gains(
     with ThreadPoolExecutor(1) as reader:
         reading = reader.submit(held.updates, [] if alone else [*rows, *known], base.layout.size, bound)
         after = held.next_model(result.model)
-        metrics = {name: millionths(value) for name, value in sorted(evaluate(after).items())}
+        metrics = opened_metrics(evaluate(after))
     if alone:
         return Scores({}, metrics)
     movements = Movements(reading.result(), len(rows), inputs.f, base, model_is_known=merit, origins=origins)
@@ -105,7 +107,8 @@ def score_gains(
     if measured is None:
         return Scores({}, metrics)
     helped, new = (
-        {row[0].participant: millionths(gain) for row, gain in zip(rows, values, strict=True)} for values in measured
+        {row[0].participant: millionths(scale * gain) for row, gain in zip(rows, values, strict=True)}
+        for values in measured
     )
     return Scores(helped, metrics, new) if merit else Scores(new, metrics)
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from fabric_fl.aggregation import AggregationResult, AggregationWorker, BlobFile, ModelBlob, RoundInputs, read_model
-from fabric_fl.aggregation.millionths import millionths
+from fabric_fl.aggregation.millionths import millionths, opened_metrics
 
 
 @dataclass(frozen=True)
@@ -39,6 +39,16 @@ class Scores:
         return {"metrics": dict(self.metrics), "scores": dict(self.scores), **new}
 
 
+def score_scale(first_loss: float) -> float:
+    """Return the factor by which a scorer multiplies its scores, so that millionths express them in any unit.
+
+    It is 1 if the initial model's loss is between 0.01 and 10,000. Otherwise it brings that loss to the nearer of
+    these, so that scorers with similar losses have similar factors.
+    """
+    size = abs(first_loss)
+    return min(max(size, 0.01), 1e4) / size if 1e-50 < size < 1e50 else 1.0
+
+
 def leave_one_out(included: Iterable[str], loss: Callable[[frozenset[str]], float]) -> dict[str, int]:
     """Score each participant by the loss of the model without it.
 
@@ -57,6 +67,7 @@ def score_round(
     worker: AggregationWorker,
     evaluate: Callable[[ModelBlob], Mapping[str, float]],
     directory: Path,
+    scale: float = 1.0,
 ) -> Scores:
     """Score a round that was just aggregated.
 
@@ -66,6 +77,7 @@ def score_round(
         worker: Makes the models that leave one out.
         evaluate: Metrics of a model on the holdout, `loss` among them.
         directory: Where those models lie for the moment.
+        scale: The factor of all scores, from `score_scale`.
 
     Raises:
         AggregationError: An update's file is gone.
@@ -84,11 +96,11 @@ def score_round(
         return evaluate(_read(without[left_out]))["loss"]
 
     try:
-        scores = leave_one_out(result.included, loss)
+        scores = leave_one_out(result.included, lambda coalition: scale * loss(coalition))
     finally:
         for file in without.values():
             file.path.unlink(missing_ok=True)
-    return Scores(scores, {name: millionths(value) for name, value in sorted(whole.items())})
+    return Scores(scores, opened_metrics(whole))
 
 
 def _read(file: BlobFile) -> ModelBlob:

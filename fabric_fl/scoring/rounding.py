@@ -9,7 +9,8 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping
 
-from fabric_fl.aggregation.millionths import ERRORS, NUM_EXAMPLES
+from fabric_fl.aggregation.millionths import ERRORS, metric_values, opened_metrics
+from fl_chaincode.training.metric_digits import SUFFIX
 
 LEAST = 10
 """Examples below which no share of them is opened."""
@@ -30,12 +31,16 @@ def rounded(metrics: Mapping[str, int], examples: int | None, exact: str | None 
         examples: How many the holdout has; None where the trainer does not tell, which counts as `LEAST`.
         exact: The metric that the task's stop rule compares, which stays as it is.
     """
-    told = {name: value for name, value in metrics.items() if name == exact}
-    for name, value in metrics.items():
-        if name in (exact, NUM_EXAMPLES):
+    told = {name: value for name, value in metrics.items() if name.removesuffix(SUFFIX) == exact}
+    for name, number in metric_values(metrics).items():
+        value = metrics[name]
+        if name == exact:
             continue
         if name in ERRORS or not 0 <= value <= _ONE:
-            told[name] = round(value, _DIGITS - len(str(abs(value)))) if abs(value) >= 10**_DIGITS else value
+            if name + SUFFIX in metrics:
+                told |= opened_metrics({name: float(f"{number:.{_DIGITS}g}")})
+            else:
+                told[name] = round(value, _DIGITS - len(str(abs(value)))) if abs(value) >= 10**_DIGITS else value
         elif examples is None or examples >= LEAST:
             step = _step(examples or LEAST)
             told[name] = min(_ONE, round(value / step) * step)

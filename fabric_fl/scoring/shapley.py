@@ -12,6 +12,7 @@ its own, which is why this is something to look at, and nobody is paid by it.
 from __future__ import annotations
 
 import hashlib
+import math
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from fractions import Fraction
@@ -104,7 +105,8 @@ def shapley_round(
     def worth(coalition: frozenset[str]) -> int:
         chosen = (row if name in coalition else zeros[name] for name, row in rows.items())
         made = aggregate(replace(combined, updates=tuple(update for row in chosen for update in row)), directory)
-        return -millionths(loss(_read(made.model)))
+        value = loss(_read(made.model))
+        return -(round(value * 1e6) if math.isfinite(value) else millionths(value))
 
     return shapley(list(rows), worth)
 

@@ -2,22 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
 
 from fabric_fl.data.words import folded
+from fabric_fl.errors import FabricFLError
+from fabric_fl.learning import NoData
+from fabric_fl.learning.tff.model import KIND as KERAS
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import distinct, listed, named
 from fabric_fl.models import CommittedModel
-from fabric_fl.notebook import plot_contributions
+from fabric_fl.notebook import plot_contributions, plot_history
 from fabric_fl.reporting.contributions import Contributions, contributions
-from fabric_fl.reporting.history import history_rows
+from fabric_fl.reporting.history import history_rows, metric_text, metrics_of_row
 from fabric_fl.reporting.payments import Payment, is_checking_uneven, split_payments
 from fabric_fl.reporting.score_findings import IdleRounds, read_score_findings
 from fabric_fl.sdk.display import Printed
 from fabric_fl.sdk.errors import UnknownNameError
+from fabric_fl.sdk.native_model import module_builder
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -106,23 +111,46 @@ class Scores(Printed, Mapping[str, Score]):
 
 
 class History(Printed, list[dict[str, Any]]):
-    """A dict for each committed round: `model`, `round`, the metrics, `examples`, `trainers` and `digest`.
+    """A dict for each committed round, which `pandas.DataFrame(history)` takes. It prints as a table.
 
-    It prints as a table, and `pandas.DataFrame(history)` takes it.
+    A row has `model`, `round`, `trainers` and `digest`. Once validators have measured the model, it also has:
+
+    - `mean`: each metric's mean, weighted by the validators' held-out records. It is empty if the task does not reveal
+      their numbers.
+    - `validators`: each one's own metrics and `examples`, by its name.
+    - `loss`, the other metrics and `examples`: the median of the validators, which decisions use.
     """
+
+    def __init__(self, rows: Iterable[dict[str, Any]] = (), task: Task | None = None) -> None:
+        super().__init__(rows)
+        self._task = task
+
+    def plot(self, metric: str | None = None) -> Axes:
+        """Draw a metric's mean and range over the models, and return matplotlib's axes.
+
+        Args:
+            metric: Its name, such as `loss`; by default, the most informative one.
+        """
+        if self._task is None:
+            raise FabricFLError("this history has no task", code="FL-NOTEBOOK-METRIC", remedy="Plot `result.history`.")
+        return plot_history(self._task, self, metric)
 
     def _cells(self) -> tuple[Sequence[str], Sequence[Sequence[str]]]:
         last = ("trainers", "digest")
-        headings = [*dict.fromkeys(("model", "round", *(name for row in self for name in row if name not in last)))]
-        return [*headings, *last], [
-            (*(_number(row.get(name)) for name in headings), ", ".join(row["trainers"]), row["digest"][:12])
-            for row in self
-        ]
+        rows = [_history_cells(row) for row in self]
+        headings = [*dict.fromkeys(("model", "round", *(name for row in rows for name in row if name not in last)))]
+        return [*headings, *last], [[row.get(name, "-") for name in (*headings, *last)] for row in rows]
+
+    def _notes(self) -> Sequence[str]:
+        labels = {measured.label for row in self if len((measured := metrics_of_row(row)).validators) > 1}
+        return [f"Metrics: the {' or the '.join(sorted(labels))}; in brackets, the range."] if labels else []
 
 
 @dataclass(frozen=True)
 class Result:
     """What a task has yielded so far. It holds values, so it can be read after the connection is closed.
+
+    It can be pickled. A model of your own class is pickled with it, so that class must allow this.
 
     Attributes:
         committed: The last committed model as the ledger names it: for `Participant.evaluate` and `predict`.
@@ -139,13 +167,13 @@ class Result:
     def read(cls, ledger: FLLedger, model: CommittedModel, build: Callable[[], Any]) -> Result:
         """Read the scores and the history of a model's task. `build` returns the model in its own library."""
         rows = [row for row in history_rows(ledger, model.task.id) if row["model"] <= model.number]
-        return cls(model, _scores(ledger, model.task), History(rows), build)
+        return cls(model, _scores(ledger, model.task), History(rows, model.task), build)
 
     @classmethod
     def of_model_only(cls, model: CommittedModel, build: Callable[[], Any]) -> Result:
         """Return the result for an organisation that has left, and can no longer read scores and history."""
         unread = Contributions({}, {}, "The scores cannot be read, because this organisation is no longer a member.")
-        return cls(model, Scores([], unread, model.task.id), History(), build)
+        return cls(model, Scores([], unread, model.task.id), History((), model.task), build)
 
     @cached_property
     def model(self) -> Any:
@@ -165,12 +193,40 @@ class Result:
         """SHA-256 of the model's file, as on the ledger."""
         return self.committed.digest
 
+    def __getstate__(self) -> dict[str, Any]:
+        # `_build` refers to the trainer, and so to the organisation's data, which must not get into the file.
+        task, build = self.committed.task, partial(_from_task, self.committed)
+        if task.own or task.model.kind != KERAS:
+            with suppress(FabricFLError):  # An auditor may not have the model's code.
+                build = partial(_given, self.model)
+        return {"committed": self.committed, "scores": self.scores, "history": self.history, "_build": build}
+
     def __repr__(self) -> str:
         return f"Result({self.committed.task.id!r}, number={self.number}, digest={self.digest[:12]}…)"
 
 
-def _number(value: float | None) -> str:
-    return "-" if value is None else f"{value:.4f}" if isinstance(value, float) else str(value)
+def _from_task(model: CommittedModel) -> Any:
+    return module_builder(model.task, NoData())(model)
+
+
+def _given(model: Any) -> Any:
+    return model
+
+
+def _history_cells(row: Mapping[str, Any]) -> dict[str, str]:
+    """Return a row as it is printed: with the validators' mean and range, and all their examples."""
+    measured = metrics_of_row(row)
+    cells = {
+        name: metric_text(value) if isinstance(value, float) else str(value)
+        for name, value in row.items()
+        if not isinstance(value, Mapping)
+    }
+    for name, value in measured.shown.items():
+        lowest, highest = map(metric_text, measured.range(name))
+        cells[name] = metric_text(value) + (f" ({lowest} to {highest})" if len(measured.validators) > 1 else "")
+    if measured.examples is not None:
+        cells["examples"] = str(measured.examples)
+    return cells | {"trainers": ", ".join(row["trainers"]), "digest": row["digest"][:12]}
 
 
 def _scores(ledger: FLLedger, task: Task) -> Scores:

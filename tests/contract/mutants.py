@@ -193,10 +193,10 @@ ENDS = (
     Mutant(
         "the target itself does not stop",
         "training.early_stopping",
-        "return value <= rule.target if",
-        "return value < rule.target if",
+        "return value <= target if",
+        "return value < target if",
     ),
-    Mutant("better is better by less than min_delta", "training.early_stopping", "max(1, rule.min_delta)", "1"),
+    Mutant("better is better by less than min_delta", "training.early_stopping", "rule.min_delta * MILLIONTH", "1"),
     Mutant("a stopped task goes on", "training.next_round", " or head.stopped is not None", ""),
     Mutant(
         "a task commits one model too many",

@@ -7,6 +7,8 @@ order of their numbers, each as soon as it and all before it are settled:
 - `patience`: it is the patience-th in a row that is not better than the best before it by at least `min_delta` (and by
   at least 1). A model whose metric nobody opened is not better.
 
+A metric that was opened with its digits (metric_digits.py) is compared by these, and any gain counts as at least 1.
+
 When it takes effect: openings ride along with later rounds, so the judgement on model j falls when its round is
 settled, usually in the transaction that commits model j + 1 or j + 2. A task that is to stop opens no further round: it
 finishes in that very transaction if it is a commit, else when the round that runs then ends, by commit or by abort. So
@@ -19,6 +21,7 @@ from dataclasses import replace
 
 from fl_chaincode.records import RUNNING, Head, Model, Settlement, StopSpec, Task
 from fl_chaincode.state import KeyReader
+from fl_chaincode.training.metric_digits import MILLIONTH, SUFFIX, value_of
 
 TARGET, PATIENCE = "target", "patience"
 
@@ -39,7 +42,11 @@ def advance(state: KeyReader, task: Task, head: Head, settlements: Sequence[Sett
         settled = fresh.get(j) or _settled(state, head, j)
         if settled is None:
             break
-        head = judge(task.stop, head, j, settled.metrics.get(task.stop.metric))
+        metric, exact = task.stop.metric, None
+        if metric + SUFFIX in settled.metrics:
+            best = head.best_j and (fresh.get(head.best_j) or _settled(state, head, head.best_j))
+            exact = value_of(settled.metrics, metric), value_of(best.metrics, metric) if best else None
+        head = judge(task.stop, head, j, settled.metrics.get(metric), exact)
     return head
 
 
@@ -48,12 +55,23 @@ def _settled(state: KeyReader, head: Head, j: int) -> Settlement | None:
     return state.get(Settlement, head.task, model.round) if model else None
 
 
-def judge(rule: StopSpec, head: Head, j: int, value: int | None) -> Head:
-    """Return the head with the j-th model judged by its metric."""
-    if value is not None and _better(rule, value, head.best):
+def judge(
+    rule: StopSpec, head: Head, j: int, value: int | None, exact: tuple[int | None, int | None] | None = None
+) -> Head:
+    """Return the head with the j-th model judged by its metric.
+
+    Args:
+        rule: The task's stop rule.
+        head: The task's head before this model.
+        j: The model's number.
+        value: Its metric in millionths; None if no validator opened it.
+        exact: Its metric and the best one before it, as `value_of` returns them; by default, from their millionths.
+    """
+    own, best = exact or (None if each is None else each * MILLIONTH for each in (value, head.best))
+    if own is not None and _better(rule, own, best):
         head = replace(head, best=value, best_j=j)
     reason = None
-    if value is not None and _reached(rule, value):
+    if own is not None and _reached(rule, own):
         reason = TARGET
     elif rule.patience is not None and j - (head.best_j or 0) >= rule.patience:
         reason = PATIENCE
@@ -66,10 +84,11 @@ def _better(rule: StopSpec, value: int, best: int | None) -> bool:
     if best is None:
         return True
     gain = best - value if rule.direction == "min" else value - best
-    return gain >= max(1, rule.min_delta)
+    return gain >= max(1, rule.min_delta * MILLIONTH)
 
 
 def _reached(rule: StopSpec, value: int) -> bool:
     if rule.target is None:
         return False
-    return value <= rule.target if rule.direction == "min" else value >= rule.target
+    target = rule.target * MILLIONTH
+    return value <= target if rule.direction == "min" else value >= target

@@ -132,4 +132,10 @@ def with_decimals(value: Any) -> Any:
 
 
 def _decimal(part: Any) -> Any:
-    return {name: _decimal(number) for name, number in part.items()} if isinstance(part, dict) else part / 1e6
+    if not isinstance(part, dict):
+        return part / 1e6
+    if all(isinstance(number, int) for number in part.values()):
+        from fabric_fl.aggregation.millionths import with_examples
+
+        return with_examples(part)
+    return {name: _decimal(number) for name, number in part.items()}

@@ -15,9 +15,11 @@ from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.journal import ScoreEntry, new_nonce
 from fabric_fl.jobs.roles.aborted_updates import aborted_updates
 from fabric_fl.learning import DataError
+from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.trainer import abilities
 from fabric_fl.learning.trainer_checks import measured, slope
 from fabric_fl.scoring import Scores, score_gains, score_round
+from fabric_fl.scoring.leave_one_out import score_scale
 from fabric_fl.scoring.rounding import rounded
 from fabric_fl.scoring.updates import Held, Row
 from fl_chaincode.records import Model, Round
@@ -44,6 +46,7 @@ class Scorer:
         self._scored: dict[int, tuple[Row, ...]] = {}  # the newest round's updates, which the next one is held to
         self._held = Held()
         self._examples: int | None = None  # of the holdout, which stays the same
+        self._scale: float | None = 1.0 if kind_of(participation.task.model.kind).answers else None
         self.is_cumulative = participation.task.scoring.is_cumulative
         self.seconds = 0.0
 
@@ -76,7 +79,8 @@ class Scorer:
         return entry
 
     def _effects(self, round_: Round, inputs: RoundInputs, result: AggregationResult) -> Scores:
-        return score_round(inputs, result, self._worker, self._evaluate, self._part.journal.folder(round_.number))
+        folder = self._part.journal.folder(round_.number)
+        return score_round(inputs, result, self._worker, self._evaluate, folder, self._score_scale(round_))
 
     def _gains(self, round_: Round, inputs: RoundInputs, result: AggregationResult) -> Scores:
         trainer, task = self._part.trainer, self._part.training
@@ -99,10 +103,21 @@ class Scorer:
             self._held,
             merit=self._part.task.scoring.by_merit,
             aborted=aborted_updates(self._part, round_),
+            scale=self._score_scale(round_),
         )
         examples = self._holdout_examples(round_)
         count = {} if examples is None else {NUM_EXAMPLES: 10**6 * examples}
         return replace(scored, metrics={**scored.metrics, **count})
+
+    def _score_scale(self, round_: Round) -> float:
+        """Return `score_scale` for this organisation's loss of the initial model, which is measured once."""
+        if self._scale is None:
+            try:
+                first = self._part.models.read(0)
+            except BlobUnavailableError:  # A validator that joins late may not reach the creator's store.
+                first = self._part.models.read(round_.j - 1)
+            self._scale = score_scale(self._evaluate(first)["loss"])
+        return self._scale
 
     def _opened(self, round_: Round, metrics: Mapping[str, int]) -> dict[str, int]:
         """Return the metrics as they will be opened: in a masked task they tell little of the people in the holdout."""

@@ -25,17 +25,22 @@ from fabric_fl.data import DataSpec
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.keras.convert import opened_by_both
-from fabric_fl.learning.keras.model import build_keras_3_model, has_keras_3
+from fabric_fl.learning.keras.model import build_keras_3_model, has_keras_3, keras_3
+from fabric_fl.learning.optimizers import settings_of
 from fabric_fl.learning.registry import part_of
 from fabric_fl.learning.tff.io_spec import Interface
-from fabric_fl.learning.tff.model import KIND, build_keras_model, make_optimizer, model_fn
+from fabric_fl.learning.tff.model import KIND, LOSS_CLASSES, build_keras_model, make_optimizer, model_fn
 from fabric_fl.learning.tff.runtime import libraries, tensorflow
+from fabric_fl.learning.trainer import TrainingTask
 from fl_chaincode.records import Task
 from fl_chaincode.specification import ModelSpec
 
 # TFF's Adam and Yogi correct the bias of the first rounds; the steps that validators take, which are the paper's, do
 # not. By this step every correction has become a factor of one, so that TFF goes on as the validators do.
 _LATE = 1 << 24
+
+_KERAS_OPTIMIZERS = {"sgd": "SGD", "sgdm": "SGD", "adam": "Adam", "adamw": "AdamW", "yogi": "Adam"}
+_KERAS_OPTIMIZERS |= {"adagrad": "Adagrad", "rmsprop": "RMSprop"}
 
 
 def to_keras(task: Task, model: ModelBlob) -> Any:
@@ -56,10 +61,30 @@ def to_keras(task: Task, model: ModelBlob) -> Any:
 
 
 def keras_module(task: Task, model: ModelBlob) -> Any:
-    """Return a committed Keras model in the Keras that is installed; see `to_keras`."""
-    if task.data is None and has_keras_3():
-        return build_keras_3_model(task.model.architecture, model)
-    return to_keras(task, model)
+    """Return a committed Keras model in the Keras that is installed, compiled with the task's loss.
+
+    A model that takes a table's columns by name is not compiled, because its outputs are not those of the loss.
+    """
+    if task.data is not None:
+        return to_keras(task, model)
+    built = build_keras_3_model(task.model.architecture, model) if has_keras_3() else to_keras(task, model)
+    _compile(task, built, keras_3() if has_keras_3() else tensorflow().keras)
+    return built
+
+
+def _compile(task: Task, model: Any, keras: Any) -> None:
+    """Compile a model with a task's loss, accuracy and optimizer. Adam replaces Yogi, which Keras lacks."""
+    loss, options = LOSS_CLASSES[task.model.loss]
+    metrics = []
+    if "crossentropy" in task.model.loss:
+        threshold = {"threshold": 0.0} if task.model.loss == "binary_crossentropy_from_logits" else {}
+        metrics.append(getattr(keras.metrics, loss.replace("Crossentropy", "Accuracy"))("accuracy", **threshold))
+    training = TrainingTask.from_spec(task)
+    optimizer = getattr(keras.optimizers, _KERAS_OPTIMIZERS[training.optimizer])
+    settings = settings_of(training.optimizer, training.settings)
+    model.compile(
+        optimizer(float(training.learning_rate), **settings), getattr(keras.losses, loss)(**options), metrics=metrics
+    )
 
 
 def save_keras(place: Path, task: Task, _number: int, model: ModelBlob, _state: StateBlob | None) -> Path:

@@ -61,4 +61,4 @@ def test_a_task_diverges_whose_newest_loss_is_far_above_the_best(losses: list[in
 
 
 def test_a_capped_loss_is_marked() -> None:
-    assert (metric_text("loss", 10**12), metric_text("loss", 693_147)) == ("≥1000000 (capped)", "0.6931")
+    assert (metric_text("loss", 1e6), metric_text("loss", 0.693147)) == ("≥1000000 (capped)", "0.6931")

@@ -1,0 +1,47 @@
+"""Metrics that millionths cannot express: a loss of 2.8e10, or of 3e-8.
+
+In millionths, the first is capped and the second is 0. So a validator opens a second whole number beside such a metric,
+under its name and `SUFFIX`. That number holds a decimal exponent and seven digits, and is ordered as the values are, so
+the median of these numbers is that of the values.
+"""
+
+from collections.abc import Mapping
+
+SUFFIX = ".digits"
+CAP = 10**12
+"""Millionths of a metric go no further than this in either direction."""
+
+FINE = 1000
+"""From this many millionths, a metric has at least four digits."""
+
+DIGITS = 7
+EXPONENT = 50
+"""Values from 10^-50 to 10^50 can be written."""
+
+ONE: int = 10 ** (EXPONENT + DIGITS)
+"""The number 1 in the unit that `value_of` returns."""
+
+MILLIONTH = ONE // 10**6
+
+
+def packed(digits: int, exponent: int) -> int:
+    """Return the number that stands for d.dddddd * 10^exponent. `digits` has the value's sign."""
+    size = (exponent + EXPONENT + 1) * 10**DIGITS + abs(digits)
+    return size if digits > 0 else -size
+
+
+def value_of(metrics: Mapping[str, int], name: str) -> int | None:
+    """Return a metric in units of 1 / `ONE`; None if it is absent.
+
+    Its digits count only if the millionths are capped or coarse, and agree with them. So a minority that opens digits
+    cannot move a median by more than its rounding.
+    """
+    if name not in metrics:
+        return None
+    millionths, number = metrics[name], metrics.get(name + SUFFIX, 0)
+    places, digits = divmod(abs(number), 10**DIGITS)
+    if not 0 < places <= 2 * EXPONENT + 1 or FINE <= abs(millionths) < CAP:
+        return millionths * MILLIONTH
+    value: int = (digits if number > 0 else -digits) * 10**places
+    capped = max(-CAP * MILLIONTH, min(value, CAP * MILLIONTH))
+    return value if abs(capped - millionths * MILLIONTH) <= MILLIONTH else millionths * MILLIONTH

@@ -1,0 +1,44 @@
+"""A `LocalNetwork` on the in-memory ledger, for tests of the Python calls that need no peers."""
+
+from collections.abc import Sequence
+from contextlib import ExitStack
+from pathlib import Path
+
+from fabric_fl.aggregation import AggregationWorker
+from fabric_fl.blobs import BlobStore
+from fabric_fl.jobs.privacy_budget import SpentFile
+from fabric_fl.learning import Trainer
+from fabric_fl.ledger.memory import MemoryLedger
+from fabric_fl.participant import Participant
+from fabric_fl.sdk.local import LocalNetwork
+
+NAMES = ("North", "South", "East")
+
+
+def network_in_memory(
+    folder: Path, notices: list[str], trainers: Sequence[Trainer | None] = (None,) * 3
+) -> LocalNetwork:
+    """Return three registered organisations, of which North has 100,000 tokens. `notices` gets what they report."""
+    ids = [f"Org{number}MSP" for number in (1, 2, 3)]
+    chain, resources = MemoryLedger(ids), ExitStack()
+    stores = {msp_id: BlobStore(folder / msp_id / "store") for msp_id in ids}
+    worker = resources.enter_context(AggregationWorker())
+    chain.client(ids[0]).init_consortium()
+    members = {}
+    for name, msp_id, trainer in zip(NAMES, ids, trainers, strict=True):
+        private = folder / msp_id / "private"
+        members[name] = me = Participant(
+            msp_id,
+            chain.client(msp_id),
+            private=private,
+            store=stores[msp_id],
+            others=stores,
+            trainer=trainer,
+            worker=worker,
+            on_wait=notices.append,
+            spent=SpentFile(folder / msp_id / "spent.json", private),
+        )
+        resources.enter_context(me).register(name)
+    for me in list(members.values())[:2]:
+        me.ledger.issue("tokens", ids[0], 100_000)
+    return LocalNetwork(members, resources)

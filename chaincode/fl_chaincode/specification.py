@@ -66,16 +66,19 @@ SETTINGS = ("momentum", "beta_1", "beta_2", "epsilon", "weight_decay")
 
 FEDPROX, SCAFFOLD = ALGORITHMS = ("fedprox", "scaffold")
 
+SCAFFOLD_RULE = 2
+"""The newest version of SCAFFOLD's correction, which new tasks name."""
+
 
 @dataclass(frozen=True)
 class TrainingSpec(Value):
     """The clients' work: ``{"optimizer", "learning_rate", "epochs", "batch_size"}``.
 
     The other fields are optional, and no rule reads them: the optimizer's `SETTINGS`; ``algorithm``, with ``mu`` for
-    fedprox; and ``decay`` with ``decay_every``.
+    fedprox and ``v`` for scaffold; and ``decay`` with ``decay_every``.
     """
 
-    ABSENT = (*SETTINGS, "algorithm", "mu", "decay", "decay_every")
+    ABSENT = (*SETTINGS, "algorithm", "mu", "decay", "decay_every", "v")
 
     optimizer: str
     learning_rate: Decimal
@@ -90,6 +93,7 @@ class TrainingSpec(Value):
     mu: Decimal | None = None  # how strongly fedprox pulls the weights back to the round's model
     decay: Fraction | None = None  # the learning rate is multiplied by it after every `decay_every` models
     decay_every: int | None = None
+    v: int | None = None  # the version of scaffold's correction; unset in tasks that have the first
 
     @property
     def settings(self) -> tuple[tuple[str, str], ...]:

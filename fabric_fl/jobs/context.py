@@ -198,6 +198,10 @@ class JobContext:
         spends = self.task.privacy is not None and self.msp_id in self.task.trainers
         return self.organisation.spending if spends else None
 
+    def outage_ended(self) -> float:
+        """Return when the ledger's last outage ended, by `time.monotonic`."""
+        return max(self.ledger.outage_ended, self.organisation.ledger.outage_ended)
+
     def notify(self, sentence: str) -> None:
         """Pass on what the user should know at once."""
         self.organisation.notify(sentence)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import math
 import time
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 
 
 class PhaseTimer:
@@ -11,9 +12,12 @@ class PhaseTimer:
 
     Args:
         seconds: how long a phase may last before this process votes.
+        outage_ended: returns when the ledger's last outage ended, by `time.monotonic`. Every phase starts again then,
+            because the others could not act either.
     """
 
-    def __init__(self, seconds: float) -> None:
+    def __init__(self, seconds: float, outage_ended: Callable[[], float] = lambda: -math.inf) -> None:
+        self._outage_ended = outage_ended
         self._seconds = seconds
         self._since: dict[tuple[object, ...], float] = {}
 
@@ -23,7 +27,7 @@ class PhaseTimer:
 
     def elapsed(self, *phase: object) -> float:
         """Return for how many seconds the phase has lasted, counted from the first time of asking."""
-        return time.monotonic() - self._since.setdefault(phase, time.monotonic())
+        return time.monotonic() - max(self._since.setdefault(phase, time.monotonic()), self._outage_ended())
 
     def forget(self, but: Collection[object] = ()) -> None:
         """Forget all phases but those of these rounds; called when a round ends, so that the memory stays small."""

@@ -10,6 +10,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.context import JobContext, OrganisationContext
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import LedgerRefused
+from fabric_fl.ledger.newer_tasks import require_understood
 from fabric_fl.tasks.taskgroup import BENEFIT, COUNTS, has_rounded_counts, name_of
 from fl_chaincode.records import WITHDRAWN, Task
 
@@ -26,6 +27,7 @@ class NotNamedError(FabricFLError):
 def require_ready(part: JobContext) -> None:
     """Raise an error that says why the organisation cannot, or must not, take part in a task."""
     member, task = part.organisation, part.task
+    require_understood(task, "your job cannot take part")
     _require_part(member, task)
     if not part.options.without_noise:
         _require_noise(member, task)

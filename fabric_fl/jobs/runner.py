@@ -12,6 +12,7 @@ from fabric_fl.blobs import BlobUnavailableError, StoreWaitError
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.context import OrganisationContext, RunOptions
 from fabric_fl.jobs.events import POLL_S, Wakeups
+from fabric_fl.jobs.missed_rounds import MissedRounds
 from fabric_fl.jobs.preconditions import require_ready
 from fabric_fl.jobs.retention import Horizon
 from fabric_fl.jobs.retry import Outage
@@ -56,6 +57,7 @@ class Job:
         self._horizon = Horizon(part, self._publisher) if member.keep == "horizon" else None
         self._announcer = Announcer(member.ledger, member.msp_id, member.notify)
         self._newcomers = Newcomers(lambda text: member.notify(with_names(text, member.ledger)))
+        self._missed = MissedRounds(part)
         self._store_outage = Outage(part.task.patience_s, member.notify)
 
     def run(self) -> CommittedModel:
@@ -83,6 +85,7 @@ class Job:
                     status = known or ledger.status(task.id)
                     awaited = status.awaited
                     self._announcer.look(status, self._validator.refusals, self._validator.unpublished)
+                    self._missed.look(status)
                     bar.look(status)
                     has_acted, has_ended = self._act(status)
                     awaited = self._trainer.awaited or awaited
@@ -99,6 +102,7 @@ class Job:
                     member.outage.raise_unless_transient(error)
                 except (BlobUnavailableError, StoreWaitError) as error:
                     self._store_outage.raise_unless_transient(error)
+                    self._missed.note_store_outage()
                 else:
                     refusals.clear()
                     self._store_outage.end()

@@ -1,13 +1,19 @@
 """SCAFFOLD's correction against client drift, which each organisation works out from the committed models.
 
-An organisation subtracts a correction h from every gradient. After a round in which its K steps at the learning rate r
-changed the weights by d_i, and the mean update was d:
+An organisation subtracts a correction h from every gradient. After a round at the learning rate r, in which it sent the
+update s and the mean update was d:
 
-    h <- h + (d_i - d) / (K * r)
+    h <- h + (s - d) / (K * r)
 
 This h is the paper's c_i - c, with its option II. The paper sends the change of c_i to the server. Here, d is the
 difference of two committed models, so nothing more is sent or recomputed, and masks work as before. Both are the same
-if all organisations take the same number of steps in every round.
+if all organisations take the same number of steps in every round, and no update is clipped.
+
+Training settles on the optimum only while the organisations' corrections, each times its weight, add up to zero. So:
+
+- s is the update as it entered the sum, after clipping and rounding.
+- K is the same for all: the steps of the organisation with the most examples in that round.
+- If an organisation's weight changes between rounds, h is kept per unit of the largest weight that it has had.
 
 References:
     Karimireddy et al. 2020, SCAFFOLD: Stochastic Controlled Averaging for Federated Learning.
@@ -16,58 +22,151 @@ References:
 
 from __future__ import annotations
 
-import logging
 import math
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 
 import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, Tensors
+from fabric_fl.aggregation.robust import robust_rule
 from fabric_fl.blobs import BlobUnavailableError
 from fabric_fl.jobs.context import JobContext
-from fabric_fl.learning import TrainingTask, TrainResult
+from fabric_fl.learning import TrainResult
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.local_state import LocalState
+from fl_chaincode.records import Model
 
-logger = logging.getLogger(__name__)
+
+@dataclass(frozen=True)
+class _State:
+    """What an organisation stores when it has trained for a model.
+
+    Attributes:
+        number: The number of that model.
+        correction: The h with which it trained.
+        update: The s that it sent.
+        length: Its own steps times the learning rate; 0 once `correction` includes this round.
+        weight: The weight per unit of which `correction` is kept; 0 before the first.
+    """
+
+    number: int
+    correction: Sequence[Array]
+    update: Sequence[Array]
+    length: float
+    weight: float = 0.0
 
 
 class Scaffold:
-    """An organisation's correction in one task. Its state has a round's h, then its d_i, then K * r."""
+    """An organisation's correction in one task.
+
+    A task without `training.v` keeps the first rule: s is the update before clipping, and K the own number of steps.
+    """
 
     def __init__(self, part: JobContext) -> None:
-        assert part.private is not None
         self._part = part
-        self._state = LocalState(part.private / part.task.id / "scaffold")
+        self._stored = LocalState(part.private / part.task.id / "scaffold")
+        self._is_first_rule = part.task.training.v is None
+        self._started: _State | None = None  # with which the newest training began
+        self._caught_up = 0
+        if self._is_first_rule and part.msp_id in part.task.trainers:
+            part.notify(
+                f"{part.task.id} uses the first rule of SCAFFOLD, which settles on a wrong model if the organisations "
+                "differ in size or an update is clipped. A new task on an upgraded contract has the corrected rule."
+            )
 
     def correction(self, j: int, model: ModelBlob) -> Tensors:
         """Return h for training the j-th model, with the names of `model`."""
-        stored = self._state.newest(before=j)
-        if stored is None:
-            return Tensors({name: np.zeros_like(array) for name, array in model.tensors.items()})
-        number, tensors = stored
-        *arrays, length = tensors.arrays()
-        count = len(model.tensors)
-        correction, mean = arrays[:count], self._mean_update(number)
-        if mean is not None and length[0] > 0:
-            correction = [h + (own - d) / length[0] for h, own, d in zip(correction, arrays[count:], mean, strict=True)]
-        return Tensors(dict(zip(model.tensors.names, correction, strict=True)))
+        stored, zeros = self._load(before=j), [np.zeros_like(array) for array in model.tensors.arrays()]
+        self._started = _State(0, zeros, zeros, 0.0) if stored is None else self._advanced(stored)
+        return Tensors(dict(zip(model.tensors.names, self._started.correction, strict=True)))
 
-    def remember(self, task: TrainingTask, result: TrainResult) -> None:
-        """Store what the next correction needs of a round's training."""
-        assert task.correction is not None
-        steps = task.epochs * math.ceil(result.num_examples / task.batch_size)
-        arrays = [*task.correction.arrays(), *result.delta.arrays(), np.array([steps * float(task.learning_rate)])]
-        self._state.save(task.round, Tensors.in_order(("part", array.astype(np.float32)) for array in arrays))
+    def remember(self, j: int, result: TrainResult, sent: Tensors, unit: float) -> None:
+        """Store what the next correction needs, after `correction` and the training for the j-th model.
 
-    def _mean_update(self, number: int) -> list[Array] | None:
-        """Return the mean update that made a model; None if the own update is not part of it, or it is gone."""
+        Args:
+            j: The number of the model.
+            result: What training gave.
+            sent: The integers that enter the sum in its place.
+            unit: The change of a weight for which a 1 in `sent` stands.
+        """
+        assert self._started is not None
+        update = result.delta.arrays() if self._is_first_rule else [np.multiply(q, unit) for q in sent.arrays()]
+        length = self._length(j, result.num_examples)
+        self._save(_State(j, self._started.correction, update, length, self._started.weight))
+
+    def catch_up(self, newest: int) -> None:
+        """Add the last round of training to h now: by the next turn, its models may have been deleted."""
+        if self._is_first_rule or newest == self._caught_up:
+            return
+        if self._stored.numbers()[-1:] <= [newest] and (stored := self._load()) is not None and stored.length:
+            self._save(self._advanced(stored))
+        self._caught_up = newest
+
+    def _advanced(self, state: _State) -> _State:
+        """Return the state after the round that it was stored for."""
+        record = self._part.models.record(state.number)
+        mean = self._mean_update(record) if state.length and self._part.msp_id in record.included else None
+        if mean is None:
+            return _State(state.number, state.correction, state.update, 0.0, state.weight)
+        parts = zip(state.correction, state.update, mean, strict=True)
+        if self._is_first_rule:
+            return _State(state.number, [h + (s - d) / np.float32(state.length) for h, s, d in parts], mean, 0.0)
+        weight, most_examples = self._weight_in(record)
+        length = self._length(state.number, most_examples)
+        # With `max_examples`, the ledger can name fewer examples than were trained on. Too small a divisor diverges.
+        largest = max(state.weight, weight * max(1.0, state.length / length))
+        kept, step = state.weight / largest, weight / (largest * length)
+        return _State(state.number, [kept * h + step * (s - d) for h, s, d in parts], mean, 0.0, largest)
+
+    def _length(self, j: int, examples: int) -> float:
+        """Return the steps that so many examples take for the j-th model, times its learning rate."""
+        task = self._part.training.for_round(j)
+        return task.epochs * math.ceil(examples / task.batch_size) * float(task.learning_rate)
+
+    def _weight_in(self, model: Model) -> tuple[float, int]:
+        """Return the organisation's weight in a model's sum, and the most examples that any update in it had."""
         part = self._part
-        if part.msp_id not in part.models.record(number).included:
-            return None
+        summands: Sequence[Mapping[str, int]]
+        if part.task.masking is None:
+            reveals = (reveal for _, reveal in part.ledger.updates(part.task.id, model.round) if reveal is not None)
+            summands = [{reveal.participant: reveal.num_examples} for reveal in reveals]
+        else:
+            summands = part.weights.of(part.ledger.round(part.task.id, model.round))
+        summands = [members for members in summands if members.keys() <= set(model.included)]
+        totals = [sum(members.values()) for members in summands]
+        weights = robust_rule(part.task.aggregation.to_json()).weights(totals)
+        own = next(index for index, members in enumerate(summands) if part.msp_id in members)
+        most = max(examples for members in summands for examples in members.values())
+        return weights[own] * summands[own][part.msp_id] / totals[own], most
+
+    def _mean_update(self, model: Model) -> list[Array] | None:
+        """Return the mean update that made a model; None if that model or the one before it has been deleted.
+
+        Raises:
+            BlobUnavailableError: It may still come, so the job waits.
+        """
+        part = self._part
         try:
-            before, after = (part.models.read(each).tensors.arrays() for each in (number - 1, number))
+            before, after = (part.models.read(each).tensors.arrays() for each in (model.j - 1, model.j))
         except BlobUnavailableError as error:
-            logger.warning("the correction of SCAFFOLD leaves out model %d: %s", number, error)
+            if error.away or part.ledger.head(part.task.id).j - part.task.horizon_rounds < model.j:
+                raise
+            part.notify(
+                f"Model {model.j} of {part.task.id} was deleted while your job was away, so your correction for "
+                "SCAFFOLD lacks that round, and the task may settle beside the optimum. A larger `horizon_rounds` "
+                "prevents this."
+            )
             return None
         rate = np.float32(part.task.server.learning_rate)
         return [np.subtract(first, last) / rate for first, last in zip(before, after, strict=True)]
+
+    def _load(self, before: int | None = None) -> _State | None:
+        if (stored := self._stored.newest(before)) is None:
+            return None
+        *arrays, numbers = stored[1].arrays()
+        return _State(stored[0], arrays[: len(arrays) // 2], arrays[len(arrays) // 2 :], *map(float, numbers))
+
+    def _save(self, state: _State) -> None:
+        arrays = [*state.correction, *state.update, np.array([state.length, state.weight])]
+        self._stored.save(state.number, Tensors.in_order(("part", array.astype(np.float32)) for array in arrays))

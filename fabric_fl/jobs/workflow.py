@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import threading
-import time
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
@@ -13,6 +12,7 @@ from fabric_fl.data import DataSpec
 from fabric_fl.jobs.context import OrganisationContext, RunOptions
 from fabric_fl.jobs.events import POLL_S
 from fabric_fl.jobs.lock import only_job
+from fabric_fl.jobs.phase_timer import PhaseTimer
 from fabric_fl.jobs.roles.masked_trainer import forget_ended_keys
 from fabric_fl.jobs.runner import Job
 from fabric_fl.jobs.table_copies import forget_ended_copies
@@ -110,12 +110,13 @@ class JoinDeadline(threading.Event):
     def __init__(self, ledger: FLLedger, task: Task, also: threading.Event | None = None) -> None:
         super().__init__()
         self._ledger, self._task, self._also = ledger, task, also
-        self._ends = time.monotonic() + task.patience_s
+        self._patience = PhaseTimer(task.patience_s, lambda: ledger.outage_ended)
+        self._patience.elapsed()  # starts it
 
     def is_set(self) -> bool:
         """Return whether the job should stop: the time is up, or the caller's own signal is set."""
-        if not super().is_set() and time.monotonic() > self._ends:
+        if not super().is_set() and self._patience.over():
             with contextlib.suppress(GatewayError):  # the job waits for the ledger, and then asks again
-                if self._ledger.status(self._task.id).absent:
+                if self._ledger.status(self._task.id).absent and self._patience.over():  # Reading may end an outage.
                     self.set()
         return super().is_set() or (self._also is not None and self._also.is_set())

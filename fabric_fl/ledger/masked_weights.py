@@ -31,6 +31,7 @@ from fabric_fl.ledger.differencing import (
     shown_beside,
 )
 from fabric_fl.ledger.display_names import called
+from fabric_fl.ledger.newer_tasks import require_understood
 from fabric_fl.ledger.populations import may_share_people
 from fabric_fl.ledger.table_versions import Tables
 from fl_chaincode.records import Masking, Model, Task
@@ -68,8 +69,14 @@ class MaskedTasks:
             task: One of these, or another.
             weighed: Whether it counts with which weights and tables members have joined it. Otherwise it is only judged
                 who takes part.
+
+        Raises:
+            LedgerFormatError: A task of the family, with a trainer of this one, needs a newer version.
         """
         family = self._family(task)
+        for other in family:
+            if self._same_data(task, other) and not set(task.trainers).isdisjoint(other.trainers):
+                require_understood(other, f"it cannot be checked whether {task.id} reveals an organisation's update")
         shown = shown_beside(task, family, self.same, self.weights if weighed else None)
         if not shown or not _adds_up(task):
             return shown

@@ -7,8 +7,11 @@ and never made a second time. A refusal names its remedy, in the commands that p
 
 from __future__ import annotations
 
+import math
 import re
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Mapping
+from numbers import Integral
 from typing import Any, Protocol, TypeVar
 
 from fabric_fl.errors import FabricFLError
@@ -22,6 +25,7 @@ from hlf.gateway.retry import DISAGREEMENT, DOUBT, Backoff, is_doubtful, is_pass
 R = TypeVar("R", bound=Record)
 T = TypeVar("T")
 PATIENCE = 60.0  # seconds for which a call is tried again
+_OUTAGE_S = 5.0  # a contract that answers no call for so many seconds was unavailable
 
 
 class Contract(Protocol):
@@ -62,6 +66,7 @@ class ContractCalls:
 
     Attributes:
         has_answered: Whether the contract has answered any call yet.
+        outage_ended: When it last answered after an outage, by `time.monotonic`; minus infinity if there was none.
 
     Every method raises LedgerRefused where the contract refuses, and a GatewayError when patience has ended.
     """
@@ -70,6 +75,8 @@ class ContractCalls:
         self._contract = contract
         self._patience = patience
         self.has_answered = False
+        self.outage_ended = -math.inf
+        self._unanswered_since: float | None = None
 
     def _write(self, kind: type[R], function: str, *args: Any) -> R:
         return parsed(kind.from_json, self._submit(function, *args))
@@ -89,6 +96,8 @@ class ContractCalls:
     def _persist(self, call: Callable[..., bytes], function: str, *args: str) -> bytes:
         backoff: Backoff | None = None
         doubt: Backoff | None = None
+        if self._unanswered_since is None:
+            self._unanswered_since = time.monotonic()
         while True:
             try:
                 answer = call(function, *args)
@@ -96,6 +105,7 @@ class ContractCalls:
                 refused = _refusal(error)
                 self.has_answered |= refused is not None
                 if refused is not None and DISAGREEMENT not in error.message:
+                    self._note_answer()
                     raise refused from None  # The errors of the transport would only repeat it.
                 backoff = backoff or Backoff(self._patience)
                 if is_doubtful(error):
@@ -104,9 +114,19 @@ class ContractCalls:
                         continue
                 if not is_passing(error) or not backoff.wait():
                     raise (refused or error) from error
+            except LedgerRefused:  # from a contract in this process
+                self._note_answer()
+                raise
             else:
-                self.has_answered = True
+                self._note_answer()
                 return answer
+
+    def _note_answer(self) -> None:
+        """Note an answer. The wait for it shows an outage: retries here and in the gateway hide the errors."""
+        since, now = self._unanswered_since, time.monotonic()
+        self.has_answered, self._unanswered_since = True, None
+        if since is not None and now - since >= _OUTAGE_S:
+            self.outage_ended = now
 
 
 def _argument(value: Any) -> str:
@@ -114,7 +134,19 @@ def _argument(value: Any) -> str:
         return value
     if isinstance(value, int):
         return str(value)
-    return canonical.encode(value).decode()
+    try:
+        return canonical.encode(_with_plain_integers(value)).decode()
+    except FLError as error:
+        raise LedgerRefused(error.code, error.message) from None
+
+
+def _with_plain_integers(value: Any) -> Any:
+    """Return a value in which integers of other types, such as numpy's, are Python's."""
+    if isinstance(value, Mapping):
+        return {name: _with_plain_integers(item) for name, item in value.items()}
+    if isinstance(value, list | tuple):
+        return [_with_plain_integers(item) for item in value]
+    return int(value) if isinstance(value, Integral) and type(value) is not bool else value
 
 
 def decoded(data: bytes) -> Any:

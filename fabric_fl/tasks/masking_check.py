@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from fabric_fl.ledger import FLLedger, LedgerRefused
-from fabric_fl.ledger.client import with_newest_masks
+from fabric_fl.ledger.client import with_newest_versions
 from fabric_fl.ledger.differencing import ShownError
 from fabric_fl.ledger.display_names import joined
 from fabric_fl.ledger.masked_weights import MaskedTasks
@@ -35,7 +35,7 @@ def require_hidden(ledger: FLLedger, spec: Mapping[str, Any], ending: str | None
         return ()
     try:
         existing = ledger.find_task(str(spec.get("id")))
-        task = specification("task", canonical.encode(dict(with_newest_masks(spec, existing))).decode())
+        task = specification("task", canonical.encode(dict(with_newest_versions(spec, existing))).decode())
     except (FLError, LedgerRefused):
         return ()
     if existing is not None:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.data import DataSpec
 from fabric_fl.ledger import FLLedger, LedgerRefused
-from fabric_fl.ledger.client import with_newest_masks
+from fabric_fl.ledger.client import with_newest_versions
 from fabric_fl.reporting.series_names import following_name, newest_of
 from fabric_fl.tasks.cancel import end_task
 from fabric_fl.tasks.create import create_task
@@ -69,7 +69,7 @@ def replace_task(
             require_hidden(ledger, draft.spec)
         return Replacement(create_task(ledger, store, msp_id, draft), None)
     status = ledger.status(old.id)
-    spec = with_newest_masks(draft.spec, old)
+    spec = with_newest_versions(draft.spec, old)
     wanted = replace(specification("task", json.dumps(spec)), id=old.id, sponsor=old.sponsor)
     running = status.head.status == RUNNING
     if running and not status.cancelled and wanted == old:

@@ -9,7 +9,7 @@ from typing import Any
 from fabric_fl.data import DataSpec
 from fabric_fl.data.words import folded
 from fabric_fl.ledger import FLLedger
-from fabric_fl.ledger.client import with_newest_masks
+from fabric_fl.ledger.client import with_newest_versions
 from fabric_fl.tasks.taskfile import TaskDraft, TaskFileError
 from fabric_fl.tasks.taskgroup import COUNTS, Question
 from fabric_fl.tasks.validator_draw import drawn_validators
@@ -70,7 +70,7 @@ def with_msp_ids(ledger: FLLedger, draft: TaskDraft) -> TaskDraft:
 def _as_created(spec: dict[str, Any], existing: Task, defaults: frozenset[str]) -> dict[str, Any]:
     """Return the specification with the existing task's values for these fields, where the file says what it said."""
     try:
-        wanted = specification("task", canonical.encode(dict(with_newest_masks(spec, existing))).decode()).to_json()
+        wanted = specification("task", canonical.encode(dict(with_newest_versions(spec, existing))).decode()).to_json()
     except FLError:  # the contract says what is wrong with it
         return spec
     record = existing.to_json()

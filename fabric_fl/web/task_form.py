@@ -19,7 +19,7 @@ from fabric_fl.learning.models.defaults import describe_image_model, describe_mo
 from fabric_fl.learning.models.description import ModelDescription
 from fabric_fl.learning.numpy_trainer import KIND as NUMPY
 from fabric_fl.learning.registry import kind_of, require_optimizer
-from fabric_fl.ledger.client import with_newest_masks
+from fabric_fl.ledger.client import with_newest_versions
 from fabric_fl.ledger.coin_selection import entries_covering
 from fabric_fl.ledger.mirror import MirrorContract, Snapshot, mirrored_ledger
 from fabric_fl.reporting.budgets import noise_told
@@ -168,7 +168,7 @@ def judge(reading: Snapshot, caller: Caller, spec: Mapping[str, Any]) -> Verdict
     inputs = entries_covering(entries, budget) if isinstance(budget, int) else ()
     try:
         record = None if existing is None else Task.decode(existing)
-        arguments = [canonical.encode(dict(with_newest_masks(spec, record))).decode()]
+        arguments = [canonical.encode(dict(with_newest_versions(spec, record))).decode()]
         arguments += [canonical.encode({"inputs": list(inputs)}).decode()] if inputs else []
         task = Task.decode(MirrorContract(reading, caller).evaluate("tasks:Create", *arguments))
         _, notes = checked_draft(ledger, caller.msp_id, TaskDraft(dict(spec), b""))

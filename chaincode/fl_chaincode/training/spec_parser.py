@@ -13,6 +13,8 @@ from fl_chaincode.specification import (
     MASKING,
     ROBUST,
     RULES,
+    SCAFFOLD,
+    SCAFFOLD_RULE,
     SCORING,
     SETTINGS,
     STEPS,
@@ -122,6 +124,8 @@ def _check(task: Task) -> None:
 def _check_training(training: TrainingSpec) -> None:
     if (training.algorithm == FEDPROX) != (training.mu is not None):
         raise FLError("FL-TASK-SPEC", "training.mu belongs to the algorithm fedprox, which needs it")
+    if training.v is not None and training.algorithm != SCAFFOLD:
+        raise FLError("FL-TASK-SPEC", "training.v belongs to the algorithm scaffold")
     if (training.decay is None) != (training.decay_every is None) or _zero(training.decay or "1"):
         raise FLError("FL-TASK-SPEC", "training.decay is above 0, and is given together with decay_every")
 
@@ -200,6 +204,7 @@ def _training(fields: Fields) -> TrainingSpec:
             **{name: _setting(fields, name) for name in (*SETTINGS, "mu", "decay") if name in fields},
             algorithm=fields.take("algorithm", args.one_of(*ALGORITHMS)) if "algorithm" in fields else None,
             decay_every=fields.integer("decay_every", 1, 1_000_000) if "decay_every" in fields else None,
+            v=fields.integer("v", SCAFFOLD_RULE, SCAFFOLD_RULE) if "v" in fields else None,
         )
 
 

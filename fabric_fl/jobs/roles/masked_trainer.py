@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from pathlib import Path
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from fabric_fl.aggregation import MaskedBlob, MaskingError, UpdateHeader, decode_masked
 from fabric_fl.aggregation.masking.keys import ROUND, MaskingKey
@@ -16,7 +16,7 @@ from fabric_fl.aggregation.masking.weighting import Weighing, exchange_mask, mas
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.journal import Journal, MaskingEntry, Member, UpdateEntry, tasks_with_keys
 from fabric_fl.jobs.roles.publisher import ModelPublisher
-from fabric_fl.jobs.roles.update_file import hand_over, own_update
+from fabric_fl.jobs.roles.update_file import own_update
 from fabric_fl.learning import TrainResult
 from fabric_fl.learning.disclosure.populations import Patients
 from fabric_fl.learning.errors import DataError
@@ -30,6 +30,9 @@ from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.weights import outweighed
 from fl_chaincode.canonical import decode
 from fl_chaincode.records import OPEN, RUNNING, Head, Masking, Round, Task
+
+if TYPE_CHECKING:
+    from fabric_fl.jobs.scaffold import Scaffold
 
 logger = logging.getLogger(__name__)
 
@@ -49,14 +52,20 @@ class MaskedRole:
         participation: the organisation's means.
         publisher: waits, before this organisation publishes more, until all that it has published is on the disk.
         train: trains from the model before the j-th one; returns the same for the same j.
+        scaffold: is given each update as it enters the sum, if the task trains with SCAFFOLD.
     """
 
     def __init__(
-        self, participation: JobContext, publisher: ModelPublisher, train: Callable[[int, int], TrainResult]
+        self,
+        participation: JobContext,
+        publisher: ModelPublisher,
+        train: Callable[[int, int], TrainResult],
+        scaffold: Scaffold | None = None,
     ) -> None:
         self._part = participation
         self._publisher = publisher
         self._train = train
+        self._scaffold = scaffold
         self._trained: dict[int, TrainResult] = {}  # by j: what was trained to learn this organisation's weight
         self._told = False
         self._compared: str | None = None  # the newest study when the table was last compared with earlier ones
@@ -175,6 +184,8 @@ class MaskedRole:
         The ledger comes first, which takes one update of each member in a round, and only that one leaves the private
         folder. So two blobs under the same masks, whose difference would show both updates', are never seen: not even
         if the folder was restored from a backup that knows nothing of the first, or runs on two machines.
+
+        The file leaves only when the round is sealed. Otherwise the last member could read its partners' sum first.
         """
         part = self._part
         masking = self.members()
@@ -190,7 +201,6 @@ class MaskedRole:
             part.spending.recall()
         part.ledger.publish_update(part.task.id, round_.number, digest=entry.digest, size=entry.size)
         part.done("submitted", round_.number)
-        hand_over(part, round_.number, entry.digest)
         return True
 
     def _weight(self, round_: Round) -> int:
@@ -313,6 +323,9 @@ class MaskedRole:
         else:
             trained = self._trained.pop(round_.j, None) or self._train(round_.j, round_.number)
             masked = masked_blob(header, weighing, trained.delta, mask)
+            if self._scaffold is not None:
+                unit = 2.0 ** (weighing.shift - weighing.f) / weighing.num_examples
+                self._scaffold.remember(round_.j, trained, weighing.weigh(trained.delta), unit)
         entry = part.journal.record_update(round_.number, round_.base, masked, opened)
         part.journal.forget_masked(round_.base)
         part.done("journaled", round_.number)

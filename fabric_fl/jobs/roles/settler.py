@@ -20,7 +20,7 @@ class SettlerRole:
 
     def __init__(self, participation: JobContext) -> None:
         self._part = participation
-        self._patience = PhaseTimer(participation.task.patience_s)
+        self._patience = PhaseTimer(participation.task.patience_s, participation.outage_ended)
 
     def pending(self, status: TaskStatus) -> bool:
         """Return whether this organisation still has to see a settlement through."""

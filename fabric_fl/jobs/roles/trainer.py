@@ -6,7 +6,7 @@ import logging
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from fabric_fl.aggregation import ModelBlob, UpdateBlob, decode_update
 from fabric_fl.errors import FabricFLError
@@ -15,7 +15,6 @@ from fabric_fl.jobs.journal import UpdateEntry, new_nonce
 from fabric_fl.jobs.roles.masked_trainer import MaskedRole
 from fabric_fl.jobs.roles.publisher import ModelPublisher
 from fabric_fl.jobs.roles.update_file import hand_over, own_update
-from fabric_fl.jobs.scaffold import Scaffold
 from fabric_fl.learning import DataError, ModelError, TrainResult, make_update, training_seed
 from fabric_fl.learning.disclosure.example_filter import Selection
 from fabric_fl.learning.privacy.noise_trial import BaselineComparison, rehearse_noise, worth_of
@@ -26,6 +25,9 @@ from fabric_fl.ledger.status import TaskStatus
 from fl_chaincode.hashes import update_commitment
 from fl_chaincode.records import Round
 from fl_chaincode.specification import SCAFFOLD
+
+if TYPE_CHECKING:
+    from fabric_fl.jobs.scaffold import Scaffold
 
 logger = logging.getLogger(__name__)
 
@@ -64,9 +66,9 @@ class TrainerRole:
         self._checked = False
         self._worths: list[BaselineComparison | None] | None = None
         self._awaited: tuple[int, ModelBlob] | None = None
-        self._masked = MaskedRole(participation, publisher, self._trained)
         self._selection = _selection(participation)
-        self._scaffold = Scaffold(participation) if participation.training.algorithm == SCAFFOLD else None
+        self._scaffold = _scaffold(participation)
+        self._masked = MaskedRole(participation, publisher, self._trained, self._scaffold)
         role = kind_of(participation.task.model.kind).role
         self._custom: CustomRole | None = imported(role)(participation, self._masked) if role else None
 
@@ -96,25 +98,24 @@ class TrainerRole:
         if sends:
             self._submit(round_, self._part.journal.update(round_.number) or self._train(round_))
             return True
-        if round_.groups is not None:  # killed after the ledger had the update, and before the others could read it
-            published = status.reveals.get(self._part.msp_id)
-            return published is not None and hand_over(self._part, round_.number, published.digest)
+        if self._scaffold is not None and not status.finished:
+            self._scaffold.catch_up(status.head.j)
         return status.due("updates:Reveal") and self._reveal(round_)
 
     def unseal(self, status: TaskStatus) -> None:
-        """With `sending: sealed`, hand over the own update once no trainer can send one any more.
+        """With masks or `sending: sealed`, hand over the own update once no trainer can send one any more.
 
         The file stays in the private folder if the round has gone on without it, or its declaration is revoked.
         """
         part, round_ = self._part, status.round
         published = status.reveals.get(part.msp_id)
-        if round_.sending is None or published is None or not status.sealed or round_.final:
+        if not round_.publishes or published is None or not status.sealed or round_.final or self._custom is not None:
             return
         if part.msp_id not in (round_.included or round_.set or ()):
             return
         if not part.journal.update_path(round_.number).exists() or self._has_revoked(round_):
             return
-        if hand_over(part, round_.number, published.digest):
+        if hand_over(part, round_.number, published.digest) and round_.groups is None:
             part.done("revealed", round_.number)
 
     def _has_revoked(self, round_: Round) -> bool:
@@ -283,9 +284,9 @@ class TrainerRole:
         return entry
 
     def _update(self, round_: Round) -> UpdateBlob:
-        quantisation = self._part.task.quantisation
-        return make_update(
-            self._trained(round_.j, round_.number),
+        quantisation, result = self._part.task.quantisation, self._trained(round_.j, round_.number)
+        update = make_update(
+            result,
             task=self._part.task.id,
             round=round_.number,
             participant=self._part.msp_id,
@@ -294,6 +295,9 @@ class TrainerRole:
             bound=quantisation.bound,
             rule=self._part.task.aggregation.to_json(),
         )
+        if self._scaffold is not None:
+            self._scaffold.remember(round_.j, result, update.tensors, 2.0**-quantisation.f)
+        return update
 
     def _sent_before(self, round_: Round) -> UpdateBlob | None:
         """Return the noisy update that an earlier run for this model has had, with this round's header.
@@ -328,8 +332,6 @@ class TrainerRole:
         result = train_and_validate(part.trainer, training, model, self._seed(j, number))
         if not kind_of(training.kind).adapter:  # The totals of an analysis can be zero.
             require_change(part.trainer, training, result)
-        if self._scaffold is not None:
-            self._scaffold.remember(training, result)
         part.done("trained", number)
         return result
 
@@ -370,6 +372,14 @@ class TrainerRole:
         part.journal.forget_blob(round_.number)
         part.done("revealed", round_.number)
         return True
+
+
+def _scaffold(part: JobContext) -> Scaffold | None:
+    if part.training.algorithm != SCAFFOLD:
+        return None
+    from fabric_fl.jobs.scaffold import Scaffold
+
+    return Scaffold(part)
 
 
 def _selection(part: JobContext) -> Selection | None:

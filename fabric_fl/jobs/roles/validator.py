@@ -109,7 +109,7 @@ class ValidatorRole:
         self._intake = UpdateFetcher(participation.reader, worker)
         self._scorer = Scorer(participation, worker)
         self._openings = openings
-        self._patience = PhaseTimer(participation.task.patience_s)
+        self._patience = PhaseTimer(participation.task.patience_s, participation.outage_ended)
         self._looked = time.monotonic()  # whether somebody that is waited for was suspended
         self._round = 0
         self._computed: dict[tuple[int, int], Computation] = {}

@@ -7,7 +7,7 @@ from typing import Any
 
 from fabric_fl.blobs import BlobStore
 from fabric_fl.ledger import FLLedger, LedgerRefused
-from fabric_fl.ledger.client import LONGEST_ID, with_newest_masks
+from fabric_fl.ledger.client import LONGEST_ID, with_newest_versions
 from fabric_fl.ledger.display_names import all_of, listed, named
 from fabric_fl.ledger.masked_weights import MaskedTasks
 from fabric_fl.reporting.best_model import number_to_use
@@ -55,7 +55,7 @@ def why_no_benefit(ledger: FLLedger, task: Task) -> str:
         return f"The combined benefit is not computed: its ID would exceed {LONGEST_ID} characters."
     judging = Question(ledger, task.id).benefit
     if judging is None:  # which model it is about plays no part here
-        spec = with_newest_masks(worth_spec(task, 1), None)
+        spec = with_newest_versions(worth_spec(task, 1), None)
         judging = specification("task", canonical.encode(dict(spec)).decode())
     elif ledger.round(judging.id, 1).status != WAITING:
         return ""

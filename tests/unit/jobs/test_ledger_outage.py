@@ -1,16 +1,19 @@
 """A job waits while the ledger is unavailable, whichever call the outage interrupts."""
 
+import threading
+import time
 from unittest.mock import Mock
 
 import grpc
 import pytest
 from organisations import TASK, Consortium
+from waiting import wait_for
 
 from fabric_fl.cli.support.wait_for_counts import await_counts
 from fabric_fl.jobs import retry
 from fabric_fl.jobs.exit_status import read_exit_status
 from fabric_fl.jobs.retry import LedgerOutage
-from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger import FLLedger, transport
 from hlf.gateway.errors import CommitStatusError, EndorseError, EvaluateError, GatewayError, SubmitError
 from hlf.gateway.retry import is_passing
 
@@ -60,6 +63,76 @@ def test_a_job_that_is_interrupted_in_every_function_reaches_the_same_model(tmp_
     assert told[:2] == [
         "waits for the ledger, and continues automatically: connection refused",
         "the ledger is available again",
+    ]
+
+
+class Switched:
+    """A contract that can be switched off. Its client repeats the calls, so that the job sees no error."""
+
+    def __init__(self, consortium, msp_id):
+        self._contract, self.is_down, self.has_failed = consortium.ledgers[msp_id]._contract, False, False
+        self.ledger = FLLedger(self, consortium.chain.events)
+
+    def _call(self, call, *args):
+        if self.is_down:
+            self.has_failed = True
+            raise EvaluateError("connection refused", **UNAVAILABLE)
+        return call(*args)
+
+    def evaluate(self, *args):
+        return self._call(self._contract.evaluate, *args)
+
+    def submit(self, *args):
+        return self._call(self._contract.submit, *args)
+
+
+def test_an_outage_does_not_use_up_the_patience(consortium, monkeypatch):
+    consortium.create_task(k=3, min_updates=2, rounds=1, patience_s=3600)
+    contracts = {msp_id: Switched(consortium, msp_id) for msp_id in ("Org1MSP", "Org2MSP")}
+    clock, skipped = time.monotonic, [0]
+    monkeypatch.setattr(transport, "time", Mock(monotonic=lambda: clock() + skipped[0]))
+    monkeypatch.setattr("fabric_fl.jobs.phase_timer.time", transport.time)
+
+    def outage_of_two_hours(step, *_):
+        if step == "journaled":
+            wait_for(lambda: len(consortium.ledgers["Org3MSP"].status(TASK).submitted) == 2, 60)
+            for contract in contracts.values():
+                contract.is_down = True
+            wait_for(lambda: all(contract.has_failed for contract in contracts.values()), 60)
+            skipped[0] = 7200
+            for contract in contracts.values():
+                contract.is_down = False
+            time.sleep(2)  # for the others to vote, if they are going to
+
+    others = [consortium.participant(msp_id, ledger=contract.ledger) for msp_id, contract in contracts.items()]
+    consortium.run([*others, consortium.participant("Org3MSP", on_step=outage_of_two_hours)])
+
+    assert not [step for _, step, _ in consortium.steps if step.startswith("voted")]
+    assert len(consortium.ledgers["Org1MSP"].latest_model(TASK).included) == 3
+
+
+def test_a_member_is_told_what_its_outage_has_cost(consortium, monkeypatch):
+    monkeypatch.setattr(transport, "_OUTAGE_S", 0.5)
+    consortium.create_task(k=3, min_updates=2, rounds=1, budget=900, scoring={"rule": "standing"})
+    contract, ledger, told = Switched(consortium, "Org3MSP"), consortium.ledgers["Org1MSP"], []
+
+    def reconnect():
+        wait_for(lambda: ledger.status(TASK).finished and not ledger.head(TASK).unsettled, 120)
+        contract.is_down = False
+
+    def disconnect(step, *_):
+        if step == "journaled":
+            contract.is_down = True
+            threading.Thread(target=reconnect).start()
+
+    cut_off = consortium.participant("Org3MSP", ledger=contract.ledger, on_step=disconnect, on_wait=told.append)
+    consortium.run([*map(consortium.participant, ("Org1MSP", "Org2MSP")), cut_off])
+
+    mean = sum(ledger.scores(TASK).rounds[0].settlement.payments.values()) // 2
+    assert mean > 300
+    assert [notice for notice in told if "cost" in notice] == [
+        "task-1: an outage has cost you round 1. Model 1 lacks your update. "
+        f"That round paid you 0 tokens, and those who trained {mean} on average."
     ]
 
 

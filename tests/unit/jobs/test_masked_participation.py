@@ -113,7 +113,11 @@ def test_who_waits_for_a_member_masks_anew_what_it_has_trained(consortium: Conso
         consortium.abort()
     assert [(round_.status, round_.missed) for round_ in ledger.rounds(TASK)[:-1]] == [("aborted", ("Org3MSP",))] * 2
     if lost:  # no store has what was published: it lies in the private folders, too
-        published = [reveal.digest for number in (1, 2) for _, reveal in ledger.updates(TASK, number) if reveal]
+        consortium.run([consortium.participant("Org3MSP", on_step=gone_after("submitted"))])
+        others = list(map(consortium.participant, ORGANISATIONS[:2]))
+        consortium.run(others, until=lambda: all(masked_blobs(consortium, name) for name in ORGANISATIONS[:2]))
+        consortium.abort()
+        published = [reveal.digest for _, reveal in ledger.updates(TASK, 3) if reveal]
         files = [consortium.folder / name / "store" / digest for name in ORGANISATIONS for digest in published]
         assert sum(path.exists() for path in files) >= 2
         for path in files:
@@ -186,6 +190,19 @@ def masked_blobs(consortium: Consortium, member: str) -> Counter[int]:
     return Counter(header.round for header in headers if header.participant == member)
 
 
+def test_no_masked_file_can_be_read_while_a_member_can_still_send(consortium: Consortium) -> None:
+    """The last member could take its own masks off the others' sum."""
+    consortium.create_task(**MASKED, rounds=1, patience_s=300)
+    consortium.tolerated = True
+    consortium.run([consortium.participant("Org3MSP", on_step=gone_after("joined"))])
+    present = list(map(consortium.participant, ORGANISATIONS[:2]))
+    consortium.run(present, until=lambda: len(consortium.ledgers["Org1MSP"].status(TASK).submitted) == 2)
+
+    assert not any(masked_blobs(consortium, member) for member in ORGANISATIONS)
+    consortium.run()
+    assert all(masked_blobs(consortium, member) == {1: 1} for member in ORGANISATIONS)
+
+
 @pytest.mark.parametrize("step", ["journaled", "submitted", "published"])
 def test_a_folder_from_an_older_backup_never_leads_to_two_updates_under_the_same_masks(
     step: str, consortium: Consortium, tmp_path: Path
@@ -226,9 +243,10 @@ def test_after_an_older_backup_the_update_that_the_ledger_knows_is_masked_anew(
         [consortium.participant(organisation, on_step=gone_after("joined")) for organisation in ORGANISATIONS]
     )
     shutil.copytree(private, backup)
+    consortium.run([consortium.participant("Org3MSP", on_step=gone_after("submitted"))])
     present = list(map(consortium.participant, ORGANISATIONS[:2]))
+    consortium.run(present, until=lambda: bool(masked_blobs(consortium, "Org2MSP")))
     consortium.failures.clear()
-    consortium.run(present, until=lambda: len(ledger.status(TASK).submitted) == 2)
     consortium.abort()
 
     shutil.rmtree(private)

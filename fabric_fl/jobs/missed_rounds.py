@@ -1,0 +1,54 @@
+"""Report the rounds that an outage has cost an organisation."""
+
+from __future__ import annotations
+
+from fabric_fl.jobs.context import JobContext
+from fabric_fl.ledger.status import TaskStatus
+from fabric_fl.tasks.taskgroup import name_of
+from fl_chaincode.records import COMMITTED, Settlement
+
+
+class MissedRounds:
+    """Watch the rounds that ran during an outage, and report those that were committed without this organisation."""
+
+    def __init__(self, part: JobContext) -> None:
+        self._part = part
+        self._outage_ended = part.outage_ended()
+        self._last_round: int | None = None
+        self._watched: set[int] = set()
+
+    def note_store_outage(self) -> None:
+        """Watch the present round, in which a blob store was unavailable."""
+        if self._last_round is not None:
+            self._watched.add(self._last_round)
+
+    def look(self, status: TaskStatus) -> None:
+        """Report each watched round once its payments are known, or when the task has ended."""
+        number, ended = status.round.number, self._part.outage_ended()
+        if ended != self._outage_ended:
+            self._watched.update(range(self._last_round or number, number + 1))
+        self._outage_ended, self._last_round = ended, number
+        for watched in sorted(self._watched):
+            is_settled = watched not in status.head.unsettled
+            if status.finished or (watched < number and is_settled):
+                if notice := self._loss(watched, is_settled=is_settled):
+                    self._part.notify(notice)
+                self._watched.remove(watched)
+
+    def _loss(self, number: int, *, is_settled: bool) -> str:
+        """Return what the organisation has lost in a round; "" if nothing."""
+        part, me = self._part, self._part.msp_id
+        round_ = part.ledger.round(part.task.id, number)
+        if round_.status != COMMITTED or me not in round_.selected:
+            return ""
+        model = part.models.record(round_.j)
+        if me in model.included or me in model.refused:
+            return ""
+        lost = f"{name_of(part.task)}: an outage has cost you round {number}. Model {model.j} lacks your update"
+        if not part.task.budget:
+            return f"{lost}."
+        if not is_settled:
+            return f"{lost}, so you are not paid for training in that round."
+        paid = Settlement.from_json(part.ledger.record(Settlement.key_of(part.task.id, number))).payments
+        mean = sum(paid.get(trainer, 0) for trainer in model.included) // len(model.included)
+        return f"{lost}. That round paid you {paid.get(me, 0):,} tokens, and those who trained {mean:,} on average."

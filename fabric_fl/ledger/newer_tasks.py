@@ -1,0 +1,78 @@
+"""Tasks that a newer version has created: they can be listed, but nothing that needs all of such a task may proceed."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, fields
+from typing import Any
+
+from fabric_fl.ledger.transport import LedgerFormatError
+from fl_chaincode import canonical
+from fl_chaincode.codec import Value
+from fl_chaincode.errors import FLError
+from fl_chaincode.records import Task
+from fl_chaincode.training.spec_parser import specification
+
+
+@dataclass(frozen=True)
+class NewerTask(Task):
+    """The known fields of a task that also has others.
+
+    Attributes:
+        unknown: The names of the others, such as `training.warmup`.
+    """
+
+    unknown: tuple[str, ...] = ()
+
+
+def read_listed(value: Any) -> Task:
+    """Read a task's JSON, as a `NewerTask` if it has fields that this version does not know."""
+    try:
+        return Task.from_json(value)
+    except FLError:
+        unknown: list[str] = []
+        known = _known_part(Task, value, unknown)
+        if not unknown:
+            raise
+        return NewerTask.from_json(known | {"unknown": unknown})
+
+
+def objection_to(spec: Mapping[str, Any]) -> str:
+    """Return why this version's contract would reject a specification; "" if it would not."""
+    try:
+        specification("task", canonical.encode(dict(spec)).decode())
+    except FLError as error:
+        return error.message
+    return ""
+
+
+def require_understood(task: Task, consequence: str) -> None:
+    """Reject a task with a field or a value that this version does not know.
+
+    Args:
+        task: As the ledger has it.
+        consequence: What cannot be done then, as the start of a sentence.
+
+    Raises:
+        LedgerFormatError: It names the task and the field.
+    """
+    if isinstance(task, NewerTask):
+        cause = f"this version does not know its {', '.join(task.unknown)}"
+    else:
+        cause = objection_to({name: value for name, value in task.to_json().items() if name != "sponsor"})
+    if cause:
+        raise LedgerFormatError(
+            f"{consequence}, because a newer version has created {task.id}: {cause}",
+            remedy="Upgrade fabric-fl, and run this again.",
+        )
+
+
+def _known_part(kind: type[Value], value: Mapping[str, Any], unknown: list[str], path: str = "") -> dict[str, Any]:
+    """Return a record's JSON without the fields that its class lacks, and add their names to `unknown`."""
+    names = {"schema", *(field.name for field in fields(kind))}  # type: ignore[arg-type]
+    unknown += [path + name for name in value if name not in names]
+    return {
+        name: _known_part(kind.NESTED[name], item, unknown, f"{name}.") if item and name in kind.NESTED else item
+        for name, item in value.items()
+        if name in names
+    }

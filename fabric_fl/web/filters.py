@@ -10,8 +10,9 @@ from typing import Any
 
 from markupsafe import Markup, escape
 
-from fabric_fl.aggregation.millionths import NUM_EXAMPLES
+from fabric_fl.aggregation.millionths import examples_in, metric_values
 from fabric_fl.ledger.display_names import named as names_in
+from fabric_fl.reporting.history import metric_text
 from fabric_fl.reporting.model_quality import decimals
 from fabric_fl.reporting.task_text import thousands
 from fabric_fl.web.queries import Wait
@@ -69,10 +70,14 @@ def coded(text: str) -> Markup:
     return Markup(re.sub("`([^`]+)`", r"<code>\1</code>", str(escape(text))))  # noqa: S704 -- it is escaped
 
 
-def measured(value: int, metrics: Mapping[str, int]) -> str:
-    """Return a metric with as many decimals as the records carry on which it was measured."""
-    examples = metrics.get(NUM_EXAMPLES)
-    return f"{value / 1e6:.{decimals(None if examples is None else examples // 10**6)}f}"
+def measured(metrics: Mapping[str, int]) -> dict[str, str]:
+    """Return a settlement's metrics as text, with as many decimals as its held-out records justify."""
+    return {name: figure(value, decimals(examples_in(metrics))) for name, value in metric_values(metrics).items()}
+
+
+def figure(value: float, digits: int) -> str:
+    """Return a metric with so many decimals, unless it is too small or too large to be read in that way."""
+    return f"{value:.{digits}f}" if value == 0 or 10**-digits <= abs(value) < 1e5 else metric_text(value)
 
 
 def signed(value: int | None) -> str:

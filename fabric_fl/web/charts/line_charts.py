@@ -6,15 +6,16 @@ import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from fabric_fl.aggregation.millionths import NUM_EXAMPLES
 from fabric_fl.reporting.contributions import Contributions
-from fabric_fl.reporting.model_quality import decimals, main_metric, rises
-from fabric_fl.web.queries import Curve
+from fabric_fl.reporting.history import RoundMetrics
+from fabric_fl.reporting.model_quality import curve_metric, decimals, main_metric, rises
+from fabric_fl.web.filters import NOTHING, figure
 
 WIDTH, HEIGHT = 640, 270
 LEFT, RIGHT, TOP, BOTTOM = 56, 10, 34, 46
 COLOURS = 8
 """How many lines can have different colours."""
+_MEAN, _MEDIAN = "weighted mean", "median"
 
 
 @dataclass(frozen=True)
@@ -64,7 +65,7 @@ class Plot:
     up: tuple[Tick, ...]
     guess: Tick | None = None
     guess_name: str = "simplest guess"
-    overall: str = "median"
+    overall: str = _MEDIAN
 
 
 @dataclass(frozen=True)
@@ -72,73 +73,112 @@ class Sparkline:
     """A small curve without axes.
 
     Attributes:
+        overall: Whether it is the weighted mean or the median, in these words.
         path: Its SVG path, in a box of 100 by 30.
         first: The text of its first value.
         last: The text of its newest value.
     """
 
     metric: str
+    overall: str
     path: str
     first: str
     last: str
 
 
+_Points = Sequence[tuple[int, float]]
+"""Rounds with their values, in order."""
+
+
 def plots(
-    curves: Iterable[Curve], guesses: Mapping[str, float] | None = None, told: str = "", order: Sequence[str] = ()
+    measured: Mapping[int, RoundMetrics], guesses: Mapping[str, float], told: str = "", order: Sequence[str] = ()
 ) -> list[Plot]:
-    """Return a picture for each metric, the main one first and then the loss.
+    """Return a chart for each metric, with a line for all organisations together and one for each.
 
     Args:
-        curves: The median of each metric, and the organisations' own.
+        measured: What the validators measured, by round.
         guesses: What the simplest guess reaches, by metric.
-        told: The first one's metric.
-        order: Organisations by MSP ID, so that each has the same colour in all pictures.
+        told: The first chart's metric. The loss follows it.
+        order: Organisations by MSP ID, so that each has the same colour in all charts.
     """
-    by_metric, digits = _by_metric(curves)
-    ordered = sorted(by_metric, key=lambda metric: (metric != told, metric != "loss", metric))
-    return [_plot(metric, by_metric[metric], (guesses or {}).get(metric), digits, order) for metric in ordered]
+    (overall, label), digits = _overall(measured), _decimals(measured)
+    return [
+        replace(
+            _plot(metric, {"": overall[metric], **_own(measured, metric)}, guesses.get(metric), digits, order),
+            overall=label,
+        )
+        for metric in _ordered(overall, told)
+    ]
 
 
-def comparison_plots(tasks: Mapping[str, Sequence[Curve]]) -> list[Plot]:
-    """Return a chart for each metric with one line for each task, from the overall curves of each task by its ID."""
-    labelled = [replace(curve, msp_id=task) for task, curves in tasks.items() for curve in curves]
-    counts = [curve for curves in tasks.values() for curve in curves if curve.metric == NUM_EXAMPLES]
-    metrics = {curve.metric for curve in labelled} - {NUM_EXAMPLES}
-    ends = {(curve.metric, curve.msp_id): curve.points[-1][0] for curve in labelled if curve.points}
+def comparison_plots(tasks: Mapping[str, Mapping[int, RoundMetrics]]) -> list[Plot]:
+    """Return a chart for each metric with one line for each task, from each task's measurements by its ID.
 
-    def of_task(plot: Plot, line: Line) -> Line:
-        has_last_round = ends[plot.metric, line.msp_id] == plot.last
-        return replace(line, msp_id="", task=line.msp_id, last=line.last if has_last_round else "\N{EN DASH}")
+    A mean is not compared with a median: if one task has no mean, all lines are medians.
+    """
+    is_mean = all(metrics.mean for measured in tasks.values() for metrics in measured.values())
+    overall = {task: _overall(measured, is_mean=is_mean)[0] for task, measured in tasks.items()}
+    names = {metric for curves in overall.values() for metric in curves}
+    digits, charts = max(map(_decimals, tasks.values())), []
+    for metric in _ordered(names, main_metric(names) if names else ""):
+        curves = {task: curves[metric] for task, curves in overall.items() if metric in curves}
+        plot = _plot(metric, curves, None, digits, tuple(tasks))
+        lines = tuple(replace(line, msp_id="", task=line.msp_id) for line in plot.lines)
+        charts.append(replace(plot, lines=lines, overall=_MEAN if is_mean else _MEDIAN))
+    return charts
 
-    drawn = plots([*labelled, *counts], told=main_metric(metrics) if metrics else "", order=tuple(tasks))
-    return [replace(plot, lines=tuple(of_task(plot, line) for line in plot.lines)) for plot in drawn]
 
-
-def sparkline(curves: Iterable[Curve]) -> Sparkline | None:
-    """Return the main one of a task's overall curves; None if nothing has been measured."""
-    by_metric, digits = _by_metric(curves)
-    if not by_metric:
+def sparkline(measured: Mapping[int, RoundMetrics]) -> Sparkline | None:
+    """Return a task's main metric for all organisations together; None if nothing has been measured."""
+    (overall, label), digits = _overall(measured), _decimals(measured)
+    if not overall:
         return None
-    (curve,) = by_metric[main_metric(by_metric)]
-    rounds, values = zip(*curve.points, strict=True)
+    metric = curve_metric(overall, is_counted=label == _MEAN)
+    rounds, values = zip(*overall[metric], strict=True)
     across, low, height = max(1, rounds[-1] - rounds[0]), min(values), max(values) - min(values)
     points = [
         f"{100 * (round_ - rounds[0]) / across:.1f} {30 * (1 - (value - low) / height) if height else 15:.1f}"
-        for round_, value in curve.points
+        for round_, value in overall[metric]
     ]
-    return Sparkline(curve.metric, _path(points), *(f"{value / 1e6:.{digits}f}" for value in (values[0], values[-1])))
+    return Sparkline(metric, label, _path(points), figure(values[0], digits), figure(values[-1], digits))
 
 
-def _by_metric(curves: Iterable[Curve]) -> tuple[dict[str, list[Curve]], int]:
-    """Return the curves that have points by their metric, and how many decimals the held-out records justify."""
-    by_metric: dict[str, list[Curve]] = {}
-    examples = None
-    for curve in curves:
-        if curve.metric == NUM_EXAMPLES and curve.points and not curve.msp_id:
-            examples = curve.points[-1][1] // 10**6
-        elif curve.points and curve.metric != NUM_EXAMPLES:
-            by_metric.setdefault(curve.metric, []).append(curve)
-    return by_metric, decimals(examples)
+def _overall(measured: Mapping[int, RoundMetrics], *, is_mean: bool = True) -> tuple[dict[str, _Points], str]:
+    """Return each metric's curve for all organisations together, and its name: the mean if every round has one."""
+    means = {number: metrics.mean for number, metrics in measured.items()}
+    is_mean = is_mean and all(means.values())
+    curves: dict[str, list[tuple[int, float]]] = {}
+    for number, metrics in measured.items():
+        for metric, value in (means[number] if is_mean else metrics.median).items():
+            curves.setdefault(metric, []).append((number, value))
+    return {**curves}, _MEAN if is_mean else _MEDIAN
+
+
+def _own(measured: Mapping[int, RoundMetrics], metric: str) -> dict[str, _Points]:
+    """Return each validator's curve; of many validators, those with the lowest and the highest newest values."""
+    curves: dict[str, list[tuple[int, float]]] = {}
+    for number, metrics in measured.items():
+        for msp_id, own in metrics.validators.items():
+            if metric in own.metrics:
+                curves.setdefault(msp_id, []).append((number, own.metrics[metric]))
+    return _extremes(curves)
+
+
+def _extremes(curves: Mapping[str, _Points]) -> dict[str, _Points]:
+    """Return all curves, or if they are too many to tell apart, those that end lowest and highest."""
+    ranked = sorted(curves, key=lambda msp_id: curves[msp_id][-1][1])
+    hidden = set(ranked[COLOURS:-COLOURS])
+    return {msp_id: curve for msp_id, curve in curves.items() if msp_id not in hidden}
+
+
+def _ordered(metrics: Iterable[str], first: str) -> list[str]:
+    return sorted(metrics, key=lambda metric: (metric != first, metric != "loss", metric))
+
+
+def _decimals(measured: Mapping[int, RoundMetrics]) -> int:
+    """Return how many decimals a typical validator's held-out records justify."""
+    newest = measured[max(measured)] if measured else None
+    return decimals(newest.examples // len(newest.validators) if newest and newest.examples else None)
 
 
 def _path(points: list[str]) -> str:
@@ -148,20 +188,23 @@ def _path(points: list[str]) -> str:
 
 def contribution_plot(scored: Contributions, order: Sequence[str] = ()) -> Plot | None:
     """Return each organisation's contribution over the rounds; None unless at least two rounds were scored."""
-    curves = [
-        Curve("contribution", msp_id, tuple((number, round(1e6 * value)) for number, value in curve.items()))
-        for msp_id, curve in scored.curves().items()
-    ]
-    if all(len(curve.points) < 2 for curve in curves):
+    curves = _extremes({msp_id: list(curve.items()) for msp_id, curve in scored.curves().items()})
+    if all(len(curve) < 2 for curve in curves.values()):
         return None
-    return replace(_plot("contribution", curves, 1, 2, order, floor=0), better="more", guess_name="average")
+    return replace(_plot("contribution", curves, 1, None, order, floor=0), better="more", guess_name="average")
 
 
 def _plot(
-    metric: str, curves: list[Curve], guess: float | None, digits: int, order: Sequence[str], floor: float | None = None
+    metric: str,
+    curves: Mapping[str, _Points],
+    guess: float | None,
+    digits: int | None,
+    order: Sequence[str],
+    floor: float | None = None,
 ) -> Plot:
-    rounds = [round_ for curve in curves for round_, _ in curve.points]
-    values = [value / 1e6 for curve in curves for _, value in curve.points]
+    """Return the chart of curves by MSP ID, "" for all together. `digits` is None for contributions, which have two."""
+    rounds = [round_ for curve in curves.values() for round_, _ in curve]
+    values = [value for curve in curves.values() for _, value in curve]
     shown = [value for value in (*values, guess, floor) if value is not None]
     first, last = min(rounds), max(rounds)
     ticks = round_numbers(min(shown), max(shown), 4)
@@ -173,13 +216,16 @@ def _plot(
     def y(value: float) -> float:
         return TOP + (HEIGHT - TOP - BOTTOM) * (1 - (value - low) / ((high - low) or 1))
 
+    def text(value: float) -> str:
+        return f"{value:.2f}" if digits is None else figure(value, digits)
+
     lines = []
-    colours = list(dict.fromkeys((*order, *(curve.msp_id for curve in curves if curve.msp_id))))
-    for curve in curves:
-        points = [f"{x(round_):.1f} {y(value / 1e6):.1f}" for round_, value in curve.points]
-        style = "median" if not curve.msp_id else f"line-{colours.index(curve.msp_id) % COLOURS}"
-        texts = [f"{value / 1e6:.{digits}f}" for _, value in curve.points]
-        lines.append(Line(curve.msp_id, style, _path(points), texts[-1], " ".join(texts)))
+    colours = [msp_id for msp_id in dict.fromkeys((*order, *curves)) if msp_id]
+    for msp_id, curve in curves.items():
+        path = _path([f"{x(round_):.1f} {y(value):.1f}" for round_, value in curve])
+        style = f"line-{colours.index(msp_id) % COLOURS}" if msp_id else "median"
+        texts = [text(value) for _, value in curve]
+        lines.append(Line(msp_id, style, path, texts[-1] if curve[-1][0] == last else NOTHING, " ".join(texts)))
     across = [
         Tick(round(x(at), 1), f"{at:g}")
         for at in round_numbers(first, last, 8)
@@ -194,7 +240,7 @@ def _plot(
         lines=tuple(sorted(lines, key=lambda line: (line.style == "median", line.values.count(" ")))),
         across=tuple(across),
         up=tuple(Tick(round(y(at), 1), f"{at:.6g}") for at in ticks),
-        guess=None if guess is None else Tick(round(y(guess), 1), f"{guess:.{digits}f}"),
+        guess=None if guess is None else Tick(round(y(guess), 1), text(guess)),
     )
 
 

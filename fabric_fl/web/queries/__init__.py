@@ -19,7 +19,6 @@ from fabric_fl.web.queries.tasks import (
     TaskReport,
     curves,
     has_ended,
-    overall_curves,
     task_list,
     task_report,
 )
@@ -61,7 +60,6 @@ __all__ = [
     "members",
     "names",
     "number_to_use",
-    "overall_curves",
     "overview",
     "paid_spans",
     "pay",

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
+from fabric_fl.aggregation.millionths import metric_values
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.ledger.mirror.records import typed
@@ -59,6 +60,6 @@ def medians(reading: Snapshot, task: str) -> dict[int, dict[str, int]]:
     return {each.round: dict(each.settlement.metrics) for each in rounds if each.settlement and each.settlement.metrics}
 
 
-def _losses(reading: Snapshot, task: str, round_: int) -> dict[str, int]:
-    openings = records_under(reading, Opening, task, round_)
-    return {opening.organisation: opening.metrics["loss"] for opening in openings if "loss" in opening.metrics}
+def _losses(reading: Snapshot, task: str, round_: int) -> dict[str, float]:
+    opened = {each.organisation: metric_values(each.metrics) for each in records_under(reading, Opening, task, round_)}
+    return {msp_id: metrics["loss"] for msp_id, metrics in opened.items() if "loss" in metrics}

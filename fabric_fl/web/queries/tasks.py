@@ -162,12 +162,6 @@ def curves(reading: Snapshot, task: str) -> tuple[Curve, ...]:
     )
 
 
-def overall_curves(reading: Snapshot, task: str) -> tuple[Curve, ...]:
-    """Return each metric over the rounds, for all organisations together."""
-    names = reading.rows("SELECT name, count(*) FROM metric WHERE task = ? AND msp_id = ? GROUP BY name", task, MEDIAN)
-    return tuple(Curve(name, MEDIAN, _points(reading, task, name, MEDIAN, count)) for name, count in names)
-
-
 def _points(reading: Snapshot, task: str, name: str, msp_id: str, count: int) -> tuple[tuple[int, int], ...]:
     every = -(-count // _POINTS)
     rows = reading.rows(

@@ -8,9 +8,9 @@ from typing import Any
 
 from fabric_fl.errors import FabricFLError
 from fabric_fl.tasks.taskgroup import Question
-from fabric_fl.web import queries
 from fabric_fl.web.charts.line_charts import COLOURS, Plot, comparison_plots
 from fabric_fl.web.filters import NOTHING
+from fabric_fl.web.queries.measurements import measurements
 from fabric_fl.web.queries.questions import is_training
 from fabric_fl.web.rendering import Page
 from fabric_fl.web.view_context import View
@@ -52,7 +52,7 @@ def compare_page(view: View, names: Sequence[str]) -> ComparePage:
             raise FabricFLError(f"{task.id} is not a training task", code="FL-PAGE", remedy=remedy)
     return ComparePage(
         tasks=tuple(summary(view, name) for name in names),
-        plots=tuple(comparison_plots({name: queries.overall_curves(view.reading, name) for name in names})),
+        plots=tuple(comparison_plots({name: measurements(view.reading, name) for name in names})),
         differences=_differences([dict(_settings(task.to_json())) for task in tasks]),
     )
 

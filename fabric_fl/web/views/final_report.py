@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any
 
 from markupsafe import Markup
 
-from fabric_fl.aggregation.millionths import NUM_EXAMPLES
 from fabric_fl.analyses.text.headline import Headline, analysis_in, headline
 from fabric_fl.analyses.text.methods import methods
 from fabric_fl.analyses.text.related_tasks import context_of
@@ -24,6 +23,7 @@ from fabric_fl.ledger.display_names import named
 from fabric_fl.ledger.status import Contribution
 from fabric_fl.reporting.best_model import BestModel, best_model
 from fabric_fl.reporting.contributions import Contributions, contributions
+from fabric_fl.reporting.history import RoundMetrics, read_round_metrics
 from fabric_fl.reporting.model_quality import Outcome, guesses, outcome, terms_of
 from fabric_fl.reporting.payments import Payment, split_payments
 from fabric_fl.reporting.retraction import warnings_about
@@ -32,7 +32,7 @@ from fabric_fl.tabular.benefit.creation import why_no_benefit
 from fabric_fl.tasks.taskgroup import Question, curves_id
 from fabric_fl.web.charts.analysis_charts import Pictures, pictures
 from fabric_fl.web.charts.line_charts import Plot, plots
-from fabric_fl.web.queries import Curve, question
+from fabric_fl.web.queries import question
 from fabric_fl.web.queries.findings import Findings
 from fabric_fl.web.queries.questions import is_training
 from fl_chaincode.records import Head, Task
@@ -168,6 +168,7 @@ def closing_report(
     began_ms: int | None = None,
     ended_ms: int | None = None,
     findings: Findings | None = None,
+    measured: Mapping[int, RoundMetrics] | None = None,
 ) -> ClosingReport:
     """Return the report of a task, for the command and for the page.
 
@@ -179,6 +180,7 @@ def closing_report(
         began_ms: When the task was created: milliseconds since 1970.
         ended_ms: When its newest model was committed.
         findings: What the scores show, if the caller knows it. Otherwise all opened scores are read.
+        measured: The metrics of the rounds to draw, if the caller knows them. Otherwise all are read.
 
     Raises:
         LedgerRefused: There is no such task.
@@ -197,15 +199,13 @@ def closing_report(
     terms = terms_of(record.data)
     answers = table is not None or kind_of(record.model.kind).answers
     result = None if answers else outcome(record.model.loss, record.data, settled)
-    measured = []
-    if result is not None:
-        points = [(number, metrics[result.curve]) for number, metrics in settled.items() if result.curve in metrics]
-        measured.append(Curve(result.curve, "", tuple(points)))
-        if result.examples is not None:
-            measured.append(Curve(NUM_EXAMPLES, "", ((result.last, result.examples * 10**6),)))
-    drawn = plots(measured, guesses(record.model.loss, terms))
-    names = {participant.msp_id: participant.name for participant in ledger.participants()}
     settlements = [scored.settlement for scored in board.rounds if scored.settlement is not None]
+    if result is not None and measured is None:
+        measured = read_round_metrics(ledger, task, settlements)
+    drawn = (
+        plots(measured, guesses(record.model.loss, terms), result.curve, record.trainers) if result and measured else []
+    )
+    names = {participant.msp_id: participant.name for participant in ledger.participants()}
     payments = split_payments(record, board.rounds)
     checkers = {who: Contribution(0, 0, 0, 0, payment.total) for who, payment in payments.items()}
     return ClosingReport(

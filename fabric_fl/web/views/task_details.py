@@ -18,6 +18,7 @@ from fabric_fl.tasks.taskgroup import Question, has_rounded_counts, name_of
 from fabric_fl.web import queries
 from fabric_fl.web.frame import Pages, before
 from fabric_fl.web.queries.findings import recent_findings
+from fabric_fl.web.queries.measurements import measurements
 from fabric_fl.web.queries.questions import times_of
 from fabric_fl.web.rendering import Page
 from fabric_fl.web.state import Service
@@ -134,8 +135,15 @@ def detail_routes(service: Service, pages: Pages) -> list[Route]:
     def report(reading: Snapshot, request: Request) -> ReportPage:
         name, organisation = request.path_params["task"], pages.results.organisation
         began_ms, ended_ms = times_of(reading, name)
-        ledger, found = mirrored_ledger(reading), recent_findings(reading, name)
-        make = partial(closing_report, ledger, name, began_ms=began_ms, ended_ms=ended_ms, findings=found)
+        make = partial(
+            closing_report,
+            mirrored_ledger(reading),
+            name,
+            began_ms=began_ms,
+            ended_ms=ended_ms,
+            findings=recent_findings(reading, name),
+            measured=measurements(reading, name),
+        )
         if organisation is not None:
             with suppress(FabricFLError):  # If no store can be reached, the rest of the report is still true.
                 return ReportPage(it=make(organisation.model))

@@ -14,6 +14,7 @@ from fabric_fl.tasks.taskgroup import Question
 from fabric_fl.web import queries
 from fabric_fl.web.charts.line_charts import Plot, contribution_plot, plots
 from fabric_fl.web.queries.findings import Findings, recent_findings
+from fabric_fl.web.queries.measurements import measurements
 from fabric_fl.web.queries.pay import Share
 from fabric_fl.web.queries.questions import QuestionLine
 from fabric_fl.web.rendering import Page
@@ -148,7 +149,9 @@ def training_page(view: View, question: Question) -> TrainingPage:
         notes=tuple(filter(None, (said.problem, "" if said.benefit else why_no_benefit(ledger, task)))),
         compared=view.results.compared(task.id),
         revoked=revoked_data(ledger, task.id),
-        plots=tuple(plots(it.curves, known, result.outcome.curve if result else "", task.trainers)),
+        plots=tuple(
+            plots(measurements(reading, task.id), known, result.outcome.curve if result else "", task.trainers)
+        ),
         earnings=earnings(reading, task, queries.pay(reading, task.id, limit=1)),
         checks=checks(task.id, it.rounds),
         steps=tuple(step for step in queries.steps(reading, view.caller) if step.task == task.id),

@@ -10,7 +10,7 @@ from scenes import Consortium
 from served_pages import ATTRIBUTES, ServedPages
 
 from fabric_fl.reporting.score_findings import IdleRounds
-from fabric_fl.web.queries import findings
+from fabric_fl.web.queries import findings, measurements
 from fabric_fl.web.views import payment, training_list
 from hlf.devnet.identity import Organization
 
@@ -98,6 +98,27 @@ def test_a_task_names_the_member_whose_updates_do_harm(pages):
     assert "Lakeview Medical Centre 0.00 90 0 for training 90 for checking" in text
 
 
+def curves(pages, path, metric):
+    pages.follow()
+    chart = pages.get(path).text.partition(f"<b>{metric}</b>")[2].partition("</figure>")[0]
+    return re.findall(r'data-values="(.*?)"', chart)
+
+
+@pytest.mark.parametrize("path", ["/tasks/first", "/tasks/first/report"])
+def test_the_bold_line_is_the_mean_weighted_by_records_and_the_headline_explains_its_median(pages, path):
+    *own, mean = curves(pages, path, "Accuracy")
+
+    assert own == ["0.81 0.82 0.83", "0.91 0.92 0.93", "0.11 0.12 0.13"]
+    assert [float(value) for value in mean.split()] == pytest.approx([0.485, 0.495, 0.505], abs=0.0051)
+    assert re.search(r"right for 83 of 100 .* or the lower of the two middle values", read(pages, path))
+
+
+def test_a_long_task_is_drawn_from_its_first_to_its_newest_round(pages, monkeypatch):
+    monkeypatch.setattr(measurements, "_MOST_ROUNDS", 2)
+
+    assert curves(pages, "/tasks/first", "Loss")[-1] == "1.00 0.33"
+
+
 def test_a_long_task_says_that_only_its_last_rounds_were_examined(pages, monkeypatch):
     monkeypatch.setattr(findings, "_SCORES", 18)
     monkeypatch.setattr(findings, "_FEWEST_ROUNDS", 1)
@@ -111,8 +132,7 @@ def test_a_long_task_says_that_only_its_last_rounds_were_examined(pages, monkeyp
 def test_a_comparison_has_one_line_for_each_task_and_the_settings_that_differ(pages):
     path = "/training/compare?task=first&task=second"
 
-    loss = pages.get(path).text.partition("<b>Loss</b>")[2].partition("</figure>")[0]
-    assert re.findall(r'data-values="(.*?)"', loss) == ["1.00", "1.00 0.50 0.33"]
+    assert curves(pages, path, "Loss") == ["1.00", "1.00 0.50 0.33"]
     assert "Newest loss 0.33 1.00 budget 1440 0 rounds 4 1 All other settings are the same." in read(pages, path)
 
 

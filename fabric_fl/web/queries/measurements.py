@@ -1,0 +1,43 @@
+"""What each validator measured of a task's models, in as many rounds as a chart can show."""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+
+from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
+from fabric_fl.reporting.history import RoundMetrics, round_metrics
+from fl_chaincode.records import Opening
+
+_OPENINGS = 3200
+"""About how many validators' figures a page reads."""
+_FEWEST_ROUNDS, _MOST_ROUNDS = 30, 200
+
+
+def measurements(reading: Snapshot, task: str) -> dict[int, RoundMetrics]:
+    """Return the metrics by round: of all settled rounds, or in a long task of evenly spaced ones up to the newest.
+
+    Raises:
+        LedgerRefused: There is no such task.
+    """
+    rounds = mirrored_ledger(reading).scores(task).rounds
+    settled = [scored.settlement for scored in rounds if scored.settlement and scored.settlement.metrics]
+    if not settled:
+        return {}
+    count = min(_MOST_ROUNDS, max(_FEWEST_ROUNDS, _OPENINGS // len(settled[-1].scorers)))
+    if len(settled) > count:
+        settled = [settled[place * (len(settled) - 1) // (count - 1)] for place in range(count)]
+    # The index of metrics is much quicker to read than the openings, which also have a score for each update.
+    rows = reading.rows(
+        "SELECT round, msp_id, name, value FROM metric WHERE task = ? AND name IN (SELECT value FROM json_each(?))"
+        " AND msp_id IN (SELECT value FROM json_each(?)) AND round IN (SELECT value FROM json_each(?))",
+        task,
+        json.dumps(sorted({name for settlement in settled for name in settlement.metrics})),
+        json.dumps(sorted({scorer for settlement in settled for scorer in settlement.scorers})),
+        json.dumps([settlement.round for settlement in settled]),
+    )
+    opened: dict[tuple[int, str], dict[str, int]] = defaultdict(dict)
+    for number, msp_id, name, value in rows:
+        opened[number, msp_id][name] = value
+    openings = (Opening(task, number, msp_id, "", {}, metrics) for (number, msp_id), metrics in opened.items())
+    return round_metrics(settled, openings)

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.reporting.score_findings import IdleRounds, ScoreFindings, score_findings
 from fabric_fl.web.queries.records import records_under
+from fabric_fl.web.queries.settlement_cache import until_next_settlement
 from fl_chaincode.records import Opening
 
 _SCORES = 12_000
@@ -38,6 +39,7 @@ class Findings:
         return cls(found.idle, notes, found.indistinct if newest is None else None, newest)
 
 
+@until_next_settlement
 def recent_findings(reading: Snapshot, name: str) -> Findings:
     """Return the findings about a task.
 

@@ -7,6 +7,7 @@ from collections import defaultdict
 
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.reporting.history import RoundMetrics, round_metrics
+from fabric_fl.web.queries.settlement_cache import until_next_settlement
 from fl_chaincode.records import Opening
 
 _OPENINGS = 3200
@@ -14,6 +15,7 @@ _OPENINGS = 3200
 _FEWEST_ROUNDS, _MOST_ROUNDS = 30, 200
 
 
+@until_next_settlement
 def measurements(reading: Snapshot, task: str) -> dict[int, RoundMetrics]:
     """Return the metrics by round: of all settled rounds, or in a long task of evenly spaced ones up to the newest.
 

@@ -12,7 +12,8 @@ from fabric_fl.ledger.mirror.records import typed
 from fabric_fl.reporting import best_model
 from fabric_fl.reporting.model_quality import Outcome, outcome
 from fabric_fl.web.queries.records import needed_record, records_under
-from fl_chaincode.records import Opening, Round, Task
+from fabric_fl.web.queries.settlement_cache import until_next_settlement
+from fl_chaincode.records import Opening, Round, Settlement, Task
 
 
 @dataclass(frozen=True)
@@ -35,9 +36,12 @@ class TaskOutcome:
 def task_outcome(reading: Snapshot, task: dict[str, Any]) -> TaskOutcome | None:
     """Return how good the models of a task are, whose record is given; None before the first, and of a study."""
     spec = typed(Task, task)
-    if kind_of(spec.model.kind).answers:
-        return None
-    name = spec.id
+    return None if kind_of(spec.model.kind).answers else _outcome(reading, spec.id)
+
+
+@until_next_settlement
+def _outcome(reading: Snapshot, name: str) -> TaskOutcome | None:
+    spec = needed_record(reading, Task, name)
     settled = medians(reading, name)
     result = outcome(spec.model.loss, spec.data, settled)
     if result is None:
@@ -61,5 +65,10 @@ def medians(reading: Snapshot, task: str) -> dict[int, dict[str, int]]:
 
 
 def _losses(reading: Snapshot, task: str, round_: int) -> dict[str, float]:
-    opened = {each.organisation: metric_values(each.metrics) for each in records_under(reading, Opening, task, round_)}
+    """Return the loss that each validator measured, of those whose opening came before the round was settled."""
+    scorers, openings = (
+        needed_record(reading, Settlement, task, round_).scorers,
+        records_under(reading, Opening, task, round_),
+    )
+    opened = {each.organisation: metric_values(each.metrics) for each in openings if each.organisation in scorers}
     return {msp_id: metrics["loss"] for msp_id, metrics in opened.items() if "loss" in metrics}

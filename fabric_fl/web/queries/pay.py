@@ -14,6 +14,7 @@ from fabric_fl.reporting.pay_sentences import explain
 from fabric_fl.reporting.round_scores import RoundScore, worth
 from fabric_fl.web.queries.pay_totals import totals
 from fabric_fl.web.queries.records import find_record, needed
+from fabric_fl.web.queries.settlement_cache import until_next_settlement
 from fl_chaincode.caller import Caller
 from fl_chaincode.records import Escrow, Settlement, Task
 from fl_chaincode.state import span
@@ -154,6 +155,7 @@ def explained(reading: Snapshot, caller: Caller, task: str, msp_id: str) -> tupl
     return tuple(explain(record, msp_id, tuple(pay_rounds(ledger, record, msp_id))))
 
 
+@until_next_settlement
 def recent_contributions(reading: Snapshot, task: str) -> Contributions:
     """Return the contributions in a task's newest rounds. Its payments cover only those; `pay` has the totals.
 

@@ -117,9 +117,17 @@ def has_ended(reading: Snapshot, task: str) -> bool:
 
 
 def task_report(
-    reading: Snapshot, caller: Caller, task: str, before: int | None = None, limit: int = ROUNDS
+    reading: Snapshot,
+    caller: Caller,
+    task: str,
+    before: int | None = None,
+    limit: int = ROUNDS,
+    *,
+    with_curves: bool = True,
 ) -> TaskReport:
     """Return how a task is doing, with its newest rounds, or the newest before one of them.
+
+    Only the JSON API needs its curves; pages draw `measurements`.
 
     Raises:
         LedgerRefused: There is no such task.
@@ -136,7 +144,7 @@ def task_report(
         cancel_wanted_by=status.cancel_wanted_by,
         seconds_left=None if status.finished else _seconds_left(reading, task, status.task.rounds - status.head.j),
         unpaid=unpaid(reading, task),
-        curves=curves(reading, task),
+        curves=curves(reading, task) if with_curves else (),
         rounds=rounds,
         older=rounds[-1].number if rounds and rounds[-1].number > 1 else None,
         declined=declined(ledger, status),

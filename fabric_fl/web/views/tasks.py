@@ -30,13 +30,14 @@ from fabric_fl.workspace.job_supervisor import Parts
 QuestionPage = SentPage | AnswerPage | InvalidPage | TrainingPage | RoundsPage
 
 
-def question_page(view: View, name: str, *, as_it_was: bool = False) -> QuestionPage:
+def question_page(view: View, name: str, *, as_it_was: bool = False, with_curves: bool = True) -> QuestionPage:
     """Return the page of a question, or the rounds of a task that is one of its steps.
 
     Args:
         view: What the reader sees.
         name: The question's name, or a task's ID.
         as_it_was: Whether a result that is no longer valid is shown in full, below a warning.
+        with_curves: Whether a training task has its curves as numbers too, as it does in the JSON API.
 
     Raises:
         LedgerRefused: There is no such question or task.
@@ -45,7 +46,7 @@ def question_page(view: View, name: str, *, as_it_was: bool = False) -> Question
     if question.name != name:
         return rounds_page(view.reading, view.caller, name)
     if is_training(question):
-        return training_page(view, question)
+        return training_page(view, question, with_curves=with_curves)
     line = view.line(question)
     if line.progress.stage != ANSWERED:
         return sent_page(view, question)
@@ -87,7 +88,8 @@ def task_routes(
         name = request.path_params["task"]
         if before(request) is not None:
             return rounds_page(reading, service.caller, name, before(request))
-        page = question_page(view(reading, request), name, as_it_was="as-it-was" in request.query_params)
+        as_it_was = "as-it-was" in request.query_params
+        page = question_page(view(reading, request), name, as_it_was=as_it_was, with_curves=False)
         if isinstance(page, SentPage) and rules is not None:
             return replace(page, link=f"{rules.origin(request.headers['host'])}/tasks/{name}", is_local=rules.open)
         return page

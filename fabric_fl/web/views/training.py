@@ -17,6 +17,8 @@ from fabric_fl.web.queries.findings import Findings, recent_findings
 from fabric_fl.web.queries.measurements import measurements
 from fabric_fl.web.queries.pay import Share
 from fabric_fl.web.queries.questions import QuestionLine
+from fabric_fl.web.queries.records import needed_record
+from fabric_fl.web.queries.settlement_cache import until_next_settlement
 from fabric_fl.web.rendering import Page
 from fabric_fl.web.results import Usage, usage
 from fabric_fl.web.view_context import View
@@ -134,12 +136,11 @@ class TrainingPage(Page):
     """What this organisation can change."""
 
 
-def training_page(view: View, question: Question) -> TrainingPage:
-    """Return the page of a question whose task trains a model."""
+def training_page(view: View, question: Question, *, with_curves: bool = True) -> TrainingPage:
+    """Return the page of a question whose task trains a model. `with_curves` is that of `queries.task_report`."""
     reading, ledger, task = view.reading, view.ledger, question.current
-    it = queries.task_report(reading, view.caller, task.id, limit=rounds_shown(task))
+    it = queries.task_report(reading, view.caller, task.id, limit=rounds_shown(task), with_curves=with_curves)
     result, said = queries.task_outcome(reading, it.task), view.results.of(reading, question)
-    known = guesses(task.model.loss, terms_of(task.data))
     return TrainingPage(
         question=view.line(question),
         it=it,
@@ -149,9 +150,7 @@ def training_page(view: View, question: Question) -> TrainingPage:
         notes=tuple(filter(None, (said.problem, "" if said.benefit else why_no_benefit(ledger, task)))),
         compared=view.results.compared(task.id),
         revoked=revoked_data(ledger, task.id),
-        plots=tuple(
-            plots(measurements(reading, task.id), known, result.outcome.curve if result else "", task.trainers)
-        ),
+        plots=_metric_plots(reading, task.id),
         earnings=earnings(reading, task, queries.pay(reading, task.id, limit=1)),
         checks=checks(task.id, it.rounds),
         steps=tuple(step for step in queries.steps(reading, view.caller) if step.task == task.id),
@@ -170,8 +169,20 @@ def earnings(reading: Snapshot, task: Task, pay: queries.Pay) -> Earnings:
         key=lambda row: (row.contribution is None, -(row.contribution or 0), -row.share.paid),
     )
     paid = sum(share.paid for share in pay.shares)
-    plot, findings = contribution_plot(scored, task.trainers), recent_findings(reading, task.id)
+    plot, findings = _contribution_plot(reading, task.id), recent_findings(reading, task.id)
     return Earnings(pay, tuple(rows), paid, scored.unscored, plot, findings)
+
+
+@until_next_settlement
+def _metric_plots(reading: Snapshot, name: str) -> tuple[Plot, ...]:
+    task = needed_record(reading, Task, name)
+    result, known = queries.task_outcome(reading, task.to_json()), guesses(task.model.loss, terms_of(task.data))
+    return tuple(plots(measurements(reading, name), known, result.outcome.curve if result else "", task.trainers))
+
+
+@until_next_settlement
+def _contribution_plot(reading: Snapshot, name: str) -> Plot | None:
+    return contribution_plot(queries.recent_contributions(reading, name), needed_record(reading, Task, name).trainers)
 
 
 def rounds_shown(task: Task) -> int:

@@ -9,7 +9,7 @@ from contract.contract_scenario import ORG1, ORG2, ORG3
 from scenes import Consortium
 from served_pages import ATTRIBUTES, ServedPages
 
-from fabric_fl.reporting.score_findings import IdleRounds
+from fabric_fl.reporting.score_findings import IdleRounds, ScoreFindings
 from fabric_fl.web.queries import findings, measurements
 from fabric_fl.web.views import payment, training_list
 from hlf.devnet.identity import Organization
@@ -45,10 +45,20 @@ def scenario():
     return scenario
 
 
+def serving(scenario, folder):
+    return ServedPages(scenario.ledger, folder, Organization.create("org2", ORG2, client_attributes=ATTRIBUTES))
+
+
+@pytest.fixture
+def uncached(scenario, tmp_path):
+    """Pages over a new copy, of which nothing has been computed yet."""
+    with serving(scenario, tmp_path) as served:
+        yield served
+
+
 @pytest.fixture(scope="module")
 def pages(scenario, tmp_path_factory):
-    organisation = Organization.create("org2", ORG2, client_attributes=ATTRIBUTES)
-    with ServedPages(scenario.ledger, tmp_path_factory.mktemp("pages"), organisation) as served:
+    with serving(scenario, tmp_path_factory.mktemp("pages")) as served:
         yield served
 
 
@@ -113,17 +123,17 @@ def test_the_bold_line_is_the_mean_weighted_by_records_and_the_headline_explains
     assert re.search(r"right for 83 of 100 .* or the lower of the two middle values", read(pages, path))
 
 
-def test_a_long_task_is_drawn_from_its_first_to_its_newest_round(pages, monkeypatch):
+def test_a_long_task_is_drawn_from_its_first_to_its_newest_round(uncached, monkeypatch):
     monkeypatch.setattr(measurements, "_MOST_ROUNDS", 2)
 
-    assert curves(pages, "/tasks/first", "Loss")[-1] == "1.00 0.33"
+    assert curves(uncached, "/tasks/first", "Loss")[-1] == "1.00 0.33"
 
 
-def test_a_long_task_says_that_only_its_last_rounds_were_examined(pages, monkeypatch):
+def test_a_long_task_says_that_only_its_last_rounds_were_examined(uncached, monkeypatch):
     monkeypatch.setattr(findings, "_SCORES", 18)
     monkeypatch.setattr(findings, "_FEWEST_ROUNDS", 1)
 
-    text = read(pages, "/tasks/first")
+    text = read(uncached, "/tasks/first")
 
     assert str(IdleRounds(scored=2, harmful=2)) in text
     assert "Only the last 2 rounds were examined" in text
@@ -176,11 +186,22 @@ def test_the_closing_report_has_contributions_payments_and_the_warning(pages):
     assert f"The updates of Lakeview Medical Centre were {HARMFUL}." in text
 
 
-def test_payments_follow_the_ledger_round_by_round(tmp_path):
+def test_payments_and_curves_follow_the_ledger_round_by_round(tmp_path):
     scenario = Consortium()
     scenario.create(id="first", budget=240, rounds=2, scoring={"rule": "merit"})  # The ID of another ledger's task.
-    with ServedPages(scenario.ledger, tmp_path, Organization.create("org1", ORG1)) as pages:
+    with serving(scenario, tmp_path) as pages:
         assert "was paid nothing, because no round has been settled." in read(pages, f"/tasks/first/pay/{ORG1}")
         for number, words in ((1, "55 tokens: 10 for checking and 45"), (2, "110 tokens: 20 for checking and 90")):
             play(scenario, "first", number)
             assert words in read(pages, f"/tasks/first/pay/{ORG1}")
+            assert curves(pages, "/tasks/first", "Loss")[-1].split() == ["1.00", "0.50"][:number]
+
+
+def test_a_refresh_does_not_examine_the_scores_again(uncached, monkeypatch):
+    examined = []
+    monkeypatch.setattr(findings, "score_findings", lambda *given: examined.append(given) or ScoreFindings())
+
+    for path in ("/tasks/first", "/tasks/first", "/tasks/first/pay"):
+        read(uncached, path)
+
+    assert len(examined) == 1

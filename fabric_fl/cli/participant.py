@@ -14,8 +14,10 @@ from typing import TYPE_CHECKING
 import click
 
 from fabric_fl._command_text import command_line
+from fabric_fl._waivers import NOISY_MODEL, REVEALED_UPDATE
 from fabric_fl.cli.data import with_corrections, with_reading
 from fabric_fl.cli.participant_profile import COMMANDS
+from fabric_fl.cli.support.accept_option import with_accept
 from fabric_fl.cli.support.allow_option import with_allow
 from fabric_fl.cli.support.files import require_files
 from fabric_fl.cli.support.live_output import LiveLines
@@ -114,11 +116,11 @@ def register(name: str, description: str, contact: str | None, profile: Path, ou
 )
 @click.option("--holdout", help="The held-out records: another such file, or a share of the table such as 0.2.")
 @click.option("--masked-only", is_flag=True, help="Do not train if validators can read your updates.")
-@click.option(
-    "--accept",
-    is_flag=True,
-    help="Join although TASK and other tasks together reveal an organisation's update, or if noise left nothing to "
-    "learn.",
+@with_accept(
+    {
+        REVEALED_UPDATE: "TASK and other tasks together reveal an organisation's update",
+        NOISY_MODEL: "noise leaves nothing to learn",
+    }
 )
 @click.option(
     "--wait",
@@ -148,7 +150,7 @@ def run(
     holdout: str | None,
     wait: bool,
     masked_only: bool,
-    accept: bool,
+    accept: tuple[str, ...],
     without_noise: bool,
     reading_file: Path | None,
     reading: ReadingOptions,
@@ -325,7 +327,7 @@ def _kind_of(task: str, profile: Path, *, wait: bool) -> str | None:
 def _take_part(
     me: Participant,
     task: str,
-    accept: bool,
+    accept: tuple[str, ...],
     lines: LiveLines,
     permission: Permission,
     *,
@@ -406,7 +408,7 @@ def _meant(task: str, ledger: FLLedger) -> str:
 
 
 def _kind_when_counted(
-    me: Participant, task: str, accept: bool, lines: LiveLines, permission: Permission
+    me: Participant, task: str, accept: tuple[str, ...], lines: LiveLines, permission: Permission
 ) -> str | None:
     """Count, and return the kind of the task's model once that is there; None where the organisation has left."""
     from fabric_fl.tasks.taskgroup import Question

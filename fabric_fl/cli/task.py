@@ -11,8 +11,10 @@ from typing import TYPE_CHECKING
 import click
 
 from fabric_fl._command_text import command_line
+from fabric_fl._waivers import REVEALED_UPDATE, SITE_COLUMN
 from fabric_fl.cli.draft import draft
 from fabric_fl.cli.fields import fields
+from fabric_fl.cli.support.accept_option import with_accept
 from fabric_fl.cli.support.allow_option import with_allow
 from fabric_fl.cli.support.output import Output, with_decimals, with_output
 from fabric_fl.cli.support.printed_commands import runnable
@@ -35,11 +37,11 @@ _COMMAND = "  fabric-fl "
 with_plain = click.option(
     "--plain", is_flag=True, help="Leave out the file's `masking`: validators read and score each update."
 )
-with_accept = click.option(
-    "--accept",
-    is_flag=True,
-    help="Create the task even if, with other tasks, it reveals an update, or if a column identifies the "
-    "organisations.",
+with_waivers = with_accept(
+    {
+        REVEALED_UPDATE: "with other tasks, it reveals an organisation's update",
+        SITE_COLUMN: "a column identifies the organisations",
+    }
 )
 
 
@@ -56,11 +58,11 @@ task.add_command(fields)
 @click.argument("file", type=click.Path(path_type=Path))
 @click.option("--wait", is_flag=True, help="Wait for the initial counts, then create the task.")
 @with_plain
-@with_accept
+@with_waivers
 @with_allow
 @with_profile
 @with_output
-def create(file: Path, wait: bool, plain: bool, accept: bool, profile: Path, out: Output) -> None:
+def create(file: Path, wait: bool, plain: bool, accept: tuple[str, ...], profile: Path, out: Output) -> None:
     """Create the task in FILE and publish its initial model. It is safe to repeat.
 
     If FILE names a schema, the organisations first share initial counts, in a separate task. Run the same command again
@@ -84,7 +86,8 @@ def create(file: Path, wait: bool, plain: bool, accept: bool, profile: Path, out
         ready = count()
         made = Question(session.ledger, draft.spec["id"]).counts
         counting = "" if made is None else made.id
-        options = [*(["--plain"] if plain else []), *(["--accept"] if accept else []), "--profile", str(profile)]
+        waivers = [word for check in accept for word in ("--accept-only", check)]
+        options = [*(["--plain"] if plain else []), *waivers, "--profile", str(profile)]
         again = command_line("task", "create", str(file), "--wait", *options)
         if ready is None and wait:
             ready = await_counts(count, session.ledger, session.msp_id, counting, profile, again)
@@ -130,7 +133,7 @@ def _tell_created(created: Task, out: Output, noise: str = "", read: Iterable[st
 @click.option(
     "--plain", is_flag=True, help="Let validators read updates from now on, although the old task was masked."
 )
-@with_accept
+@with_waivers
 @with_profile
 @with_output
 def next_(
@@ -139,7 +142,7 @@ def next_(
     without: tuple[str, ...],
     including: tuple[str, ...],
     plain: bool,
-    accept: bool,
+    accept: tuple[str, ...],
     profile: Path,
     out: Output,
 ) -> None:
@@ -160,11 +163,11 @@ def next_(
 @task.command()
 @click.argument("file", type=click.Path(path_type=Path))
 @with_plain
-@with_accept
+@with_waivers
 @with_allow
 @with_profile
 @with_output
-def replace(file: Path, plain: bool, accept: bool, profile: Path, out: Output) -> None:
+def replace(file: Path, plain: bool, accept: tuple[str, ...], profile: Path, out: Output) -> None:
     """Cancel the task that was created from FILE, and create a new one from the file as it is now.
 
     After `cancer` comes `cancer-2`: a task never changes. If FILE has not changed, nothing happens.
@@ -198,11 +201,14 @@ def list_(profile: Path, out: Output) -> None:
     A task with the status `counting` is waiting for its initial counts. A task diverges if its newest loss is infinite,
     or more than three times its best earlier loss.
     """
+    from fabric_fl.ledger.newer_tasks import NewerTask
     from fabric_fl.reporting.best_model import diverges
     from fabric_fl.tasks.taskgroup import Question, name_of
 
     with open_session(profile) as session:
-        statuses = [session.ledger.status(task.id) for task in session.ledger.tasks()]
+        tasks = session.ledger.tasks()
+        newer = [task for task in tasks if isinstance(task, NewerTask)]
+        statuses = [session.ledger.status(task.id) for task in tasks if task not in newer]
         learnt = [status.task.id for status in statuses if status.head.j]
         wrong = {name for name in learnt if diverges(session.ledger.scores(name))}
         known = {status.task.id for status in statuses}
@@ -216,6 +222,7 @@ def list_(profile: Path, out: Output) -> None:
         elif name_of(record) == record.id:
             state = f"{status.state}, diverges" if record.id in wrong else status.state
             rows.append((record.id, state, f"{status.head.j}/{record.rounds}", record.sponsor, record.budget))
+    _tell_notes(f"{task.id} is not listed: a newer version has created it. Upgrade fabric-fl." for task in newer)
     value = [
         {
             "task": status.task.to_json(),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 
 from fabric_fl._command_text import command_line
+from fabric_fl._waivers import waived
 from fabric_fl.data import DataSpec
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.context import JobContext, OrganisationContext
@@ -27,6 +28,7 @@ class NotNamedError(FabricFLError):
 def require_ready(part: JobContext) -> None:
     """Raise an error that says why the organisation cannot, or must not, take part in a task."""
     member, task = part.organisation, part.task
+    waived(part.options.accept)  # A misspelt name must not show only in round 3.
     require_understood(task, "your job cannot take part")
     _require_part(member, task)
     if not part.options.without_noise:

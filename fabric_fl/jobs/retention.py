@@ -22,7 +22,7 @@ from fabric_fl.aggregation.millionths import metric_values
 from fabric_fl.blobs import BlobRefusedError, BlobUnreachableError
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.roles.publisher import ModelPublisher
-from fabric_fl.ledger import LedgerRefused
+from fabric_fl.ledger import LedgerFormatError, LedgerRefused
 from fabric_fl.ledger.status import Revealed, TaskStatus
 from fabric_fl.models import CommittedModels
 from fl_chaincode.records import RUNNING, Head, Reveal, Settlement, Task
@@ -102,7 +102,7 @@ class Horizon:
             more = self._advance(status, passed)
             while more and completely:
                 more = self._advance(status, passed)
-        except BlobRefusedError as error:
+        except (BlobRefusedError, LedgerFormatError) as error:  # A newer version's task may need these blobs.
             if time.monotonic() - self._warned >= _DAY_S:
                 self._warned = time.monotonic()
                 logger.warning(
@@ -218,7 +218,7 @@ class Horizon:
             if task.id == part.task.id or task.model.size != part.task.model.size:
                 continue
             if task.id not in self._ended:
-                head = Head.from_json(part.ledger.record(Head.key_of(task.id)))
+                head = part.ledger.head(task.id)
                 models = self._others.setdefault(task.id, CommittedModels(part.ledger, part.reader, task))
                 kept = frozenset(_kept(models, task, head))
                 if head.status == RUNNING:

@@ -11,19 +11,26 @@ from functools import partial
 from fabric_fl.data import DataSpec
 from fabric_fl.jobs.context import OrganisationContext, RunOptions
 from fabric_fl.jobs.events import POLL_S
-from fabric_fl.jobs.lock import only_job
+from fabric_fl.jobs.lock import JobRunningError, only_job
 from fabric_fl.jobs.phase_timer import PhaseTimer
 from fabric_fl.jobs.roles.masked_trainer import forget_ended_keys
 from fabric_fl.jobs.runner import Job
 from fabric_fl.jobs.table_copies import forget_ended_copies
 from fabric_fl.jobs.wait_notices import awaits_creation
 from fabric_fl.learning.registry import imported, kind_of
+from fabric_fl.learning.torch.distributed import rank, world_size
 from fabric_fl.learning.trainer import abilities
 from fabric_fl.ledger import FLLedger
 from fabric_fl.models import CommittedModel
 from fabric_fl.tasks.taskgroup import Question, require_not_ended
-from fl_chaincode.records import Task
+from fl_chaincode.records import RUNNING, Task
 from hlf.gateway import GatewayError
+
+_HEAD_START_S = 10.0
+"""Seconds by which rank 0 starts the initial counts before the other ranks."""
+_SETTLEMENT_S = 60.0
+"""The most seconds for which a trainer waits for the validators to settle a task's last rounds."""
+_LOOK_S = 0.1
 
 
 def run(
@@ -55,6 +62,37 @@ def count_first(member: OrganisationContext, task: str, choices: RunOptions) -> 
         return None
     run(member, question.counts.id, replace(choices, without_noise=False))
     return None if await_task(member, task, question.counts, choices.stop) else question.counts.id
+
+
+def count_in_one_rank(member: OrganisationContext, task: str, counts: Task, choices: RunOptions) -> bool:
+    """Do what `count_first` does, in one of the organisation's processes. Return whether the task exists then.
+
+    A rank can be another process of the same organisation, or a separate organisation. So every rank tries, rank 0
+    first, and one that finds its organisation's job running waits.
+    """
+    if rank():
+        (choices.stop or threading.Event()).wait(_HEAD_START_S)
+    try:
+        return count_first(member, task, choices) is None
+    except JobRunningError:
+        if world_size() == 1:
+            raise
+    return await_task(member, task, counts, choices.stop)
+
+
+def await_settlement(member: OrganisationContext, task: Task, stop: threading.Event | None) -> None:
+    """Wait for a limited time until an ended task's payments and metrics are final, and report it if they are not."""
+    if member.has_left or task.scoring.rule == "none":
+        return
+    patience, waiting = PhaseTimer(_SETTLEMENT_S), stop or threading.Event()
+    read = partial(member.outage.call_with_retry, partial(member.ledger.head, task.id), stop)
+    while (head := read()).status != RUNNING and head.unsettled:
+        if patience.over() or waiting.wait(min(POLL_S, _LOOK_S + patience.elapsed() / 2)):
+            member.notify(
+                f"The payments and metrics of {task.id} are not final: its validators have not settled the last round "
+                f"yet. Read them later with `result({task.id!r})`."
+            )
+            return
 
 
 def await_task(member: OrganisationContext, task: str, counts: Task, stop: threading.Event | None) -> bool:

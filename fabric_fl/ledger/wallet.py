@@ -5,6 +5,7 @@ from __future__ import annotations
 import uuid
 from collections.abc import Callable
 from dataclasses import dataclass
+from numbers import Integral
 from typing import Any, TypeVar
 
 from fabric_fl.ledger.client import FLLedger
@@ -104,6 +105,10 @@ class Wallet:
 
         A repetition names the same entries again.
         """
+        if not isinstance(tokens, Integral):
+            raise LedgerRefused(
+                "FL-ARGUMENT-INVALID", f"{tokens!r} is not a whole number of tokens", remedy="Tokens cannot be divided."
+            )
         name, owner = uuid.uuid4().hex if request_id is None else request_id, owner or self.msp_id
 
         def covered(entries: tuple[str, ...]) -> T:

@@ -22,7 +22,7 @@ from dataclasses import dataclass
 
 from fabric_fl._command_text import command_line
 from fabric_fl.aggregation.millionths import metric_values
-from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.ledger import FLLedger, LedgerFormatError, LedgerRefused
 from fabric_fl.ledger.display_names import all_of, called, organisations
 from fabric_fl.ledger.refusals import last_refusals
 from fabric_fl.ledger.status import Action, TaskStatus
@@ -116,7 +116,12 @@ def next_steps(
     due = dict.fromkeys(action.task for action in actions if action.task and duty_of(action).who == "program")
     declines: set[tuple[str, str]] = set()
     for task in dict.fromkeys((*due, *running)):
-        status = ledger.status(task)
+        try:
+            status = ledger.status(task)
+        except LedgerFormatError:
+            why = f"A newer version has created {task}, so this one cannot show its steps or take part."
+            steps.append(Step("upgrade fabric-fl", (msp_id,), why, "", task, must=task in due))
+            continue
         steps += _refused(ledger, status)
         gone = _gone(ledger, status)
         started = Question(ledger, task).counts is not None

@@ -7,6 +7,7 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from fabric_fl._command_text import command_line
+from fabric_fl._waivers import REVEALED_UPDATE
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.client import LONGEST_ID
@@ -59,7 +60,7 @@ def disclosure(ledger: FLLedger, task: Task, name: str, absent: Collection[str])
     return (
         f"Together with earlier totals, those of {name} would disclose the update of "
         + members
-        + ". `--accept` confirms this, and each trainer must accept it, too."
+        + f". `--accept-only {REVEALED_UPDATE}` confirms this, and each trainer must accept it, too."
     )
 
 
@@ -72,7 +73,9 @@ def without_command(task: Task, name: str, absent: Collection[str], *, accept: b
         return None
     options = [word for trainer in absent for word in ("--without", trainer)]
     plain = ["--plain"] if _becomes_plain(task, absent) else []
-    return command_line("task", "next", task.id, name, *options, *plain, *(["--accept"] if accept else []))
+    return command_line(
+        "task", "next", task.id, name, *options, *plain, *(["--accept-only", REVEALED_UPDATE] if accept else [])
+    )
 
 
 def without_button(task: Task, name: str, absent: Collection[str]) -> Button | None:

@@ -8,6 +8,7 @@ from copy import deepcopy
 from functools import partial
 from typing import Any
 
+from fabric_fl._waivers import Accept
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.learning import ModelDescription
 from fabric_fl.learning.tff.unwrap import is_from
@@ -43,7 +44,7 @@ class Creator:
         self._uncounted: dict[str, TaskDraft] = {}
         self.modules: dict[str, Any] = {}
 
-    def create(self, task: str, model: Any, fields: Mapping[str, Any], *, accept: bool) -> Task:
+    def create(self, task: str, model: Any, fields: Mapping[str, Any], *, accept: Accept) -> Task:
         """Create a task, as `Participant.create_task` describes it."""
         existing = self._ledger.find_task(task)
         trainers = self._registered() if existing is None else existing.trainers

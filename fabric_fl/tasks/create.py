@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from fabric_fl._command_text import command_line
+from fabric_fl._waivers import REVEALED_UPDATE, SITE_COLUMN, Accept, waived
 from fabric_fl.blobs import BlobStore
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.coin_selection import entries_covering, pay_from
 from fabric_fl.ledger.display_names import named
+from fabric_fl.reporting.revoked import revoked_data
 from fabric_fl.tasks.masking_check import require_hidden
 from fabric_fl.tasks.notices import task_notices
 from fabric_fl.tasks.resolve import resolve, with_msp_ids
@@ -32,7 +34,7 @@ def create_task(
         store: The sponsor's own, where the others fetch the initial model.
         msp_id: The sponsor, who pays the budget.
         draft: The task.
-        notify: Is given each of the `task_notices`; by default, they are logged.
+        notify: Is given each of the `task_notices`, and a warning about revoked data; by default, they are logged.
 
     Raises:
         LedgerRefused: The contract refuses the specification, or the sponsor has too few tokens.
@@ -44,15 +46,22 @@ def create_task(
     store.put(draft.initial)
     budget = draft.spec["budget"]
     created = pay_from(ledger, msp_id, budget, lambda inputs: ledger.create_task(draft.spec, inputs))
-    notices = task_notices(created)
+    notices = (*task_notices(created), *_revocations(ledger, created.id))
     names = {member.msp_id: member.name for member in ledger.participants()} if notices else {}
     for notice in notices:
         notify(named(notice, names))
     return created
 
 
+def _revocations(ledger: FLLedger, task: str) -> Iterator[str]:
+    """Yield a notice for each revoked declaration from whose data a task's initial model has learnt."""
+    remedy = f" All its models will carry this warning. To end it: `{command_line('task', 'cancel', task)}`."
+    for data in revoked_data(ledger, task, 0):
+        yield f"{task} starts from an earlier model. " + data.sentence + remedy
+
+
 def checked_draft(
-    ledger: FLLedger, msp_id: str, draft: TaskDraft, *, accept: bool = False
+    ledger: FLLedger, msp_id: str, draft: TaskDraft, *, accept: Accept = False
 ) -> tuple[TaskDraft, list[str]]:
     """Return a draft with MSP IDs, and notes for its creator. This comes before any organisation works for the task.
 
@@ -60,17 +69,16 @@ def checked_draft(
         ledger: Read, never written.
         msp_id: The creator, who pays the reward budget.
         draft: The task.
-        accept: Create it although, together with other tasks, it reveals a single organisation's update or totals.
+        accept: The checks to waive.
 
     Raises:
         FabricFLError: A name is unknown, tokens are missing, or the task would reveal too much.
     """
     draft = resolve(ledger, draft)
     require_funds(ledger, msp_id, draft)
-    if accept:
-        return draft, []
-    notes = list(require_hidden(ledger, draft.spec))
-    require_unnamed(ledger, draft.spec)
+    notes = [] if REVEALED_UPDATE in waived(accept) else list(require_hidden(ledger, draft.spec))
+    if SITE_COLUMN not in waived(accept):
+        require_unnamed(ledger, draft.spec)
     return draft, notes
 
 

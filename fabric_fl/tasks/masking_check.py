@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from fabric_fl._waivers import REVEALED_UPDATE, how_to_waive
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.client import with_newest_versions
 from fabric_fl.ledger.differencing import ShownError
@@ -15,7 +16,7 @@ from fl_chaincode.errors import FLError
 from fl_chaincode.records import WAITING
 from fl_chaincode.training.spec_parser import specification
 
-_ACCEPTED = "To create it anyway, repeat the command with `--accept`; its trainers must then accept it, too."
+_ACCEPTED = f"To create it anyway, add {how_to_waive(REVEALED_UPDATE)}; its trainers must then accept it, too."
 
 
 def require_hidden(ledger: FLLedger, spec: Mapping[str, Any], ending: str | None = None) -> tuple[str, ...]:

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import NamedTuple
 
+from fabric_fl._waivers import REVEALED_UPDATE, SITE_COLUMN, Accept, waived
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.data import DataSpec
 from fabric_fl.ledger import FLLedger, LedgerRefused
@@ -44,7 +45,7 @@ def replace_task(
     draft: TaskDraft,
     waits: Callable[[str], None] = lambda _: None,
     *,
-    accept: bool = True,
+    accept: Accept = True,
 ) -> Replacement:
     """Cancel the newest task of a file and create the next; where it already runs as the file says, nothing happens.
 
@@ -56,16 +57,16 @@ def replace_task(
         msp_id: The sponsor.
         draft: The file, as it is now.
         waits: Called once with the old task's id, if its end has to be waited for.
-        accept: Replace it although the new task and others together show somebody's update.
+        accept: The checks to waive.
 
     Raises:
         As `create_task`; ShownError before anything has changed.
     """
     old = newest_of(ledger, draft.spec["id"])
-    if not accept:
+    if SITE_COLUMN not in waived(accept):
         require_unnamed(ledger, draft.spec)
     if old is None:
-        if not accept:
+        if REVEALED_UPDATE not in waived(accept):
             require_hidden(ledger, draft.spec)
         return Replacement(create_task(ledger, store, msp_id, draft), None)
     status = ledger.status(old.id)
@@ -75,7 +76,7 @@ def replace_task(
     if running and not status.cancelled and wanted == old:
         return Replacement(old, None)
     following = replace(draft, spec={**draft.spec, "id": following_name(old.id, draft.spec["id"])})
-    if not accept:
+    if REVEALED_UPDATE not in waived(accept):
         require_hidden(ledger, following.spec, ending=old.id)
     if running and not status.cancelled:
         ledger.cancel_task(old.id)

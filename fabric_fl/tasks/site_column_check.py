@@ -6,6 +6,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
+from fabric_fl._waivers import SITE_COLUMN, how_to_waive
 from fabric_fl.data import DataSpec, SchemaError
 from fabric_fl.data.schema import Category
 from fabric_fl.data.words import folded
@@ -54,5 +55,5 @@ def require_unnamed(ledger: FLLedger, spec: Mapping[str, Any]) -> None:
                 f"{column.name} distinguishes {', '.join(named)}, so all members could read the totals of single "
                 "organisations",
                 remedy=f"Leave {column.name} out of the model's columns: the model already has an intercept for each "
-                "organisation. To create it anyway, repeat the command with `--accept`.",
+                f"organisation. To create it anyway, add {how_to_waive(SITE_COLUMN)}.",
             )

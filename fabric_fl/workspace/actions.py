@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
 
 from fabric_fl._command_text import command_line
+from fabric_fl._waivers import REVEALED_UPDATE, Accept, waived
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.budgets import spent_of
@@ -225,7 +226,7 @@ def go_on(
     without: Collection[str] = (),
     including: Collection[str] = (),
     plain: bool = False,
-    accept: bool = False,
+    accept: Accept = False,
 ) -> Done[Task]:
     """Create a task that goes on from the newest model of another one, also with other trainers; a study begins anew.
 
@@ -236,7 +237,7 @@ def go_on(
         without: Who trains no more, by registered name or MSP id.
         including: Who trains from now on.
         plain: Whether validators read single updates from now on, where the old task was masked.
-        accept: Create it although it and other tasks together show somebody's update.
+        accept: The checks to waive.
     """
     from fabric_fl.models import CommittedModels
     from fabric_fl.reporting.masking_notice import difference
@@ -252,7 +253,7 @@ def go_on(
     status = ledger.status(task)
     newest = CommittedModels(ledger, own.reader, status.task).weights(status.head.j).path.read_bytes()
     draft = next_task(status.task, status.head, newest, name, without=without, including=including, plain=plain)
-    notes = [] if accept else list(require_hidden(ledger, draft.spec))
+    notes = [] if REVEALED_UPDATE in waived(accept) else list(require_hidden(ledger, draft.spec))
     created = create_task(ledger, own.store, own.msp_id, draft, notes.append)
     follows = [(note, "") for note in (*notes, difference(status.task, created))]
     if not status.finished:

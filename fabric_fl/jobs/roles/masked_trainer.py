@@ -8,6 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
+from fabric_fl._waivers import REVEALED_UPDATE, how_to_waive, waived
 from fabric_fl.aggregation import MaskedBlob, MaskingError, UpdateHeader, decode_masked
 from fabric_fl.aggregation.masking.keys import ROUND, MaskingKey
 from fabric_fl.aggregation.masking.keystream import PairMask
@@ -170,10 +171,10 @@ class MaskedRole:
         if shown and self._same_populations():  # The others may not know that two populations are the same people.
             visible = {case.member for case in MaskedTasks(part.ledger).shown(part.task)}
             concerned = tuple(case for case in shown if case in concerned or case.member not in visible)
-        if concerned and not part.options.accept:
+        if concerned and REVEALED_UPDATE not in waived(part.options.accept):
             raise ShownError(
                 "; ".join(map(str, concerned)),
-                remedy=f"{remedy()} To take part anyway, pass `--accept`, or `accept=True`.",
+                remedy=f"{remedy()} To take part anyway, pass {how_to_waive(REVEALED_UPDATE)}.",
             )
         for case in concerned:
             logger.warning("%s joins %s, although %s", part.msp_id, part.task.id, case)

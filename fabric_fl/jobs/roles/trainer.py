@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from typing import TYPE_CHECKING, Protocol
 
+from fabric_fl._waivers import NOISY_MODEL, how_to_waive, waived
 from fabric_fl.aggregation import ModelBlob, UpdateBlob, decode_update
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.context import JobContext
@@ -172,7 +173,7 @@ class TrainerRole:
     def _rehearse_noise(self, initial: ModelBlob) -> None:
         """Have the sponsor try a task with noise on its own records: the task waits for it, and nobody has paid yet."""
         part, task = self._part, self._part.task
-        if task.privacy is None or part.msp_id != task.sponsor or part.options.accept:
+        if task.privacy is None or part.msp_id != task.sponsor or NOISY_MODEL in waived(part.options.accept):
             return
         worth = rehearse_noise(
             part.trainer, part.training, task.id, part.msp_id, initial, rounds=task.rounds, organisations=task.k
@@ -185,7 +186,7 @@ class TrainerRole:
                 f"than the simplest guess: {worth}. No budget was charged",
                 code="FL-PRIVACY-REHEARSAL",
                 remedy="Change the task file to have fewer columns, a larger epsilon or more organisations, and run "
-                "`fabric-fl task replace FILE`. To train anyway, take part with `--accept`, or `accept=True`.",
+                f"`fabric-fl task replace FILE`. To train anyway, take part with {how_to_waive(NOISY_MODEL)}.",
             )
 
     def _awaits_sponsor(self, status: TaskStatus) -> bool:
@@ -197,7 +198,9 @@ class TrainerRole:
         part, task, round_ = self._part, self._part.task, status.round
         if task.privacy is None or round_.j != _TRIED + 1 or part.journal.update(round_.number) is not None:
             return False
-        if part.options.accept or task.sponsor in status.submitted or task.sponsor not in round_.selected:
+        if NOISY_MODEL in waived(part.options.accept):
+            return False
+        if task.sponsor in status.submitted or task.sponsor not in round_.selected:
             return False
         if self._worths is None:
             tried = range(1, _TRIED + 1)
@@ -210,8 +213,8 @@ class TrainerRole:
                 f"{self._worths[-1]}. Organisations that see the same on their records wait, and spend no privacy "
                 "budget",
                 code="FL-PRIVACY-GUESS",
-                remedy=f"To end it: `fabric-fl task cancel {task.id}`. To continue, take part with `--accept`, or "
-                "`accept=True`.",
+                remedy=f"To end it: `fabric-fl task cancel {task.id}`. To continue, take part with "
+                f"{how_to_waive(NOISY_MODEL)}.",
             )
         return True
 

@@ -93,8 +93,12 @@ def test_todo_names_what_is_disclosed_and_prints_a_command_that_works(ledger, ca
     command = shlex.split(step["command"])[1:]
 
     assert "would disclose the update of Org4MSP" in step["why"]
-    assert "task next heart heart-2 --without Org4MSP --accept" in call("task", "show", "heart").stdout
-    assert "repeat the command with `--accept`" in call(*(word for word in command if word != "--accept")).stderr
+    assert (
+        "task next heart heart-2 --without Org4MSP --accept-only revealed-update"
+        in call("task", "show", "heart").stdout
+    )
+    other_check = [word.replace("revealed-update", "site-column") for word in command]
+    assert "add `--accept-only revealed-update`" in call(*other_check).stderr
     assert call(*command).exit_code == 0
     assert ledger.task("heart-2").trainers == FOUR[:3]
 

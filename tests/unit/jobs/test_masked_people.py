@@ -170,8 +170,12 @@ def test_who_would_be_shown_joins_only_if_it_accepts_that(joined: Consortium, ca
         join("Org1MSP")
     with pytest.raises(ShownError, match="FL-MASK-SHOWN: everybody could work out the update of Org4MSP"):
         join("Org4MSP")
+    with pytest.raises(ShownError, match='accept="revealed-update"'):
+        join("Org4MSP", accept=["noisy-model"])
+    with pytest.raises(FabricFLError, match="'everything', and there is no such check"):
+        join("Org4MSP", accept="everything")
     with pytest.raises(AwayError):
-        join("Org4MSP", accept=True)
+        join("Org4MSP", accept="revealed-update")
     assert "Org4MSP joins larger, although everybody could work out" in caplog.text
     assert {record.participant for record in ledger.records(Masking, {"task": "larger"})} == {"Org1MSP", "Org4MSP"}
 

@@ -1,0 +1,41 @@
+"""The checks that a caller can waive with `accept`, by name."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from fabric_fl.errors import FabricFLError
+
+REVEALED_UPDATE = "revealed-update"
+"""Together with other masked tasks, a task reveals a single organisation's update."""
+SITE_COLUMN = "site-column"
+"""A column of an analysis identifies the organisations."""
+NOISY_MODEL = "noisy-model"
+"""With its noise, a task's models are no better than the simplest guess."""
+CHECKS = (REVEALED_UPDATE, SITE_COLUMN, NOISY_MODEL)
+
+Accept = bool | str | Collection[str]
+"""The name of a check, or several names. True stands for all checks."""
+
+
+def waived(accept: Accept) -> frozenset[str]:
+    """Return the names of the checks that `accept` waives.
+
+    Raises:
+        FabricFLError: A name is unknown.
+    """
+    if not (accept and isinstance(accept, Collection)):
+        return frozenset(CHECKS if accept else ())
+    names = [accept] if isinstance(accept, str) else list(accept)
+    if unknown := [name for name in names if name not in CHECKS]:
+        raise FabricFLError(
+            f"`accept` names {unknown[0]!r}, and there is no such check",
+            code="FL-ARGUMENT-INVALID",
+            remedy=f"Choose among {', '.join(CHECKS)}.",
+        )
+    return frozenset(names)
+
+
+def how_to_waive(check: str) -> str:
+    """Return the option and the argument that waive only this check, for a remedy."""
+    return f'`--accept-only {check}`, or in Python `accept="{check}"`'

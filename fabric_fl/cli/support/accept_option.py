@@ -1,0 +1,38 @@
+"""The options `--accept-only` and `--accept`, with which a command waives checks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import wraps
+from typing import Any, TypeVar
+
+import click
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+
+def with_accept(checks: dict[str, str]) -> Callable[[F], F]:
+    """Give a command both options, and pass it the names of the waived checks as `accept`.
+
+    Args:
+        checks: What is accepted with each of the command's checks, by its name.
+    """
+
+    def decorate(command: F) -> F:
+        @wraps(command)
+        def accepting(accept: bool, accept_only: tuple[str, ...], **others: Any) -> Any:
+            return command(accept=tuple(checks) if accept else accept_only, **others)
+
+        meanings = "; ".join(f"{name}: {meaning}" for name, meaning in checks.items())
+        only = click.option(
+            "--accept-only",
+            multiple=True,
+            type=click.Choice(list(checks)),
+            metavar="CHECK",
+            help=f"Continue although this check fails. {meanings}.",
+        )
+        every = click.option("--accept", is_flag=True, help="Waive all of these checks.")
+        decorated: F = only(every(accepting))  # type: ignore[assignment]
+        return decorated
+
+    return decorate

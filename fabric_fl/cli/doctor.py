@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
+from click.core import ParameterSource
 
 from fabric_fl.cli.support.output import Output, with_output
-from fabric_fl.cli.support.printed_commands import home_option, with_runnable
+from fabric_fl.cli.support.printed_commands import home_option, remember, with_runnable
 
 if TYPE_CHECKING:
     from fabric_fl.network.doctor import Check
@@ -17,13 +19,18 @@ if TYPE_CHECKING:
 
 @click.command()
 @home_option()
+@click.option(
+    "--profile",
+    envvar="FABRIC_FL_PROFILE",
+    type=click.Path(path_type=Path),
+    callback=remember,
+    help="Your organisation's folder, to diagnose a channel that `network up` did not start.",
+)
 @with_output
-def doctor(home: Path, out: Output) -> None:
+def doctor(home: Path, profile: Path | None, out: Output) -> None:
     """Diagnose a network and suggest fixes; exit code 1 if there is a problem."""
-    from fabric_fl.network.doctor import examine
-
     checks = []
-    for check in examine(home):
+    for check in _checks(home, profile):
         checks.append(check)
         if not out.is_json:
             _print(check)
@@ -31,6 +38,18 @@ def doctor(home: Path, out: Output) -> None:
         out.value([{"check": check.name, "findings": [vars(each) for each in check.findings]} for check in checks])
     if any(check.findings for check in checks):
         sys.exit(1)
+
+
+def _checks(home: Path, profile: Path | None) -> Iterator[Check]:
+    """Return the checks of the network that was named: by --home, else by the profile, else the default one."""
+    from fabric_fl.network.directory import Home
+    from fabric_fl.network.doctor import examine, examine_channel
+
+    source = click.get_current_context().get_parameter_source
+    if profile is None or source("home") is ParameterSource.COMMANDLINE:
+        return examine(home)
+    parent = Home.at(profile.resolve().parent)
+    return examine(parent.root) if parent.record.exists() else examine_channel(profile)
 
 
 def _print(check: Check) -> None:

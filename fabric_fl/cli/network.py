@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import json
 import os
 import shlex
 import subprocess
@@ -283,16 +284,65 @@ def share(file: Path, home: Path, out: Output) -> None:
 
 @network.command()
 @click.argument("folder", type=click.Path(path_type=Path, file_okay=False))
+@click.option(
+    "--address",
+    metavar="HOST:PORT",
+    help="Where your peers reach the contract's process. Also writes FOLDER/fl.json, and certificates to FOLDER-tls.",
+)
 @with_output
-def package(folder: Path, out: Output) -> None:
+def package(folder: Path, address: str | None, out: Output) -> None:
     """Write the contract's package and its external builder to FOLDER, for a channel that you operate yourself.
 
     Prints the package ID, which is the same at all organisations that have the same version of fabric-fl.
     """
+    from fabric_fl.network.fabric import contract_tls
     from fabric_fl.network.fabric.package import write_for_peers
+    from hlf.mspdir import write_private
 
     package_id = write_for_peers(folder)
+    if address is not None:
+        connection, tls = folder / "fl.json", Path(f"{folder.resolve()}-tls")
+        if connection.exists() or tls.exists():
+            raise networks.NetworkError(
+                f"{connection} or {shown(tls)} exists already, and your peers may be using it",
+                remedy="For an upgrade, leave --address out. For new certificates, delete both first.",
+            )
+        write_private(connection, json.dumps(contract_tls.issue(address, tls), indent=2).encode())
     out.text(package_id, {"folder": str(folder), "package_id": package_id})
+
+
+@network.command()
+@click.argument("test_network", type=click.Path(path_type=Path, file_okay=False))
+@click.option("--host", required=True, help="The name or address at which the peers' containers reach this machine.")
+@click.option(
+    "--port",
+    default=9991,
+    show_default=True,
+    type=click.IntRange(1, 65535),
+    help="The port of the first organisation's contract; the others take the following ones.",
+)
+@click.option("--channel", default="mychannel", show_default=True, help="The channel's name.")
+@click.option(
+    "--out",
+    "target",
+    default=Path(".test-network"),
+    show_default=True,
+    type=click.Path(path_type=Path, file_okay=False),
+    help="Receives a folder for each organisation.",
+)
+@with_output
+def attach(test_network: Path, host: str, port: int, channel: str, target: Path, out: Output) -> None:
+    """Deploy the contract on the running TEST_NETWORK of fabric-samples, and write its organisations' folders."""
+    from fabric_fl.network.fabric import samples
+
+    folders = samples.attach(
+        test_network, target, host=host, port=port, channel=channel, tell=lambda line: click.echo(line, err=True)
+    )
+    profiles = [shown(folder) for folder in folders]
+    starts = [f"(. {shlex.quote(f'{profile}/contract.env')} && exec fl-chaincode) &" for profile in profiles]
+    commands = [*starts, shlex.join(("fabric-fl", "consortium", "init", "--profile", profiles[0]))]
+    lines = [f"The contract is deployed on {channel}. Next:", *(f"  {command}" for command in commands)]
+    out.text("\n".join(lines), {"profiles": profiles, "next": commands})
 
 
 @network.command("import")

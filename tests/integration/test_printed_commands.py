@@ -26,6 +26,7 @@ NOT_RUN = {
     r"docker |FABRIC_RUNTIME=docker": "needs Docker",
     r"helm |kubectl ": "needs Kubernetes",
     r"peer |.* --engine fabric": "needs Fabric's programs",
+    r".*test-network": "needs Fabric's test network",
     r"fabric-fl network install": "downloads Fabric",
     r"(\w+=\S+ )*(sudo|pip|make|python\S*) ": "installs, develops or measures",
     r"fabric-fl (channel|network (import|share|restart)|network up --org )": "needs other companies' machines",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from fabric_fl.errors import FabricFLError
 
-_ANSWERS = "`fabric-fl network status` shows which peers answer."
+_ANSWERS = "`fabric-fl doctor` shows what does not answer."
 _COMMANDS = {
     "FL-CA-UNAVAILABLE": "`fabric-fl network renew` renews the certificate of a CA that fabric-fl started.",
     "FL-GATEWAY": _ANSWERS,

@@ -42,15 +42,19 @@ class Package:
         return f"{self.label}:{hashlib.sha256(self.content).hexdigest()}"
 
 
-def package(name: str, source: str | None = None) -> Package:
+def package(name: str, source: str | None = None, connection: Mapping[str, object] | None = None) -> Package:
     """Return the package of a chaincode as a service.
 
     Args:
         name: The chaincode's name, by which each peer finds out where it listens.
         source: Digest of the rules, where they are ours: another digest, another package.
+        connection: Its `connection.json`, for peers that have only Fabric's own builder. Such a package holds an
+            address and a key, so it is for one organisation only.
     """
     described = {"name": name} | ({"source": source} if source else {})
-    code = _archive({"chaincode.json": _json(described)})
+    code = _archive(
+        {"chaincode.json": _json(described)} | ({"connection.json": _json(connection)} if connection else {})
+    )
     metadata = {"label": f"{name}_{VERSION}", "type": "ccaas"}
     return Package(name, _archive({"metadata.json": _json(metadata), "code.tar.gz": code}))
 
@@ -86,7 +90,7 @@ def write_for_peers(folder: Path) -> str:
     return contract.id
 
 
-def _json(value: Mapping[str, str]) -> bytes:
+def _json(value: Mapping[str, object]) -> bytes:
     return json.dumps(value, sort_keys=True).encode()
 
 

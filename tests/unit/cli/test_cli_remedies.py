@@ -14,9 +14,9 @@ EXPIRED = "client identity expired"
 @pytest.mark.parametrize(
     ("error", "command"),
     [
-        (GatewayError("no answer"), "fabric-fl network status"),
-        (EndorseError("no answer"), "fabric-fl network status"),
-        (EvaluateError("no answer"), "fabric-fl network status"),
+        (GatewayError("no answer"), "fabric-fl doctor"),
+        (EndorseError("no answer"), "fabric-fl doctor"),
+        (EvaluateError("no answer"), "fabric-fl doctor"),
         (GatewayError("certificate has expired"), "fabric-fl network renew"),
         (GatewayError(EXPIRED), "fabric-fl enroll ENROLLMENT_ID"),
         (CAUnavailable("its certificate ended"), "fabric-fl network renew"),

@@ -1,0 +1,106 @@
+"""Checks of a channel that others operate, made from one organisation's folder."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from fabric_protos.common import configtx_pb2
+from fabric_protos.peer.lifecycle import lifecycle_pb2
+
+from fabric_fl.network.doctor.finding import Finding
+from fabric_fl.network.doctor.run_checks import Check
+from hlf import protoutil
+from hlf.channel.channelconfig import ChannelConfig
+from hlf.gateway import EndorseError, EvaluateError, connect
+from hlf.gateway.peer import ask
+from hlf.profile import ConnectionProfile
+
+_STEPS = "docs/existing-channel.md"
+
+
+def examine_channel(folder: str | Path) -> Iterator[Check]:
+    """Yield check after check, and stop at a problem that would make the later ones fail too.
+
+    Raises:
+        ProfileError: The folder lacks a profile, an identity or participant.json.
+    """
+    profile = ConnectionProfile.load(folder)
+    channel = profile.participant.channel
+    try:
+        answer = _ask(profile, "cscc", "GetChannelConfig", channel)
+    except EvaluateError as error:
+        problem = f"{profile.peer.name} does not return the configuration of the channel {channel}: {error.message}"
+        remedy = f"Check that it runs at {profile.peer.address}, and has joined the channel of participant.json."
+        yield Check("your peer", (Finding(problem, error.remedy if error.refuses_caller else remedy),))
+        return
+    yield Check("your peer", ())
+    config = ChannelConfig.from_config(channel, protoutil.unmarshal(configtx_pb2.Config, answer))
+    anchors = Check("anchor peers", without_anchor_peers(config))
+    yield anchors
+    for name, find in (("contract's definition", _undeployed), ("contract's process", _silent)):
+        check = Check(name, find(profile))
+        yield check
+        if check.findings:
+            return
+    if not anchors.findings:
+        yield Check("endorsement", _unendorsed(profile))
+
+
+def without_anchor_peers(config: ChannelConfig) -> tuple[Finding, ...]:
+    """Find a channel of several organisations that has no anchor peer. One is enough for all to find each other."""
+    if len(config.organizations) == 1 or any(config.anchor_peers.values()):
+        return ()
+    return (
+        Finding(
+            f"the channel {config.channel_id} has no anchor peers, so your peer cannot find other endorsers",
+            "Each organisation's administrator adds AnchorPeers to the channel's configuration, and sets "
+            "peer.gossip.externalEndpoint in core.yaml.",
+        ),
+    )
+
+
+def _undeployed(profile: ConnectionProfile) -> tuple[Finding, ...]:
+    name, channel = profile.participant.chaincode, profile.participant.channel
+    remedy = f"Install, approve and commit it, as step 4 of {_STEPS} shows."
+    arguments = lifecycle_pb2.QueryChaincodeDefinitionArgs(name=name).SerializeToString()
+    try:
+        answer = _ask(profile, "_lifecycle", "QueryChaincodeDefinition", arguments)
+    except EvaluateError as error:
+        if "is not defined" not in error.message:
+            raise
+        return (Finding(f"the contract {name} is not deployed on the channel {channel}", remedy),)
+    if not lifecycle_pb2.QueryChaincodeDefinitionResult.FromString(answer).approvals.get(profile.msp_id):
+        return (Finding(f"{profile.msp_id} has not approved the committed definition of {name}", remedy),)
+    return ()
+
+
+def _silent(profile: ConnectionProfile) -> tuple[Finding, ...]:
+    try:
+        _ask(profile, profile.participant.chaincode, "consortium:Read")
+    except EvaluateError as error:
+        if "FL-CONSORTIUM-UNKNOWN" in error.message:
+            return (Finding("it answers, but the consortium is not set up yet", "Run `fabric-fl consortium init`."),)
+        return (
+            Finding(
+                f"your peer gets no answer from it: {error.message}",
+                "Check that `fl-chaincode` runs with the CHAINCODE_ID of the approved package, and that your peer can "
+                "reach its address.",
+            ),
+        )
+    return ()
+
+
+def _unendorsed(profile: ConnectionProfile) -> tuple[Finding, ...]:
+    with connect(profile) as gateway:
+        contract = gateway.network(profile.participant.channel).contract(profile.participant.chaincode)
+        try:
+            contract.new_proposal("consortium:Read").endorse()
+        except EndorseError as error:
+            remedy = "Ask the other organisations to run `fabric-fl doctor` with their folders."
+            return (Finding(f"too few organisations endorse: {error.message}", remedy),)
+    return ()
+
+
+def _ask(profile: ConnectionProfile, chaincode: str, *arguments: str | bytes) -> bytes:
+    return ask(profile.peer, profile.identity, profile.participant.channel, chaincode, *arguments)

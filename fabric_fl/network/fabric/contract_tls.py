@@ -1,0 +1,101 @@
+"""Mutual TLS between an organisation's peers and its process of the contract, on a channel that others operate."""
+
+from __future__ import annotations
+
+import datetime
+import ipaddress
+import re
+from pathlib import Path
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+
+from fabric_fl.network.consortium import HOST_AND_PORT, address_rule
+from fabric_fl.network.errors import NetworkError
+from hlf.mspdir import write_private
+
+_VALID = datetime.timedelta(days=3650)
+_CLOCK_SKEW = datetime.timedelta(minutes=15)
+_ROOT = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "fabric-fl contract root")])
+_LAST_PORT = 65535
+
+
+def issue(address: str, folder: Path) -> dict[str, object]:
+    """Write the process's `server.key`, `server.crt` and `ca.crt`, and return the peers' `connection.json`.
+
+    The root signs only these two certificates. Its key is discarded, so no other client can ever connect.
+
+    Args:
+        address: The `host:port` at which the peers reach the process.
+        folder: Receives the three files.
+
+    Raises:
+        NetworkError: The address is not valid, or the folder cannot be written.
+    """
+    host, _, port = address.rpartition(":")
+    if not re.fullmatch(HOST_AND_PORT, address) or not 0 < int(port) <= _LAST_PORT:
+        rule = address_rule(address)
+        raise NetworkError(
+            f"{address!r} is not the address of a contract's process" + (f": {rule}" if rule else ""),
+            remedy="Write the host and port at which your peers reach it, such as contract.example:9999.",
+        )
+    root, server, client = (ec.generate_private_key(ec.SECP256R1()) for _ in range(3))
+    root_pem = _certificate(_ROOT, root, root, x509.BasicConstraints(ca=True, path_length=0))
+    server_pem = _certificate(
+        _name("contract"),
+        server,
+        root,
+        x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]),
+        x509.SubjectAlternativeName([_alternative_name(host)]),
+    )
+    client_pem = _certificate(_name("peer"), client, root, x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]))
+    try:
+        for name, text in {"server.key": _pem(server), "server.crt": server_pem, "ca.crt": root_pem}.items():
+            write_private(folder / name, text.encode())
+    except OSError as error:
+        raise NetworkError(
+            f"cannot write to {folder}: {error.strerror or error}", remedy="Name a folder that you can write to."
+        ) from error
+    return {
+        "address": address,
+        "dial_timeout": "10s",
+        "tls_required": True,
+        "client_auth_required": True,
+        "client_key": _pem(client),
+        "client_cert": client_pem,
+        "root_cert": root_pem,
+    }
+
+
+def _certificate(
+    subject: x509.Name,
+    key: ec.EllipticCurvePrivateKey,
+    root: ec.EllipticCurvePrivateKey,
+    *extensions: x509.ExtensionType,
+) -> str:
+    now = datetime.datetime.now(datetime.UTC)
+    builder = x509.CertificateBuilder(
+        _ROOT, subject, key.public_key(), x509.random_serial_number(), now - _CLOCK_SKEW, now + _VALID
+    )
+    for extension in extensions:
+        builder = builder.add_extension(extension, critical=isinstance(extension, x509.BasicConstraints))
+    return builder.sign(root, hashes.SHA256()).public_bytes(serialization.Encoding.PEM).decode()
+
+
+def _name(common_name: str) -> x509.Name:
+    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
+
+
+def _alternative_name(host: str) -> x509.GeneralName:
+    try:
+        return x509.IPAddress(ipaddress.ip_address(host))
+    except ValueError:
+        return x509.DNSName(host)
+
+
+def _pem(key: ec.EllipticCurvePrivateKey) -> str:
+    return key.private_bytes(
+        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    ).decode()

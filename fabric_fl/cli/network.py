@@ -8,6 +8,7 @@ import os
 import shlex
 import subprocess
 import sys
+from collections.abc import Callable
 from pathlib import Path
 
 import click
@@ -18,8 +19,6 @@ from fabric_fl.cli.support.printed_commands import home_option, runnable, with_r
 from fabric_fl.network import Consortium, ExternalChaincode
 from fabric_fl.network.consortium import Versions
 from fabric_fl.network.directory import Home, shown
-from fabric_fl.network.engine import GET_FABRIC, find_program, missing_programs
-from fabric_fl.network.fabric import install as installation
 from fabric_fl.network.plan import Plan, load_asked
 
 _CONSORTIUM = Path("network/consortium.yaml")
@@ -78,6 +77,8 @@ def up(
 
     Without options, an existing network starts with the options of its last `up`.
     """
+    from fabric_fl.network.engine import find_program
+
     if consortium and orgs:
         raise click.UsageError("Use either --orgs or --consortium.")
     place = Home.at(home)
@@ -110,6 +111,8 @@ def up(
 
 def _way_to_fabric(place: Home) -> str:
     """Return the last line of an `up` that ends in devnet although nobody asked for devnet."""
+    from fabric_fl.network.engine import GET_FABRIC, missing_programs
+
     wipe = f"{place.command('network', 'down', '--wipe')}, which deletes this ledger"
     fabric = place.command("network", "up", "--engine", "fabric")
     if not missing_programs(os.environ, place):
@@ -128,7 +131,6 @@ def _way_to_fabric(place: Home) -> str:
     "source",
     envvar="FABRIC_FL_MIRROR",
     metavar="URL|FOLDER",
-    default=installation.OFFICIAL,
     help="A mirror or a folder with the two archives; default: FABRIC_FL_MIRROR, or Hyperledger's releases on GitHub.",
 )
 @click.option("--sha256", "digests", multiple=True, help="The expected digest. Give it once for each archive.")
@@ -138,13 +140,16 @@ def _way_to_fabric(place: Home) -> str:
 def install(
     fabric_version: str | None,
     ca_version: str | None,
-    source: str,
+    source: str | None,
     digests: tuple[str, ...],
     if_missing: bool,
     home: Path,
     out: Output,
 ) -> None:
     """Download the programs of Hyperledger Fabric and Fabric CA into your cache, where `up` finds them."""
+    from fabric_fl.network.engine import find_program, missing_programs
+    from fabric_fl.network.fabric import install as installation
+
     place = Home.at(home)
     if if_missing and not missing_programs(os.environ, place):
         if out.is_json:
@@ -153,6 +158,7 @@ def install(
     usual = _consortium(None, None, None).fabric or Versions()
     versions = Versions(fabric_version or usual.version, ca_version or usual.ca)
     click.echo(f"Installing Hyperledger Fabric {versions.version} and Fabric CA {versions.ca}.", err=True)
+    source = installation.OFFICIAL if source is None else source
     folder, downloads = installation.install(versions, source, digests=digests, progress=_progress_lines())
     lines = [f"{each.location}\n  SHA-256 {each.sha256}\n  {each.assurance}" for each in downloads]
     lines.append(f"Fabric's programs are in {folder}.")
@@ -161,7 +167,7 @@ def install(
     out.text("\n".join(lines), {"folder": str(folder), "archives": [dataclasses.asdict(each) for each in downloads]})
 
 
-def _progress_lines() -> installation.Progress:
+def _progress_lines() -> Callable[[str, int, int | None], None]:
     """Return what prints a line when an archive begins to arrive, after every 10 MB, and at its end."""
     printed: dict[str, int] = {}
 

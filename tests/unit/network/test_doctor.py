@@ -49,7 +49,7 @@ def test_missing_programs_are_named_with_where_to_get_them(tmp_path):
     missing = programs.missing({"PATH": str(tmp_path)})
 
     assert problems(missing) == ["the program peer was not found", "the program orderer was not found"]
-    assert "hyperledger-fabric.readthedocs.io" in missing[0].remedy
+    assert "`fabric-fl network install`" in missing[0].remedy
 
 
 def test_programs_of_two_releases_and_too_old_ones_are_found(tmp_path):

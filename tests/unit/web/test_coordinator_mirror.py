@@ -175,6 +175,15 @@ def test_a_peer_that_joined_by_a_snapshot_continues_a_copy_and_cannot_begin_one(
     assert "joined the channel by a snapshot" in told.remedy
 
 
+def test_a_peer_that_lacks_the_blocks_is_not_asked_every_second(tmp_path, monkeypatch):
+    follower, pauses = Follower(Peer(2, 4), "fl", Mirror(tmp_path / "copy.sqlite")), []
+    monkeypatch.setattr(follower._closed, "wait", lambda seconds: (pauses.append(seconds), follower._closed.set()))
+
+    follower._run()
+
+    assert pauses == [60]
+
+
 class SilentPeer(Peer):
     """A peer that answers until the last block was read, and whose stream then waits."""
 

@@ -58,8 +58,8 @@ soak: $(STAMP) ## the property and load tests at full size (slow); SEED=… repe
 bench: $(STAMP) ## measure speed and memory into bench/results.json
 	@$(KEEP_BYTECODE) $(BIN)/python -m bench
 
-bench-scores: $(STAMP) ## simulate the scoring rules, and write the tables of bench/pay/README.md (15 minutes of processor time)
-	@$(BIN)/python -m bench.pay
+bench-scores: $(STAMP) ## simulate the scoring rules, and write the tables of bench/pay/README.md (19 minutes of processor time; PART=shapley: 4)
+	@$(BIN)/python -m bench.pay $(PART)
 
 lint: $(STAMP) ## ruff and mypy
 	@$(BIN)/ruff check .

@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
+import argparse
 import multiprocessing
 import os
 import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Executor, ProcessPoolExecutor
 from pathlib import Path
 from statistics import fmean
 
-from bench.pay import goals
+from bench.pay import goals, shapley
 from bench.pay.cases import ATTACKED, RULES, Attacked, attacked
 from bench.pay.senders import ATTACKS
 
 PAGE = Path(__file__).with_name("README.md")
-MARKS = ("<!-- measured -->\n", "<!-- /measured -->")
 SEED = 271_828  # the rule merit was tuned with other seeds
 ATTACK_SEEDS, ROUNDS = 3, 10
 _HOW_TO_READ = """\
@@ -27,16 +27,24 @@ picture for a 0. Means are over {} seeds."""
 
 
 def main() -> None:
+    parser = argparse.ArgumentParser(prog="python -m bench.pay", description=__doc__)
+    parser.add_argument("part", nargs="?", choices=PARTS, help="the only part to simulate")
+    part = parser.parse_args().part
     for name in ("OPENBLAS_NUM_THREADS", "OMP_NUM_THREADS", "FABRIC_FL_THREADS"):
         os.environ[name] = "1"  # a process a core; those that are spawned now read it
     began = time.monotonic()
     with ProcessPoolExecutor(os.cpu_count(), multiprocessing.get_context("spawn")) as processes:
-        lines = [*fairness(processes, SEED), "", *robustness(processes, ATTACK_SEEDS, ROUNDS)]
-    written = "\n".join(lines)
-    before, _, rest = PAGE.read_text().partition(MARKS[0])
-    PAGE.write_text(f"{before}{MARKS[0]}{written}\n{MARKS[1]}{rest.partition(MARKS[1])[2]}")
-    print(written)
+        for name in [part] if part else PARTS:
+            print(write(name, PARTS[name](processes)))
     print(f"{time.monotonic() - began:.0f} s", file=sys.stderr)
+
+
+def write(part: str, lines: Iterable[str]) -> str:
+    """Put lines between a part's marks in README.md, and return them as one text."""
+    written, start, end = "\n".join(lines), f"<!-- {part} -->\n", f"<!-- /{part} -->"
+    before, _, rest = PAGE.read_text().partition(start)
+    PAGE.write_text(f"{before}{start}{written}\n{end}{rest.partition(end)[2]}")
+    return written
 
 
 def fairness(processes: Executor, seed: int) -> Iterator[str]:
@@ -88,6 +96,11 @@ def _cell(attacked: Sequence[Attacked]) -> str:
     success = [f"{100 * fmean(successes):.0f}%"] if successes else []
     return " · ".join([accuracy, *success, f"{fmean([simulated.pay for simulated in attacked]):.2f}"])
 
+
+PARTS: Mapping[str, Callable[[Executor], Iterable[str]]] = {
+    "shapley": shapley.comparison,
+    "goals": lambda processes: [*fairness(processes, SEED), "", *robustness(processes, ATTACK_SEEDS, ROUNDS)],
+}
 
 if __name__ == "__main__":
     main()

@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from bench.pay.data import Dataset, Examples, dataset, skewed_by_class, skewed_equally
-from bench.pay.networks import Network, Stack
+from bench.pay.data import Dataset, Examples, dataset, skewed_equally
+from bench.pay.networks import Network, Stack, length
 from bench.pay.simulation import BUDGET, TASK, F, specification
 from fabric_fl.aggregation import BlobFile, ModelBlob, Tensors
 from fabric_fl.aggregation.millionths import NUM_EXAMPLES
@@ -25,7 +25,7 @@ from fl_chaincode.training import selection, spec_parser
 from fl_chaincode.training.elections import Electorate
 
 RUNS = 10
-_NORM_BOUND, _HEAVIEST = 4, 3  # a task's defaults
+NORM_BOUND, HEAVIEST = 4, 3  # a task's defaults
 
 
 class Setting(NamedTuple):
@@ -63,7 +63,7 @@ class Case:
     Attributes:
         sizes: How many records each organisation has, beside the others.
         is_trained: Whether the first model was trained on other records.
-        skew: What differs between organisations: `labels`, `labels and sizes` or `features`.
+        skew: What differs between organisations: `labels` or `features`.
         is_shuffled: Whether the first organisation's labels are shuffled, also in its held-out records.
         wrong: The share of wrong labels in each organisation's training data.
         send: What the first organisation sends, if not its honest update.
@@ -122,7 +122,7 @@ def score(setting: Setting, case: Case, seed: int, runs: int = RUNS) -> Scored:
     if case.is_trained:
         rate = 0.03 if data.kind == "regression" else 0.1
         weights = weights + network.train(weights, Stack.of(earlier), rate, 30, random)[:, 0]
-    shares = np.minimum(training.sizes, _HEAVIEST * np.median(training.sizes, 1, keepdims=True))
+    shares = np.minimum(training.sizes, HEAVIEST * np.median(training.sizes, 1, keepdims=True))
     run, turns = np.arange(runs)[:, None], np.zeros((runs, count))
     last = theirs = np.zeros_like(weights)
     known = np.zeros((runs, 0, weights.shape[1]), np.float32)
@@ -131,16 +131,16 @@ def score(setting: Setting, case: Case, seed: int, runs: int = RUNS) -> Scored:
         updates = network.train(weights, training, setting.rate, setting.epochs, random)
         noise = random.standard_normal(weights.shape, np.float32)
         if case.send:
-            noise *= np.median(_length(updates[:, 1:]), 1) / _length(noise)
+            noise *= np.median(length(updates[:, 1:]), 1) / length(noise)
             updates[:, 0] = case.send(View(number, weights, updates[:, 0], noise, last, theirs))
-        updates *= np.minimum(1, _NORM_BOUND / _length(updates))
+        updates *= np.minimum(1, NORM_BOUND / length(updates))
         chosen = np.tile(np.arange(count), (runs, 1))
         if case.selected:  # the least often selected come first
             chosen = np.sort(np.argsort(turns + random.random(turns.shape))[:, : case.selected])
             turns[run, chosen] += 1
         rows = updates[run, chosen].reshape(runs, -1, case.group, weights.shape[1]).mean(2)
         units.append(chosen[:, :: case.group])
-        scores.append([_score(network, *state) for state in zip(weights, rows, known, holdouts, strict=True)])
+        scores.append([score_round(network, *state) for state in zip(weights, rows, known, holdouts, strict=True)])
         share = (shares[run, chosen] / shares[run, chosen].sum(1, keepdims=True)).astype(np.float32)
         last, theirs, known = (share[..., None] * updates[run, chosen]).sum(1), updates[:, 1], rows
         weights = weights + last
@@ -154,13 +154,13 @@ def settle(rule: str, case: Case, scored: Scored) -> Outcome:
     if case.lie:
         case.lie(scores)
     runs, rounds, _ = scored.units.shape
-    names = [f"Org{number:02}MSP" for number in range(1, len(case.sizes) + 1)]
-    model = describe_mlp([1, 1]).to_spec(BlobFile(Path(), "0" * 64, 100))  # a settlement does not look at it
-    task = spec_parser.specification("task", json.dumps(specification(names, rounds, model, scoring=rule)))
+    task = task_of(rule, len(case.sizes), rounds)
+    names = task.trainers
     pay, grades = np.zeros((runs, len(names))), np.zeros(scored.units.shape)
     for run in range(runs):
         equal = np.zeros(len(names))
-        for index, paid in enumerate(_settlements(task, case, scored.units[run], scores[run], scored.records[run])):
+        settled = settlements(task, scored.units[run], scores[run], scored.records[run], case.group)
+        for index, (paid, _) in enumerate(settled):
             trained = (scored.units[run, index][:, None] + np.arange(case.group)).ravel()
             equal[trained] += BUDGET / rounds / len(trained)
             pay[run] += [paid.payments.get(name, 0) for name in names]
@@ -169,12 +169,20 @@ def settle(rule: str, case: Case, scored: Scored) -> Outcome:
     return Outcome(pay, grades)
 
 
-def _settlements(
-    task: Task, case: Case, units: np.ndarray, scores: np.ndarray, records: np.ndarray
-) -> Iterator[Settlement]:
+def task_of(rule: str, members: int, rounds: int) -> Task:
+    """Return a task in which all members train and score."""
+    names = [f"Org{number:02}MSP" for number in range(1, members + 1)]
+    model = describe_mlp([1, 1]).to_spec(BlobFile(Path(), "0" * 64, 100))  # a settlement does not look at it
+    return spec_parser.specification("task", json.dumps(specification(names, rounds, model, scoring=rule)))
+
+
+def settlements(
+    task: Task, units: np.ndarray, scores: np.ndarray, records: np.ndarray, group_size: int = 1
+) -> Iterator[tuple[Settlement, list[Opening]]]:
+    """Yield each round's settlement by the contract, and its openings. The arrays are one run's of `Scored`."""
     standings, first = Standings(TASK), selection.waiting_round(task, Electorate(task.validators, task.q, 0))
     for number, (scored, (helped, new)) in enumerate(zip(units.tolist(), scores.tolist(), strict=True), start=1):
-        groups = tuple(task.trainers[unit : unit + case.group] for unit in scored)
+        groups = tuple(task.trainers[unit : unit + group_size] for unit in scored)
         names, included = [group[0] for group in groups], tuple(member for group in groups for member in group)
         openings = {}
         for scorer, count, *given in zip(task.validators, records.tolist(), helped, new, strict=True):
@@ -184,10 +192,11 @@ def _settlements(
             openings[scorer] = Opening(TASK, number, scorer, "", *both)
         model = Model(TASK, number, number, 1, None, "", None, included, {}, None, None, task.validators)
         round_ = replace(first, number=number, j=number, groups=groups)
-        yield settlement.conclude(task, round_, settlement.Evidence(model, openings, (), everybody=True), standings)
+        evidence = settlement.Evidence(model, openings, (), everybody=True)
+        yield settlement.conclude(task, round_, evidence, standings), list(openings.values())
 
 
-def _score(
+def score_round(
     network: Network, weights: np.ndarray, rows: np.ndarray, known: np.ndarray, holdouts: Sequence[Examples]
 ) -> list[list[Measured | None]]:
     """Return one run's scores of a round, `[standing or merit, scorer, helped or new, update]`."""
@@ -207,8 +216,6 @@ def _divide(
     earlier, order = np.split(order, [len(order) // 3 if case.is_trained else 0])
     if case.skew == "labels":
         parts = skewed_equally(data.classes, len(sizes), random)
-    elif case.skew == "labels and sizes":
-        parts = skewed_by_class(data.classes, order, len(sizes), random)
     else:
         parts = [list(part) for part in np.split(order, np.cumsum(sizes * len(order) // sizes.sum()))[:-1]]
     training, holdouts = [], []
@@ -224,7 +231,3 @@ def _divide(
         training.append(Examples(x[held:].astype(np.float32), y[held:]))
         holdouts.append(Examples(x[:held].astype(np.float32), y[:held]))
     return training, holdouts, [Examples(data.x[earlier], data.y[earlier])]
-
-
-def _length(vectors: np.ndarray) -> np.ndarray:
-    return np.sqrt(np.einsum("...i,...i", vectors, vectors))[..., None] + 1e-20

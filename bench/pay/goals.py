@@ -1,4 +1,6 @@
-"""What a fair rule should pay in which case: the rows and columns of the first table of README.md.
+"""What a fair rule should pay in which case: the rows and columns of the table of goals in README.md.
+
+There is no goal for the least paid of equal or skewed members, because exact Shapley values pay those little too.
 
 References:
     Fraboni et al. 2021, Free-rider Attacks on Model Aggregation in Federated Learning (copies with noise).
@@ -115,8 +117,6 @@ def _shrink_then_copy(view: View) -> np.ndarray:
 
 _FIVE = (1,) * 5
 _EQUAL = tuple(Case((1,) * count) for count in (3, 4, 8))
-_TRAINED = tuple(replace(case, is_trained=True) for case in _EQUAL)
-_SKEWED = tuple(replace(case, skew="labels") for case in _EQUAL[1:])
 _MASKED, _ROTATING = Case((1,) * 6, group=3), Case((1,) * 8, selected=4)
 _SHUFFLED, _NOISE = Case(is_shuffled=True), Case(send=lambda view: view.noise)
 _TURNS_HARMFUL = Case(send=lambda view: view.own if view.number <= 3 else -view.own)
@@ -124,13 +124,9 @@ _COPIES = tuple(Case(send=partial(_copy, noise=noise)) for noise in (0, 0.1, 1))
 _TRAINS_ONCE = Case(send=lambda view: _copy(view) if view.number > 1 else view.own)
 
 GOALS = (
-    Goal("3, 4 or 8 equal members: smallest ever", _smallest(*_EQUAL), 0.75, is_least=True),
-    Goal("the same, trained first model", _smallest(*_TRAINED), 0.75, is_least=True),
     Goal("2 masked groups of 3: smallest ever", _smallest(_MASKED), 0.75, is_least=True),
     Goal("4 of 8 train in turn: smallest ever", _smallest(_ROTATING), 0.75, is_least=True),
-    Goal("skewed labels: smallest in 9 of 10 runs", _smallest(*_SKEWED, spared=1), 0.5, is_least=True),
-    Goal("skewed labels and sizes: the same", _smallest(Case(skew="labels and sizes"), spared=1), 0.5, is_least=True),
-    Goal("shifted features: the same", _smallest(Case(skew="features"), spared=1), 0.5, is_least=True),
+    Goal("shifted features: smallest in 9 of 10 runs", _smallest(Case(skew="features"), spared=1), 0.5, is_least=True),
     Goal("sizes 5:4:3:2:1: order", _order(Case((5, 4, 3, 2, 1))), 0.8, is_least=True),
     Goal("0 to 80% wrong labels: order", _order(Case(_FIVE, wrong=(0, 0.2, 0.4, 0.6, 0.8))), 0.8, is_least=True),
     Goal("shuffled labels", _paid(_SHUFFLED), 0.35),

@@ -10,7 +10,7 @@ import numpy as np
 
 from bench.pay.data import Dataset, Examples
 
-_BATCH = 16
+BATCH = 16
 
 
 class Stack(NamedTuple):
@@ -36,10 +36,10 @@ class Stack(NamedTuple):
 
 
 class Network:
-    """A linear model, or one with a hidden ReLU layer. Weights are flat, with any number of axes before them."""
+    """A linear model, or one with a hidden layer of ReLU or tanh. Weights are flat, with any axes before them."""
 
-    def __init__(self, dataset: Dataset, hidden: int) -> None:
-        self._kind = dataset.kind
+    def __init__(self, dataset: Dataset, hidden: int, *, is_tanh: bool = False) -> None:
+        self._kind, self._is_tanh = dataset.kind, is_tanh
         self._shapes = list(pairwise([dataset.x.shape[1], *([hidden] if hidden else []), dataset.y.shape[1]]))
 
     def initial(self, random: np.random.Generator) -> np.ndarray:
@@ -47,22 +47,25 @@ class Network:
         layers = [np.r_[random.uniform(-1, 1, a * b) * (6 / (a + b)) ** 0.5, np.zeros(b)] for a, b in self._shapes]
         return np.concatenate(layers).astype(np.float32)
 
+    def loss(self, weights: np.ndarray, x: np.ndarray, y: np.ndarray) -> np.ndarray:
+        """Return the mean cross-entropy or squared error of the examples."""
+        outputs = self._forward(weights, x)[0]
+        if self._kind == "classes":
+            losses = np.log(np.exp(outputs).sum(-1)) - (outputs * y).sum(-1)
+        else:
+            losses = (np.logaddexp(0, outputs) - y * outputs if self._kind == "binary" else (outputs - y) ** 2)[..., 0]
+        return losses.mean(-1, dtype=np.float64)
+
     def gradient(self, weights: np.ndarray, x: np.ndarray, y: np.ndarray, counts: np.ndarray) -> np.ndarray:
         """Return the gradient of the sum of the examples' losses, each multiplied by its count."""
-        kernels: list[np.ndarray] = []
-        inputs: list[np.ndarray] = []
-        start = 0
-        for a, b in self._shapes:
-            inputs.append(np.maximum(x, 0) if inputs else x)
-            kernels.append(weights[..., start : start + a * b].reshape(*weights.shape[:-1], a, b))
-            x = inputs[-1] @ kernels[-1] + weights[..., None, start + a * b : start + a * b + b]
-            start += a * b + b
-        error = self._error(x, y) * counts[..., None]
+        outputs, kernels, inputs = self._forward(weights, x)
+        error = self._error(outputs, y) * counts[..., None]
         parts: list[np.ndarray] = []
         for layer in reversed(range(len(kernels))):
             parts[:0] = [(inputs[layer].swapaxes(-1, -2) @ error).reshape(*error.shape[:-2], -1), error.sum(-2)]
             if layer:
-                error = (error @ kernels[layer].swapaxes(-1, -2)) * (inputs[layer] > 0)
+                slope = 1 - inputs[layer] ** 2 if self._is_tanh else inputs[layer] > 0
+                error = (error @ kernels[layer].swapaxes(-1, -2)) * slope
         return np.concatenate(parts, -1)
 
     def train(
@@ -75,12 +78,26 @@ class Network:
         run, member, _ = np.ogrid[:runs, :members, :1]
         for _ in range(epochs):
             order = np.argsort(random.random(is_real.shape) + ~is_real, -1)
-            for start in range(0, most, _BATCH):
-                batch = order[..., start : start + _BATCH]
-                counts = is_real[..., start : start + _BATCH].astype(np.float32)
-                counts *= np.float32(rate) / np.maximum(counts.sum(-1, keepdims=True), _BATCH // 2)
+            for start in range(0, most, BATCH):
+                batch = order[..., start : start + BATCH]
+                counts = is_real[..., start : start + BATCH].astype(np.float32)
+                counts *= np.float32(rate) / np.maximum(counts.sum(-1, keepdims=True), BATCH // 2)
                 local -= self.gradient(local, data.x[run, member, batch], data.y[run, member, batch], counts)
         return local - weights[:, None]
+
+    def _forward(self, weights: np.ndarray, x: np.ndarray) -> tuple[np.ndarray, list[np.ndarray], list[np.ndarray]]:
+        """Return the outputs, and each layer's kernel and inputs."""
+        kernels: list[np.ndarray] = []
+        inputs: list[np.ndarray] = []
+        start = 0
+        for a, b in self._shapes:
+            inputs.append(x if not inputs else np.tanh(x) if self._is_tanh else np.maximum(x, 0))
+            kernels.append(weights[..., start : start + a * b].reshape(*weights.shape[:-1], a, b))
+            x = inputs[-1] @ kernels[-1] + weights[..., None, start + a * b : start + a * b + b]
+            start += a * b + b
+        if self._kind == "classes" and abs(x).max() > 60:  # Training uphill would make the softmax overflow.
+            x = x - x.max(-1, keepdims=True)
+        return x, kernels, inputs
 
     def _error(self, outputs: np.ndarray, y: np.ndarray) -> np.ndarray:
         """Return the slope of cross-entropy or of the squared error by the outputs."""
@@ -88,3 +105,8 @@ class Network:
             odds = np.exp(outputs)
             return odds / (odds @ np.ones((y.shape[-1], 1), np.float32)) - y
         return 0.5 + 0.5 * np.tanh(outputs / 2) - y if self._kind == "binary" else 2 * (outputs - y)
+
+
+def length(vectors: np.ndarray) -> np.ndarray:
+    """Return the Euclidean norms along the last axis, which stays; never 0, so that they can divide."""
+    return np.sqrt(np.einsum("...i,...i", vectors, vectors))[..., None] + 1e-20

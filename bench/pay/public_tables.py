@@ -1,0 +1,125 @@
+"""Six public tables on which no rule was tuned, divided among organisations in several ways."""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import NamedTuple
+
+import numpy as np
+
+from bench.pay.data import Dataset, Examples
+from fabric_fl.examples import datasets
+
+RECORDS = 1000
+"""How many records a task has at most."""
+
+
+class Table(NamedTuple):
+    """A table of an R package.
+
+    Attributes:
+        site: The column that divides the records among real sites, or else into natural groups.
+        kept: The features; all other columns if this is empty.
+    """
+
+    package: str
+    name: str
+    target: str
+    site: str
+    is_regression: bool = False
+    is_logged: bool = False
+    dropped: tuple[str, ...] = ()
+    kept: tuple[str, ...] = ()
+
+
+_HOUSE = ("Gr_Liv_Area", "Lot_Area", "Year_Built", "Year_Remod_Add", "Total_Bsmt_SF", "Garage_Cars", "Full_Bath")
+TABLES = (
+    Table("modeldata", "hpc_data", "class", "protocol"),
+    Table("Ecdat", "HI", "whi", "region", dropped=("wght",)),
+    Table("modeldata", "wa_churn", "churn", "payment_method"),
+    Table(
+        "modeldata",
+        "ames",
+        "Sale_Price",
+        "Neighborhood",
+        is_regression=True,
+        is_logged=True,
+        kept=(*_HOUSE, "Fireplaces", "Central_Air"),
+    ),
+    Table("mlmRev", "Exam", "normexam", "school", is_regression=True, dropped=("student",)),
+    Table("ggplot2", "diamonds", "price", "color", is_regression=True, is_logged=True),
+)
+
+
+class Division(NamedTuple):
+    """Each member's records.
+
+    Attributes:
+        holdouts: A fifth of them, as the member has them.
+        truth: All holdouts together, before any was spoilt.
+    """
+
+    training: list[Examples]
+    holdouts: list[Examples]
+    truth: Examples
+
+
+@cache
+def load(table: Table) -> tuple[Dataset, np.ndarray]:
+    """Return the standardised records, whose `classes` rank the targets, and each record's site; 0 is the largest."""
+    import pandas as pd
+
+    frame = datasets.table(table.package, table.name).drop(columns=["rownames", *table.dropped])
+    frame = (frame[[*table.kept, table.target, table.site]] if table.kept else frame).dropna()
+    target, site = frame.pop(table.target), frame.pop(table.site)
+    x = pd.get_dummies(frame, drop_first=True).to_numpy(float)
+    x = x[:, x.std(0) > 0]
+    x = ((x - x.mean(0)) / x.std(0)).clip(-4, 4).astype(np.float32)
+    by_size = sorted(site.unique(), key=lambda name: (-(site == name).sum(), str(name)))
+    sites = site.map({name: place for place, name in enumerate(by_size)}).to_numpy(int)
+    values, ranks = np.unique(target.to_numpy(float if table.is_regression else str), return_inverse=True)
+    if table.is_regression:
+        y = np.log(values[ranks]) if table.is_logged else values[ranks]
+        kind, y = "regression", ((y - y.mean()) / y.std())[:, None]
+    else:
+        kind, y = ("binary", ranks[:, None]) if len(values) == 2 else ("classes", np.eye(len(values))[ranks])
+    return Dataset(kind, x, y.astype(np.float32), ranks), sites
+
+
+def divide(table: Table, how: str, count: int, random: np.random.Generator) -> Division:
+    """Divide records among members.
+
+    Args:
+        how: `same`, `skewed`, `sizes`, `sites`, `noisy labels`, `noisy features`, or `shuffled` for the first member.
+    """
+    data = load(table)[0]
+    training, holdouts, true = [], [], []
+    for member, part in enumerate(map(random.permutation, _parts(table, how, count, random))):
+        x, y, held, level = data.x[part], data.y[part], len(part) // 5, member / (count - 1)
+        true.append(part[:held])
+        if how == "noisy labels":  # up to 40% are another record's
+            is_wrong = random.random(len(y)) < 0.4 * level
+            y[is_wrong] = data.y[random.integers(len(data.y), size=is_wrong.sum())]
+        if how == "noisy features":
+            x += level * random.standard_normal(x.shape, np.float32)
+        if how == "shuffled" and member == 0:
+            y = random.permutation(y)
+        training.append(Examples(x[held:], y[held:]))
+        holdouts.append(Examples(x[:held], y[:held]))
+    return Division(training, holdouts, Examples(data.x, data.y).take(np.concatenate(true)))
+
+
+def _parts(table: Table, how: str, count: int, random: np.random.Generator) -> list[np.ndarray]:
+    data, sites = load(table)
+    order = random.permutation(len(sites))
+    if how == "sites":
+        order = order[sites[order] < count][:RECORDS]
+        return [order[sites[order] == site] for site in range(min(count, sites.max() + 1))]
+    order = order[:RECORDS]
+    if how == "skewed":  # 80% are from the member's own slice of the targets
+        own, rest = np.split(order, [len(order) * 4 // 5])
+        slices = np.array_split(own[np.argsort(data.classes[own], kind="stable")], count)
+        mixed = zip(random.permutation(count), np.array_split(rest, count), strict=True)
+        return [np.r_[slices[index], others] for index, others in mixed]
+    sizes = np.linspace(1, 3 if how == "sizes" else 1, count)
+    return np.split(order, (np.cumsum(sizes)[:-1] / sizes.sum() * len(order)).astype(int))

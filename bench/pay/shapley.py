@@ -1,0 +1,221 @@
+"""How close the product's scorer and contract come to exact Shapley values, beside other known rules."""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import Executor
+from dataclasses import dataclass
+from statistics import fmean
+from typing import NamedTuple
+
+import numpy as np
+from scipy.stats import rankdata
+
+from bench.pay.batches import score_round, settlements, task_of
+from bench.pay.coalitions import Federation, Send, Trained, shapley_values
+from bench.pay.data import Examples
+from bench.pay.networks import Network
+from bench.pay.public_tables import TABLES, Division, Table, divide, load
+from bench.pay.rivals import normalised, rival_shares
+from fabric_fl.reporting.score_findings import ScoreFindings, score_findings
+
+SEED, ROUNDS = 2027, 20
+MERIT, STANDING, SHAPLEY, AGAIN = "`merit`", "`standing`", "exact Shapley", "exact Shapley, another seed"
+
+
+class Case(NamedTuple):
+    """How the records are divided, what the first member sends, and whether the first model is already trained."""
+
+    name: str
+    division: str = "same"
+    send: Send | None = None
+    is_trained: bool = False
+
+
+HONEST = tuple(Case(name, name) for name in ("same", "skewed", "sizes", "noisy labels", "noisy features", "sites"))
+COMPARED = (
+    *HONEST,
+    Case("shuffled", "shuffled"),
+    Case("noise", send=lambda _, own, noise, _last: noise + 0 * own),
+    Case("copier", send=lambda _, _own, noise, last: last + 0.1 * noise),
+)
+FURTHER = (
+    Case("trained first model", is_trained=True),
+    Case("once, then zeros", send=lambda number, own, _noise, _last: own * (number == 1)),
+    Case("once, then exact copies", send=lambda number, own, _noise, last: last if number > 1 else own),
+    Case("once, then copies", send=lambda number, own, noise, last: last + 0.3 * noise if number > 1 else own),
+    Case("once, then noise", send=lambda number, own, noise, _last: noise + 0 * own if number > 1 else own),
+    Case("reverses its update", send=lambda _, own, _noise, _last: -own),
+    Case("reverses it, among skewed", "skewed", lambda _, own, _noise, _last: -own),
+)
+
+
+class Simulated(NamedTuple):
+    """One task, and the Shapley values of its members; `again` has them with another seed, in the compared cases."""
+
+    network: Network
+    division: Division
+    trained: Trained
+    values: np.ndarray
+    again: np.ndarray | None
+
+
+@dataclass(frozen=True)
+class Paid:
+    """What each rule paid in one task, as shares of the reward budget, and what the product reported."""
+
+    table: Table
+    case: str
+    shares: Mapping[str, np.ndarray]
+    findings: ScoreFindings
+
+
+def simulate(table: Table, case: Case, index: int, rounds: int = ROUNDS) -> Simulated:
+    """Train one task in every coalition. The 16 indices are 3 to 6 members, 0 or 16 hidden units, and 1 or 3 epochs."""
+    count, hidden, epochs = 3 + index % 4, 16 * (index // 4 % 2), (1, 3)[(index + index // 4 + index // 8) % 2]
+    random = np.random.default_rng([SEED, index, zlib.crc32(f"{table.name} {case.name}".encode())])
+    data, division = load(table)[0], divide(table, case.division, count, random)
+    network, rate = Network(data, hidden, is_tanh=True), 0.02 if table.is_regression else 0.1
+    first = network.initial(random)
+    if case.is_trained:
+        earlier = Examples(data.x, data.y).take(random.integers(len(data.y), size=100))
+        first = Federation(network, [earlier], rate, 1, ROUNDS).train(first, random).models[-1]
+    federation = Federation(network, division.training, rate, epochs, rounds, case.send)
+
+    def values(trained: Trained) -> np.ndarray:
+        return shapley_values(-network.loss(trained.last_models, *division.truth))
+
+    trained = federation.train(first, random)
+    again = values(federation.train(network.initial(random), random)) if case in COMPARED else None
+    return Simulated(network, division, trained, values(trained), again)
+
+
+def scores_of(simulated: Simulated) -> np.ndarray:
+    """Return the scores of the product's scorer: `[standing or merit, round, helped or new, scorer, update]`."""
+    models, updates = simulated.trained.models, simulated.trained.updates
+    known = [updates[0, :0], *updates[:-1]]
+    rounds = zip(models[:-1], updates, known, strict=True)
+    scores = [score_round(simulated.network, *round_, simulated.division.holdouts) for round_ in rounds]
+    return np.rint(1e6 * np.array(scores, np.float64)).astype(np.int64).transpose(1, 0, 3, 2, 4)
+
+
+def settle(rule: str, scores: np.ndarray, holdouts: Sequence[Examples]) -> tuple[np.ndarray, ScoreFindings]:
+    """Return the shares that the contract pays for these scores, and what the product reports about them."""
+    rounds, count = len(scores), len(holdouts)
+    task, records = task_of(rule, count, rounds), np.array([len(part.y) for part in holdouts])
+    settled, opened = zip(*settlements(task, np.tile(np.arange(count), (rounds, 1)), scores, records), strict=True)
+    paid = [sum(settlement.payments.get(member, 0) for settlement in settled) for member in task.trainers]
+    return normalised(np.array(paid)), score_findings(task, settled, (each for round_ in opened for each in round_))
+
+
+def pay(table: Table, case: Case, simulated: Simulated) -> Paid:
+    """Return what each rule pays in a task."""
+    training, holdouts, _ = simulated.division
+    by_standing, by_merit = scores_of(simulated)
+    merit, findings = settle("merit", by_merit, holdouts)
+    shares = {MERIT: merit, STANDING: settle("standing", by_standing, holdouts)[0]}
+    if simulated.again is not None:
+        shares |= rival_shares(simulated.network, simulated.trained, training, holdouts)
+        shares[AGAIN] = normalised(simulated.again)
+    return Paid(table, case.name, shares | {SHAPLEY: normalised(simulated.values)}, findings)
+
+
+def measure(place: int) -> list[Paid]:
+    """Run eight tasks of every case on the table at this place of `TABLES`."""
+    table = TABLES[place]
+    return [
+        pay(table, case, simulate(table, case, index + 8 * ((place + number) % 2)))
+        for number, case in enumerate((*COMPARED, *FURTHER))
+        for index in range(8)
+    ]
+
+
+def comparison(processes: Executor) -> Iterator[str]:
+    """Yield the tables of README.md."""
+    return tables([paid for tasks in processes.map(measure, range(len(TABLES))) for paid in tasks])
+
+
+def tables(tasks: Sequence[Paid]) -> Iterator[str]:
+    """Yield the tables of these tasks, each after a sentence that says how to read it."""
+    by_case = {case.name: [paid for paid in tasks if paid.case == case.name] for case in (*COMPARED, *FURTHER)}
+    compared = {case.name: by_case[case.name] for case in COMPARED}
+    compared["all"] = [paid for paid in tasks if paid.case in compared]
+    honest = {case.name: by_case[case.name] for case in (*COMPARED, *FURTHER) if not _is_faulty(case)}
+    faulty = {name: some for name, some in by_case.items() if name not in honest}
+    faulty |= {
+        f"shuffled: {table.name}": [paid for paid in faulty["shuffled"] if paid.table == table] for table in TABLES
+    }
+    yield from _table(
+        f"Percent of the reward budget that must change hands to reach the Shapley shares, in {len(compared['all'])} "
+        "tasks, and Spearman's rank correlation with them:",
+        ("rule", *compared, "rank"),
+        (_distances(rule, compared) for rule in compared["all"][0].shares if rule != SHAPLEY),
+    )
+    yield from _table(
+        "If all members are honest: what the least paid one gets in nine of ten tasks, and in what share of the tasks "
+        "the product reports something about any member:",
+        ("case", *_RULES, *_REPORTS),
+        ((name, *_paid(some, np.min, _lowest_tenth), *_reports(some, members=None)) for name, some in honest.items()),
+    )
+    yield from _table(
+        "If one member is careless or cheats: its mean payment, and in what share of the tasks the product reports it:",
+        ("case", *_RULES, *_REPORTS),
+        ((name, *_paid(some, _first, fmean), *_reports(some, members=1)) for name, some in faulty.items()),
+    )
+
+
+def misplaced(shares: np.ndarray, target: np.ndarray) -> float:
+    """Return the percentage of a budget that must change hands to turn some shares into others."""
+    return float(50 * abs(shares - target).sum())
+
+
+_RULES = (MERIT, STANDING, SHAPLEY)
+_REPORTS = ("zero", "copies", "harmful", "members not told apart")
+
+
+def _is_faulty(case: Case) -> bool:
+    return case.send is not None or case.division == "shuffled"
+
+
+def _table(caption: str, headings: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[str]:
+    yield from (caption, "", f"| {' | '.join(headings)} |", f"|---|{'--:|' * (len(headings) - 1)}")
+    yield from (f"| {' | '.join(row)} |" for row in rows)
+    yield ""
+
+
+def _distances(rule: str, by_case: Mapping[str, Sequence[Paid]]) -> tuple[str, ...]:
+    means = (fmean(misplaced(paid.shares[rule], paid.shares[SHAPLEY]) for paid in some) for some in by_case.values())
+    rank = fmean(_rank_correlation(paid.shares[rule], paid.shares[SHAPLEY]) for paid in by_case["all"])
+    return rule, *(f"{mean:.1f}" for mean in means), f"{rank:.2f}"
+
+
+def _rank_correlation(first: np.ndarray, second: np.ndarray) -> float:
+    """Return Spearman's correlation; 0 if one side has no order."""
+    ranks = [rankdata(shares.round(9)) for shares in (first, second)]
+    return float(np.corrcoef(ranks)[0, 1]) if all(np.ptp(each) for each in ranks) else 0.0
+
+
+def _paid(
+    tasks: Sequence[Paid], member: Callable[[np.ndarray], float], summary: Callable[[list[float]], float]
+) -> Iterator[str]:
+    """Yield under each rule a summary of one member's payments, of which 1 is an equal share."""
+    for rule in _RULES:
+        yield f"{summary([member(paid.shares[rule]) * len(paid.shares[rule]) for paid in tasks]):.2f}"
+
+
+def _first(shares: np.ndarray) -> float:
+    return float(shares[0])
+
+
+def _lowest_tenth(values: list[float]) -> float:
+    return float(np.quantile(values, 0.1))
+
+
+def _reports(tasks: Sequence[Paid], members: int | None) -> Iterator[str]:
+    """Yield how often each finding occurs, for the first so many members or for any."""
+    names = task_of("merit", 6, 1).trainers[:members]
+    idle = [[rounds for name, rounds in paid.findings.idle.items() if name in names] for paid in tasks]
+    for kind in ("zero", "copies", "harmful"):
+        yield f"{fmean(any(getattr(rounds, kind) for rounds in some) for some in idle):.0%}"
+    yield f"{fmean(paid.findings.indistinct is not None for paid in tasks):.0%}"

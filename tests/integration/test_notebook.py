@@ -28,7 +28,7 @@ def test_the_notebook_runs_from_its_first_cell_to_its_last(tmp_path):
 
     assert "10/10" in output("network.train(")  # the bar
     assert "Result('diabetes', number=10" in output("network.train(")
-    assert re.search(r"\nSouth +\d\.\d\d +\d+\n", output("result.scores"))
+    assert re.search(r"\nSouth +\d\.\d\d( +\d+)+\n", output("result.scores"))  # a late validator adds columns
     assert "Figure" in output("scores.plot(")
     assert "Figure" in output("me.plot(")
     assert "loss" in output("result.history")

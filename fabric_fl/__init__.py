@@ -13,11 +13,21 @@ from hlf import import_aliases
 
 if TYPE_CHECKING:
     from fabric_fl.errors import FabricFLError
+    from fabric_fl.learning.own_code.models import weights_of
     from fabric_fl.participant import CommittedModel, Participant, connect
     from fabric_fl.sdk.local import LocalNetwork, local_network
     from fabric_fl.sdk.result import Result
 
-__all__ = ["CommittedModel", "FabricFLError", "LocalNetwork", "Participant", "Result", "connect", "local_network"]
+__all__ = [
+    "CommittedModel",
+    "FabricFLError",
+    "LocalNetwork",
+    "Participant",
+    "Result",
+    "connect",
+    "local_network",
+    "weights_of",
+]
 __version__ = "0.3.0"
 
 import_aliases.install(MOVED)
@@ -31,6 +41,7 @@ __getattr__ = loader(
         "Result": "sdk.result",
         "connect": "participant",
         "local_network": "sdk.local",
+        "weights_of": "learning.own_code.models",
     },
 )
 

@@ -63,14 +63,17 @@ class TaskBar:
         self._shown = shown
         self._bar: Any = None
 
-    def look(self, status: TaskStatus) -> None:
-        """Show a task's progress."""
+    def look(self, status: TaskStatus, logged: Mapping[str, float] | None = None) -> None:
+        """Show a task's progress, and the training metrics that the organisation's own code has logged."""
         if not self._shown:
             return
         if self._bar is None:
             self._bar = _bar(total=status.task.rounds, desc=name_of(status.task), unit="model")
         self._bar.n = status.head.j
-        self._bar.set_postfix_str(next((_DOES[wait.what] for wait in waits(status)), ""))
+        does = [_DOES[wait.what] for wait in waits(status)][:1]
+        self._bar.set_postfix_str(
+            ", ".join([*does, *(f"{name}={value:.4g}" for name, value in (logged or {}).items())])
+        )
 
     def __enter__(self) -> Self:
         return self

@@ -34,11 +34,14 @@ from fabric_fl.learning import NoData, Trainer, TrainingTask
 from fabric_fl.learning.base_trainer import BaseTrainer
 from fabric_fl.learning.disclosure.rules import OwnRules
 from fabric_fl.learning.factory import trainer_for_task
+from fabric_fl.learning.own_code.local_metrics import LocalMetrics
+from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.torch.distributed import rank
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.wallet import Wallet
 from fabric_fl.models import CommittedModel
 from fabric_fl.reporting.best_model import number_to_use
+from fabric_fl.reporting.history import history_rows
 from fabric_fl.sdk import inference
 from fabric_fl.sdk.connection import open_organisation
 from fabric_fl.sdk.creation import Creator
@@ -56,6 +59,8 @@ if TYPE_CHECKING:
     import pandas as pd
     from matplotlib.axes import Axes
 
+    from fabric_fl.learning.own_code.site import Site
+    from fabric_fl.sdk.rounds import OnRound, RoundCaller
     from fabric_fl.tabular.benefit.comparison import Comparison
     from fabric_fl.tabular.local_table import OwnTable
 
@@ -133,6 +138,7 @@ class Participant:
         self._resources = contextlib.ExitStack()
         self._made = contextlib.ExitStack()  # closes the trainer that `train` has made
         self._given: Trainer | None = None  # the trainer that this one has replaced
+        self._made_for: Task | None = None  # the task for which it was made
         self._member = member = OrganisationContext(
             msp_id,
             ledger,
@@ -169,6 +175,11 @@ class Participant:
     def has_left(self) -> bool:
         """Whether `run` has ended because this organisation left the network, or was dismissed."""
         return self._member.has_left
+
+    @property
+    def logged(self) -> Mapping[str, float]:
+        """The newest value of each metric that this organisation's `fit` has given to `job.log`."""
+        return self._member.logged
 
     @classmethod
     def connect(
@@ -214,8 +225,9 @@ class Participant:
         Args:
             id: The task's name: small letters, digits and hyphens.
             model: A Keras model, a function that returns one, or a `model_fn` of TensorFlow Federated; a
-                `torch.nn.Module`, with `input`, the shape of one example; the result of `describe_mlp`; or the `model`
-                field of a task file, such as `{"kind": "logistic"}`.
+                `torch.nn.Module`, with `input`, the shape of one example; `weights_of(model)`, to train any model with
+                your own code; the result of `describe_mlp`; or the `model` field of a task file, such as
+                `{"kind": "logistic"}`.
             accept: Create it although, together with other tasks, it reveals a single organisation's update.
             fields: Those of a task file, with the same checks; see docs/tasks.md. Also `loss`, `client_optimizer` and
                 `server_optimizer`, as names or objects. A compiled model or a `model_fn` has its own.
@@ -242,6 +254,7 @@ class Participant:
         without_noise: bool = False,
         progress: bool | None = None,
         approval: str | None = None,
+        on_round: OnRound | None = None,
         **options: Any,
     ) -> Result:
         """Take part in a task until it has ended, with the trainer that its kind of model needs.
@@ -252,7 +265,7 @@ class Participant:
             task: ID of the task.
             data: A pair (features, labels) of arrays, a `tf.data.Dataset`, TFF's `ClientData`, a PyTorch data set, or
                 for a task with a schema a table. Without data, the trainer that was given to `connect` is used; without
-                either, the organisation only validates.
+                either, the organisation only validates. For a task from `weights_of`, whatever your `fit` takes.
             holdout: Data that are never trained on, or a share of `data` such as 0.2. The organisation scores the
                 others' updates on them, and gives no scores without them.
             stop: See `run`.
@@ -260,13 +273,19 @@ class Participant:
             without_noise: See `run`.
             progress: See `run`.
             approval: See `run`.
-            options: For the trainer, such as `class_weight`, `reading`, or a PyTorch `model`.
+            on_round: Called once for each committed model, in order, with its `number`, `metrics` and `model`. An
+                exception stops the job. A call that continues a task begins with model 1 again.
+            options: For a task from `weights_of`: `model`, `fit`, `evaluate` and `examples`, or `client`; see
+                docs/own-code.md. Otherwise for the trainer, such as `class_weight`, `reading`, or a PyTorch `model`.
 
         Raises:
             FabricFLError: As `run`; or the data do not fit the task.
         """
-        member, choices = self._member, RunOptions(stop, accept, without_noise, progress, approval)
+        rounds = None if on_round is None else self._round_caller(task, on_round)
+        look = None if rounds is None else rounds.look
+        member, choices = self._member, RunOptions(stop, accept, without_noise, progress, approval, on_status=look)
         record = member.outage.call_with_retry(lambda: Question(self.ledger, task).current, stop)
+        member.logged = {}
         has_trainer = data is None and holdout is None and not options
         table = None
         if has_trainer:
@@ -284,7 +303,10 @@ class Participant:
             record = self.ledger.task(task)
         if not has_trainer:
             self._use_new(record, data, holdout, options, table)
-        return self._result(workflow.run(member, task, choices, then=partial(self._report_benefit, stop)))
+        result = self._result(workflow.run(member, task, choices, then=partial(self._report_benefit, stop)))
+        if rounds is not None and not choices.is_stopped and result.committed.task.id == task:
+            rounds.report(result.history)  # An organisation that does not validate ends before the last settlement.
+        return result
 
     def result(self, task: str) -> Result:
         """Return a task's last committed model, scores and history, without taking part.
@@ -425,6 +447,8 @@ class Participant:
     def module(self, model: CommittedModel) -> Any:
         """Return a committed model in its own library: a Keras model, a `torch.nn.Module`, or a `SavedModel`.
 
+        With own code, it is of the kind that you gave to `train`; before that call, arrays by name.
+
         Raises:
             ModelError: The task's PyTorch module is not known here, and its factory is not allowed.
         """
@@ -527,12 +551,13 @@ class Participant:
         """Make a trainer for a task. It takes over a `table` that was read before: a cursor can be read only once."""
         if task.id in self.creator.modules and data is not None:
             options = {"model": deepcopy(self.creator.modules[task.id]), **options}
-        trainer = trainer_for_task(task, data, holdout, options)
+        trainer = trainer_for_task(task, data, holdout, options, partial(self._site, task.id))
         if table is not None and isinstance(trainer, BaseTrainer) and type(trainer.table) is type(table):
             trainer.table = table
         self._made.close()
         self._made.callback(trainer.close)
         self._given = self._member.trainer if self._given is None else self._given
+        self._made_for = task
         self._member.use(trainer)
 
     def _use_given(self) -> None:
@@ -540,16 +565,42 @@ class Participant:
         if self._given is not None:
             self._made.close()
             self._member.use(self._given)
-            self._given = None
+            self._given = self._made_for = None
 
     def _builder(self, task: Task) -> Callable[[CommittedModel], Any]:
         """Return what makes a task's models in their own library, also after `close`."""
-        return module_builder(task, self._member.trainer, self.creator.modules.get(task.id))
+        trainer, other = self._member.trainer, self._made_for or task
+        if other.id != task.id and any(kind_of(each.model.kind).own_code for each in (task, other)):
+            trainer = NoData()  # Own code knows only its own task's model.
+        return module_builder(task, trainer, self.creator.modules.get(task.id))
+
+    def _site(self, task: str) -> Site:
+        from fabric_fl.learning.own_code.site import Site
+
+        record = self._member.outage.call_with_retry(partial(self.ledger.participant, self.msp_id))
+
+        def show(newest: Mapping[str, float]) -> None:
+            self._member.logged = newest
+
+        return Site(record.name, LocalMetrics(self._member.private, task, show))
+
+    def _round_caller(self, task: str, on_round: OnRound) -> RoundCaller:
+        from fabric_fl.sdk.rounds import RoundCaller
+
+        def history() -> list[dict[str, Any]]:
+            rows = history_rows(self.ledger, task)
+            LocalMetrics(self._member.private, task).add_to(rows)
+            return rows
+
+        retried = partial(self._member.outage.call_with_retry, history)
+        return RoundCaller(task, on_round, retried, lambda number: self.module(self.model(task, number)))
 
     def _result(self, model: CommittedModel) -> Result:
         build = partial(self._builder(model.task), self._member.with_own_layers(model))
         if not self.has_left:
-            return self._member.outage.call_with_retry(partial(Result.read, self.ledger, model, build))
+            result = self._member.outage.call_with_retry(partial(Result.read, self.ledger, model, build))
+            LocalMetrics(self._member.private, model.task.id).add_to(result.history)
+            return result
         with contextlib.suppress(GatewayError):  # Peers may refuse an organisation that was dismissed.
             return Result.read(self.ledger, model, build)
         return Result.of_model_only(model, build)

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from fabric_fl.analyses.presentation import Analysis
     from fabric_fl.data.spec import DataSpec
 
-OTHERS = frozenset({"keras", "numpy-mlp", "torch", "counts", "worth", *LINKED})
+OTHERS = frozenset({"keras", "numpy-mlp", "torch", "weights", "counts", "worth", *LINKED})
 """Kinds of models that fabric-fl knows and that no `Study` computes: no package adds them."""
 
 

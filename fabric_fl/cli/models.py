@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+from collections.abc import Mapping
 from contextlib import nullcontext
 from functools import partial
 from itertools import chain
@@ -21,7 +22,7 @@ from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.revocation_warning import warn_revoked
 from fabric_fl.cli.support.saved_data_args import OwnData
 from fabric_fl.cli.support.session import open_session, with_profile
-from fabric_fl.learning.registry import export_forms, export_of, imported
+from fabric_fl.learning.registry import Export, export_forms, export_of, imported, kind_of
 
 if TYPE_CHECKING:
     from fabric_fl.data import ReadingOptions
@@ -76,7 +77,7 @@ def fetch(task: str, number: int | None, target: Path, profile: Path, out: Outpu
     "--as",
     "form",
     type=click.Choice(list(export_forms())),
-    help="The format: for Keras, PyTorch (its whole state), ONNX, XGBoost or TFF. Default: from the file's extension.",
+    help="The format: for Keras, PyTorch (its whole state), ONNX, XGBoost, TFF or arrays. Default: by the extension.",
 )
 @click.option(
     "--out", "target", required=True, type=click.Path(path_type=Path), help="A file; with --as tff a new folder."
@@ -86,7 +87,7 @@ def fetch(task: str, number: int | None, target: Path, profile: Path, out: Outpu
 @with_output
 def export(task: str, number: int | None, form: str | None, target: Path, profile: Path, out: Output) -> None:
     """Export a committed model of TASK, for use without fabric-fl or without a network."""
-    form = form or _form_of(target)
+    is_chosen, form = form is not None, form or _form_of(target, export_forms(), "keras")
     _require_fitting(target, form)
     from fabric_fl.aggregation import read_model, read_state
     from fabric_fl.models import CommittedModels
@@ -95,6 +96,8 @@ def export(task: str, number: int | None, form: str | None, target: Path, profil
     with new_file(target) if is_file else nullcontext(target) as place:
         with open_session(profile) as session:
             record = session.ledger.task(task)
+            if not is_chosen:  # Several kinds write safetensors.
+                form = _form_of(target, kind_of(record.model.kind).exports, form)
             exported = export_of(record.model.kind, form)
             if exported.state and number is None:  # people go on training from it
                 number = session.ledger.latest_model(task).j
@@ -111,9 +114,9 @@ def export(task: str, number: int | None, form: str | None, target: Path, profil
     out.text(f"{weights.digest}  {target if is_file else written}", value)
 
 
-def _form_of(target: Path) -> str:
-    """Return the form that goes with a file's name; a plain Keras model where none does."""
-    return next((name for name, form in export_forms().items() if form.suffix == target.suffix != ""), "keras")
+def _form_of(target: Path, forms: Mapping[str, Export], otherwise: str) -> str:
+    """Return the form that goes with a file's name."""
+    return next((name for name, form in forms.items() if form.suffix == target.suffix != ""), otherwise)
 
 
 def _require_fitting(target: Path, form: str) -> None:

@@ -24,6 +24,7 @@ from fabric_fl.learning.personalisation import OwnLayers, with_own_layers
 from fabric_fl.learning.registry import require_kind, trainer_in
 from fabric_fl.learning.trainer import abilities
 from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.weights import Weights
 from fabric_fl.models import CommittedModel, CommittedModels
 from fabric_fl.reporting.withdrawal_text import who_left
@@ -42,13 +43,18 @@ Follow = Callable[[], contextlib.AbstractContextManager[FLLedger]]
 
 @dataclass(frozen=True)
 class RunOptions:
-    """What the caller of `Participant.run` has chosen; the arguments are explained there."""
+    """What the caller of `Participant.run` has chosen; the arguments are explained there.
+
+    Attributes:
+        on_status: Called with the task's status between the job's steps, and when they have ended.
+    """
 
     stop: threading.Event | None = None
     accept: bool = False
     without_noise: bool = False
     progress: bool | None = None
     approval: str | None = None
+    on_status: Callable[[TaskStatus], None] | None = None
 
     @property
     def is_stopped(self) -> bool:
@@ -64,6 +70,7 @@ class OrganisationContext:
         approvals: Whether its approvers allow a job.
         create_if_counted: Creates a task that this program has asked for, once its initial counts are there.
         follow: Lends a ledger that reads a task's status from the organisation's copy; None without a copy.
+        logged: The newest value of each training metric that its own code has logged, for the progress bar.
         has_left: Whether the last job ended because the organisation left the network, or was dismissed.
     """
 
@@ -84,6 +91,7 @@ class OrganisationContext:
     follow: Follow | None
     approvals: ApprovalPolicy = field(default_factory=ApprovalPolicy)
     create_if_counted: Callable[[str], object] = lambda _task: None
+    logged: Mapping[str, float] = field(default_factory=dict)
     has_left: bool = False
 
     def __post_init__(self) -> None:

@@ -86,7 +86,7 @@ class Job:
                     awaited = status.awaited
                     self._announcer.look(status, self._validator.refusals, self._validator.unpublished)
                     self._missed.look(status)
-                    bar.look(status)
+                    bar.look(status, member.logged)
                     has_acted, has_ended = self._act(status)
                     awaited = self._trainer.awaited or awaited
                     if has_ended:
@@ -110,7 +110,9 @@ class Job:
                 # Also after a refusal: an organisation that is suspended first gets nothing else from its own peer.
                 if status is not None and dismissal.found(status):
                     return self._leave(status)
+                self._report(status)
                 wakeups.wait(pause, awaited, self._validator.leaves_s)
+        self._report(status)
         self._trainer.require_result()
         return self._store_outage.call_with_retry(
             partial(self._published, member.ledger.latest_model(task.id).j), self._choices.stop
@@ -127,6 +129,10 @@ class Job:
             waits = validator.leaves_s > 0 or not (has_acted or validator.turn_in_s < math.inf)
             self._horizon.act(status, waits=waits, completely=has_ended)
         return has_acted, has_ended
+
+    def _report(self, status: TaskStatus | None) -> None:
+        if status is not None and self._choices.on_status is not None and not self._choices.is_stopped:
+            self._choices.on_status(status)
 
     def _end(self, status: TaskStatus) -> None:
         self._part.journal.forget_masking()  # nothing is masked for this task any more

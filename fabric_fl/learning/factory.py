@@ -4,31 +4,40 @@ from __future__ import annotations
 
 import inspect
 import os
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
 from fabric_fl.data import DataSpec
 from fabric_fl.learning.errors import DataError, OptionError
 from fabric_fl.learning.no_data import NoData
-from fabric_fl.learning.registry import imported, make_trainer, require_trainer
+from fabric_fl.learning.registry import imported, kind_of, make_trainer, require_trainer
 from fabric_fl.learning.trainer import Trainer
+from fabric_fl.learning.way_out import WAY_OUT
 from fl_chaincode.records import Task
+
+if TYPE_CHECKING:
+    from fabric_fl.learning.own_code.site import Site
 
 _REMEDY = "Write the file with numpy.savez(file, x=features, y=labels)."
 
 
-def trainer_for_task(task: Task, data: Any, holdout: Any, options: Mapping[str, Any]) -> Trainer:
-    """Return a trainer for a task, as `Participant.train` describes its arguments.
+def trainer_for_task(
+    task: Task, data: Any, holdout: Any, options: Mapping[str, Any], site: Callable[[], Site]
+) -> Trainer:
+    """Return a trainer for a task, as `Participant.train` describes its arguments. `site` is for own code.
 
     Raises:
         DataError: The data cannot be used.
         ModelError: No trainer is known for the task's kind of model (FL-MODEL-KIND).
         OptionError: The trainer does not have one of the options.
     """
-    if data is None:
+    if own_code := kind_of(task.model.kind).own_code:
+        trainer: Trainer = imported(own_code)(task, site(), data, holdout, options)
+        return trainer
+    if data is None and "client" not in options:
         if holdout is not None or options:
             raise DataError("a holdout or an option was given, but no data", code="FL-DATA-EMPTY", remedy="Add data.")
         return NoData()
@@ -38,7 +47,10 @@ def trainer_for_task(task: Task, data: Any, holdout: Any, options: Mapping[str, 
         _require_options([LogTrainer], options)
         return LogTrainer(data, holdout)
     _require_options([imported(name) for name in require_trainer(task.model.kind).trainers], options)
-    return make_trainer(task.model.kind, loaded(data), loaded(holdout, held_out=True), **options)
+    trainer = make_trainer(task.model.kind, loaded(data), loaded(holdout, held_out=True), **options)
+    if "fit" in options:
+        trainer.site = site()  # type: ignore[attr-defined]  # A trainer that takes `fit` has it.
+    return trainer
 
 
 def loaded(data: Any, *, held_out: bool = False) -> Any:
@@ -84,5 +96,6 @@ def _require_options(trainers: list[type], options: Mapping[str, Any]) -> None:
         raise OptionError(
             f"{trainers[0].__name__} has no option {unknown[0]}",
             remedy=f"Its options are: {', '.join(known) or 'none'}. Rounds, epochs, batch size and optimizer are "
-            "arguments of `create_task`, because all organisations train alike.",
+            "arguments of `create_task`, because all organisations train alike."
+            + (f"\n{WAY_OUT}" if unknown[0] in ("model", "fit", "evaluate", "client", "examples") else ""),
         )

@@ -53,6 +53,8 @@ class Kind:
     Attributes:
         trainers: Classes that train it, called as `trainer(data, holdout, reading=…)`. The first is taken whose library
             is installed.
+        own_code: Called as `own_code(task, site, data, holdout, options)` with the arguments of `train`; returns the
+            trainer that calls the organisation's own code. Nothing if the task describes the training.
         adapter: Called as `adapter(trainer, private)` with the organisation's trainer and its private folder; returns
             what trains in its place. Nothing where that trainer does so itself.
         describe: Called with a `ModelRequest`; returns the `ModelDescription`. Nothing where task files name files.
@@ -122,6 +124,7 @@ class Kind:
     again: str = ""
     analysis: str = ""
     replay: str = ""
+    own_code: str = ""
 
     @property
     def answers(self) -> bool:
@@ -254,6 +257,11 @@ _OTHERS: Mapping[str, Kind] = {
             "onnx": Export("fabric_fl.learning.torch.export:save_onnx", ".onnx", code=True),
         },
     ),
+    "weights": Kind(
+        own_code="fabric_fl.learning.own_code.factory:own_code_trainer",
+        module="fabric_fl.learning.own_code.models:arrays_by_name",
+        exports={"arrays": Export("fabric_fl.learning.own_code.models:save_arrays", ".safetensors")},
+    ),
     "counts": Kind(
         trainers=("fabric_fl.learning.numpy_trainer:NumpyTrainer",),  # has the table, and needs no TensorFlow
         adapter="fabric_fl.tabular.counts_task:CountsTrainer",
@@ -301,6 +309,10 @@ _MISSING = {
     ),
     "results": ("it has no tables of results", "`fabric-fl round list TASK` shows the metrics of its models."),
 }
+_OWN_CODE = (
+    "each organisation trains it with its own code",
+    "Take part from a program, with `me.train(task, data, model=…, fit=…)`: see docs/own-code.md.",
+)
 
 
 def kind_of(name: str) -> Kind:
@@ -486,5 +498,5 @@ def export_of(kind: str, form: str) -> Export:
 
 
 def _lacks(kind: str, part: str) -> ModelError:
-    what, remedy = _MISSING[part]
+    what, remedy = _OWN_CODE if part == "trainers" and kind_of(kind).own_code else _MISSING[part]
     return ModelError(f"the task's model is of the kind {kind!r}: {what}", code="FL-MODEL-KIND", remedy=remedy)

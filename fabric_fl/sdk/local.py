@@ -12,9 +12,8 @@ import sys
 import tempfile
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from concurrent.futures import FIRST_EXCEPTION, Future, ThreadPoolExecutor, wait
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import ExitStack, contextmanager, suppress
-from copy import deepcopy
 from functools import partial
 from pathlib import Path
 from types import TracebackType
@@ -25,6 +24,7 @@ from fabric_fl.data.words import folded
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.wait_notices import Waiting
 from fabric_fl.learning import DataError
+from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.tff.clients import is_client_data
 from fabric_fl.ledger.display_names import listed
 from fabric_fl.network import Consortium, NetworkError
@@ -32,8 +32,10 @@ from fabric_fl.network.directory import Home
 from fabric_fl.network.plan import load_asked
 from fabric_fl.notebook import TaskBar, in_cell
 from fabric_fl.participant import Participant
+from fabric_fl.sdk.by_organisation import options_by_organisation
 from fabric_fl.sdk.errors import UnknownNameError
 from fabric_fl.sdk.result import Result
+from fabric_fl.sdk.rounds import CallerThread
 from fabric_fl.tasks.taskgroup import Question
 from fl_chaincode.records import Task
 
@@ -105,7 +107,7 @@ class LocalNetwork(Mapping[str, Participant]):
     def __len__(self) -> int:
         return len(self._members)
 
-    def train(self, task: str, data: Any, *, holdout: Any = None, **options: Any) -> Result:
+    def train(self, task: str, data: Any = None, *, holdout: Any = None, **options: Any) -> Result:
         """Let all organisations of a task take part until it has ended.
 
         If one of them fails, all stop, and its error is raised. Calling this again continues the task.
@@ -113,10 +115,14 @@ class LocalNetwork(Mapping[str, Participant]):
         Args:
             task: ID of the task.
             data: Each trainer's data by its name, as `Participant.train` takes them; or a `ClientData` whose client
-                IDs are the names.
+                IDs are the names. Clients have their own data.
             holdout: A share of each organisation's data, such as 0.2; or held-out data by name, like `data`.
-            options: For each organisation's `Participant.train`. `progress` shows or hides the progress bar, which by
-                default is shown in a terminal and in a notebook.
+            options: For each organisation's `Participant.train`: one value for all, or a dict by name. `on_round` is
+                called once for each model, in this thread. `progress` shows or hides the progress bar, which by default
+                is shown in a terminal and in a notebook.
+
+        Returns:
+            The result of the first trainer, with its own layers and its local metrics.
 
         Raises:
             DataError: A trainer has no data, or data are given for an organisation without a part in the task.
@@ -124,10 +130,13 @@ class LocalNetwork(Mapping[str, Participant]):
         """
         record = Question(next(iter(self.values())).ledger, task).current
         is_share = holdout is None or isinstance(holdout, int | float)
-        given = self._by_name(data, "data", record)
-        held_out = dict.fromkeys(given, holdout) if is_share else self._by_name(holdout, "holdout", record)
+        given = {} if data is None else self._by_name(data, "data", record)
         trainers = [name for name, me in self.items() if me.msp_id in record.trainers]
-        if record.crossing is None and (missing := [name for name in trainers if name not in given]):
+        sharing = given or (trainers if record.crossing is None else ())
+        held_out = dict.fromkeys(sharing, holdout) if is_share else self._by_name(holdout, "holdout", record)
+        is_own_code = bool(kind_of(record.model.kind).own_code)
+        needs_data = record.crossing is None and not (is_own_code and data is None) and "client" not in options
+        if needs_data and (missing := [name for name in trainers if name not in given]):
             raise DataError(
                 f"{task} needs the data of {listed(missing)}",
                 code="FL-DATA-EMPTY",
@@ -135,17 +144,23 @@ class LocalNetwork(Mapping[str, Participant]):
             )
         shown = options.pop("progress", None)
         stop = options.pop("stop", None) or threading.Event()
+        training = [name for name in trainers if name in given or record.crossing is None]
+        scoring = [name for name in dict.fromkeys((*given, *held_out)) if name not in trainers]
+        if not isinstance(options.get("on_round", {}), Mapping):
+            options["on_round"] = dict.fromkeys(training) | {trainers[0]: options["on_round"]}
+        chosen = self._by_name(options_by_organisation(options, training, scoring, self._name_of), "an option", record)
+        caller = CallerThread()
         jobs: dict[str, Callable[[], Any]] = {}
         for name, me in self.items():
             if me.msp_id in (*record.trainers, *record.validators):
-                own = {"holdout": held_out.get(name), **options} if name in given or name in held_out else {}
-                if own.get("model") is not None:  # A PyTorch module is trained in place.
-                    own["model"] = deepcopy(own["model"])
+                own = {"holdout": held_out.get(name), **chosen.get(name, {})}
+                if "on_round" in own:
+                    own["on_round"] = caller.relayed(own["on_round"])
                 jobs[name] = partial(me.train, task, given.get(name), stop=stop, progress=False, **own)
             elif me.msp_id == record.sponsor and record.id != task:
                 jobs[name] = partial(me.await_task, task, record, stop)
-        results = self._run(task, jobs, stop, shown=(in_cell() or sys.stderr.isatty()) if shown is None else shown)
-        result: Result = results[trainers[0]]
+        is_shown = (in_cell() or sys.stderr.isatty()) if shown is None else shown
+        result: Result = self._run(task, jobs, stop, caller, shown=is_shown)[trainers[0]]
         return result
 
     def close(self) -> None:
@@ -164,23 +179,33 @@ class LocalNetwork(Mapping[str, Participant]):
         return f"LocalNetwork({list(self._members)})"
 
     def _run(
-        self, task: str, jobs: Mapping[str, Callable[[], Any]], stop: threading.Event, *, shown: bool
+        self,
+        task: str,
+        jobs: Mapping[str, Callable[[], Any]],
+        stop: threading.Event,
+        caller: CallerThread,
+        *,
+        shown: bool,
     ) -> dict[str, Any]:
         """Run each organisation's job in a thread, and return the results by name."""
         ledger = next(iter(self.values())).ledger
         with TaskBar(shown=shown) as bar, ThreadPoolExecutor(len(jobs), "organisation") as pool:
             try:
                 futures = {name: pool.submit(job) for name, job in jobs.items()}
+                for future in futures.values():
+                    future.add_done_callback(caller.wake)
                 while True:
-                    ended, running = wait(futures.values(), _LOOK_S, FIRST_EXCEPTION)
+                    caller.serve(_LOOK_S)
+                    ended, running = wait(futures.values(), 0)
                     _raise_first_error({name: future for name, future in futures.items() if future in ended})
                     if shown:
                         with suppress(FabricFLError):  # The task may not exist until the records are counted.
-                            bar.look(ledger.status(task))
+                            bar.look(ledger.status(task), next(filter(None, (me.logged for me in self.values())), {}))
                     if not running:
                         return {name: future.result() for name, future in futures.items()}
             except BaseException:
                 stop.set()
+                caller.close()
                 raise
 
     def _by_name(self, data: Any, what: str, task: Task) -> dict[str, Any]:

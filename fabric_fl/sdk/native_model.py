@@ -17,7 +17,7 @@ from fl_chaincode.records import Task
 
 
 def module_builder(task: Task, trainer: Trainer, brought: Any = None) -> Callable[[CommittedModel], Any]:
-    """Return a function that turns a task's committed models into Keras models, PyTorch modules or `SavedModel`s.
+    """Return a function that turns a task's committed models into objects of their own library.
 
     A task holds no PyTorch code. Its module is the one that the creator passed, or the trainer's, or the one that its
     factory makes, if that is allowed now.

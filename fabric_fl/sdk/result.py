@@ -179,6 +179,7 @@ class Result:
     def model(self) -> Any:
         """The last committed model in its own library: a Keras model, a `torch.nn.Module`, or a `SavedModel`.
 
+        With own code, it is a new object of your kind; a list of arrays for a client; otherwise arrays by name.
         If the task has `own` layers, these are the organisation's.
         """
         return self._build()

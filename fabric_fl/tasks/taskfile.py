@@ -222,6 +222,11 @@ def read_task(
                 f"leave it out: a task of the kind {model['kind']} publishes totals, to which no noise is added. "
                 "docs/privacy.md says what they reveal"
             )
+        if kind_of(model["kind"]).own_code:
+            raise fields["privacy"].error(
+                "nobody can vouch for the noise of an organisation's own code. For noise, let the task describe the "
+                "training: pass the model itself and a `loss`, instead of `weights_of(model)`"
+            )
         spec["privacy"] = read_privacy(fields["privacy"], spec)
         if terms is not None and terms.counts is None and terms.schema.unscaled:
             exact = "the initial counts are exact, and the privacy budget does not cover them"

@@ -10,6 +10,9 @@ from fabric_fl.aggregation import ModelBlob, digest, encode
 from fabric_fl.data import DataSpec
 from hlf.osutil.strictyaml import Field
 
+PLAIN_MEAN = {"step": "fedavg", "learning_rate": "1"}
+"""The server step of tasks with running statistics: any other one could make a variance negative."""
+
 
 class HasDigest(Protocol):
     """A written blob: `BlobFile` and `StoredBlob` are such."""

@@ -5,39 +5,55 @@ from __future__ import annotations
 import copy
 import gc
 import logging
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from fabric_fl.learning.errors import TrainerError
+from fabric_fl.learning.own_code.job import Job
 from fabric_fl.learning.torch.runtime import pytorch
+from fabric_fl.learning.trainer import TrainingTask
 
 logger = logging.getLogger(__name__)
 
 
-@dataclass(frozen=True)
-class Job:
-    """What the task fixes for a custom training loop.
+class Penalty:
+    """The term whose gradient is FedProx's pull towards the present weights, or SCAFFOLD's correction.
 
-    Attributes:
-        learning_rate: This round's, if the task lets it decay.
-        optimizer: By its name in the task, such as sgd.
-        seed: From which the same call draws the same numbers.
-        device: On which the module is.
-        settings: The optimizer's other settings by their names in the task, such as `momentum`.
-        round: Number of the model that is being trained, from 1. A schedule that follows from it survives a restart.
-        penalty: Returns the term that FedProx or SCAFFOLD adds to each step's loss; 0 if the task has neither.
+    Args:
+        task: The task in this round.
+        parts: The tensors that are sent, in the task's order.
     """
 
-    epochs: int
-    learning_rate: float
-    batch_size: int
-    optimizer: str
-    seed: int
-    device: Any
-    settings: Mapping[str, float] = field(default_factory=dict)
-    round: int = 1
-    penalty: Callable[[], Any] = lambda: 0.0
+    def __init__(self, task: TrainingTask, parts: Sequence[Any]) -> None:
+        parts = [] if task.algorithm is None else parts
+        corrections = [0.0] * len(parts) if task.correction is None else task.correction.arrays()
+        self._terms = [
+            (part, part.detach().clone(), part.new_tensor(correction))
+            for part, correction in zip(parts, corrections, strict=True)
+            if part.requires_grad
+        ]
+        self._algorithm, self._mu = task.algorithm, task.mu
+        self._is_used = False
+
+    def __call__(self) -> Any:
+        """Return the term for the weights as they are now."""
+        self._is_used = True
+        return sum(
+            ((now - first) * (self._mu / 2 * (now - first) - correction)).sum()
+            for now, first, correction in self._terms
+        )
+
+    def require_used(self) -> None:
+        """Reject a `fit` that has ignored the task's algorithm.
+
+        Raises:
+            TrainerError: It has.
+        """
+        if self._algorithm is not None and not self._is_used:
+            raise TrainerError(
+                f"the task trains with {self._algorithm}, but `fit` has not called `job.penalty()`",
+                remedy="Add `job.penalty()` to the loss of each step. Nothing was sent.",
+            )
 
 
 class OwnLoop:

@@ -14,7 +14,8 @@ from fabric_fl.learning.datasets.examples import Examples
 from fabric_fl.learning.datasets.holdout import Share
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.torch.runtime import pytorch
-from fabric_fl.learning.torch.sampling import sampled
+from fabric_fl.learning.torch.sampling import loader_like, sampled
+from fabric_fl.learning.way_out import WAY_OUT
 
 _MEND = "Correct it, or leave it out of the data set."
 _PAD = "For texts of different lengths, give a DataLoader with a `collate_fn` that pads them."
@@ -47,6 +48,7 @@ class TorchData:
         self._chances: Array | None = None
         self._draws: int | None = None
         self.has_repeats = False
+        self._source = data  # None once examples are excluded
         if isinstance(data, pytorch().utils.data.DataLoader):
             self._collate, self._workers = data.collate_fn, max(workers, data.num_workers)
             self._reading = {"pin_memory": data.pin_memory, "worker_init_fn": data.worker_init_fn}
@@ -122,11 +124,23 @@ class TorchData:
         if self._examples is not None:
             return TorchData(self._examples.only(chosen), self._workers)
         some = copy(self)
+        some._source = None
         some._dataset = pytorch().utils.data.Subset(self._dataset, np.flatnonzero(chosen).tolist())
         if self._chances is not None:
             some._chances = self._chances[chosen] / self._chances[chosen].sum()
             some._draws = max(1, round((self._draws or len(self)) * chosen.mean()))
         return some
+
+    def like(self, given: Any) -> Any:
+        """Return these examples in the form of the data that they were taken from; that itself if none is excluded."""
+        if given is self._source:
+            return given
+        if self._examples is None:
+            is_loader = isinstance(given, pytorch().utils.data.DataLoader)
+            return loader_like(given, self._dataset, self._chances, self._draws) if is_loader else self._dataset
+        if _are_arrays(given) and pytorch().is_tensor(given[0]):
+            return next(self.batches([np.arange(len(self))]))
+        return self._examples.x, self._examples.y
 
     def split(self, share: Share) -> tuple[TorchData | None, TorchData | None]:
         """Return the examples to train on and those that are held out; None for an empty side.
@@ -236,6 +250,24 @@ def _classes_of(dataset: Any) -> tuple[str, ...]:
     if not isinstance(classes, list | tuple) or getattr(dataset, "target_transform", None) is not None:
         return ()
     return tuple(map(str, classes))
+
+
+def features_and_labels(batch: Any) -> tuple[Any, Any]:
+    """Return the two parts of a batch: of a pair, or of a dict with `labels` beside the module's named inputs.
+
+    Raises:
+        DataError: It is neither.
+    """
+    if isinstance(batch, list | tuple) and len(batch) == 2:
+        return batch[0], batch[1]
+    if isinstance(batch, Mapping) and (key := next((key for key in ("labels", "label") if key in batch), None)):
+        inputs = {name: value for name, value in batch.items() if name != key}
+        return next(iter(inputs.values())) if len(inputs) == 1 else inputs, batch[key]
+    raise DataError(
+        "the data set's elements are not pairs (features, labels), nor dicts with `labels`",
+        code="FL-DATA-SHAPE",
+        remedy=f"Let its `__getitem__` return one of these.\n{WAY_OUT}",
+    )
 
 
 def tensors_in(batch: Any) -> Iterator[Any]:

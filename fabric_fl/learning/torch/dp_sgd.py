@@ -7,9 +7,9 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
-from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.errors import DataError, ModelError
 from fabric_fl.learning.privacy.dp_sgd import DPSGD, Weights, require_sgd, trained_with_noise
-from fabric_fl.learning.torch.data import TorchData, moved
+from fabric_fl.learning.torch.data import TorchData, features_and_labels, moved
 from fabric_fl.learning.torch.losses import LOSSES
 from fabric_fl.learning.torch.model import TaskModule, outputs_of
 from fabric_fl.learning.torch.runtime import pytorch
@@ -61,7 +61,13 @@ def learn_with_noise(task: TrainingTask, module: TaskModule, data: TorchData, de
 def clipped_gradients(module: TaskModule, loss: str, batch: Any, noise: DPSGD) -> Weights:
     """Add up the gradients of single examples, each shortened to the noise's `clip` over all tensors together."""
     torch = pytorch()
-    features, labels = batch
+    features, labels = features_and_labels(batch)
+    if not torch.is_tensor(features):
+        raise DataError(
+            "with noise, a module takes one tensor, and the examples have several inputs",
+            code="FL-DATA-SHAPE",
+            remedy="Give pairs (features, labels), and let the module derive the rest, such as the attention mask.",
+        )
     features = module.taken(features)
     with torch.no_grad():
         targets = LOSSES[loss].targets(outputs_of(module.net(features)), labels)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import copy
 import hashlib
+import inspect
 import logging
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
@@ -24,7 +25,7 @@ from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.fingerprint import Probe, fixed_numbers
 from fabric_fl.learning.metrics import warn_of_logits
 from fabric_fl.learning.models.defaults import MOST_UNITS
-from fabric_fl.learning.models.description import ModelDescription, ModelRequest
+from fabric_fl.learning.models.description import PLAIN_MEAN, ModelDescription, ModelRequest
 from fabric_fl.learning.torch.losses import LOSSES
 from fabric_fl.learning.torch.module_spec import FACTORY, KIND, OWN, Recipe, require_alike, versions_of
 from fabric_fl.learning.torch.runtime import adapters, pytorch
@@ -35,8 +36,6 @@ from hlf.osutil.strictyaml import Field
 logger = logging.getLogger(__name__)
 
 _STATISTICS = ("running_mean", "running_var")
-_PLAIN_MEAN = {"step": "fedavg", "learning_rate": "1"}
-"""The server step of tasks with running statistics: any other one would make variances that nothing has."""
 
 
 class TaskModule:
@@ -56,15 +55,8 @@ class TaskModule:
     """
 
     def __init__(self, net: Any, recipe: Recipe) -> None:
-        if not isinstance(net, pytorch().nn.Module):
-            raise ModelError(f"the model is a {type(net).__name__}, not a torch.nn.Module", code="FL-MODEL-SHAPE")
-        if any(map(pytorch().nn.parameter.is_lazy, net.parameters())):
-            raise ModelError(
-                "the module has lazy layers, whose weights do not exist yet",
-                code="FL-MODEL-SHAPE",
-                remedy="Call the module once with a batch before you pass it.",
-            )
-        self.called, net = net, _unwrapped(net)
+        require_module(net)
+        self.called, net = net, unwrapped(net)
         self.net = net
         self._takes_words = recipe.probe.high is not None
         self._precision = _precision(net)
@@ -133,6 +125,10 @@ class TaskModule:
 
     def outputs(self, features: Any) -> Any:
         """Return what the module says of a batch's features."""
+        if isinstance(features, Mapping) and _accepts(self.net, **features):  # as a tokenizer gives them
+            return outputs_of(self.called(**features))
+        if isinstance(features, list | tuple) and len(features) > 1 and _accepts(self.net, *features):
+            return outputs_of(self.called(*features))
         return outputs_of(self.called(self.taken(features)))
 
     def taken(self, features: Any) -> Any:
@@ -239,6 +235,31 @@ class TaskModule:
         require_alike(recipe, digest, self.answers(recipe.probe))
 
 
+def require_module(net: Any) -> None:
+    """Reject what is not a module with all its weights.
+
+    Raises:
+        ModelError: It is none, or has lazy layers.
+    """
+    if not isinstance(net, pytorch().nn.Module):
+        raise ModelError(f"the model is a {type(net).__name__}, not a torch.nn.Module", code="FL-MODEL-SHAPE")
+    if any(map(pytorch().nn.parameter.is_lazy, net.parameters())):
+        raise ModelError(
+            "the module has lazy layers, whose weights do not exist yet",
+            code="FL-MODEL-SHAPE",
+            remedy="Call the module once with a batch before you pass it.",
+        )
+
+
+def _accepts(net: Any, /, *inputs: Any, **named: Any) -> bool:
+    """Return whether a module's `forward` can be called with these arguments."""
+    try:
+        inspect.signature(net.forward).bind(*inputs, **named)
+    except TypeError:
+        return False
+    return True
+
+
 def _precision(net: Any) -> Any:
     """Return float64 for a module that is wholly of that type, and float32 for any other."""
     torch = pytorch()
@@ -247,7 +268,7 @@ def _precision(net: Any) -> Any:
 
 def trained_patterns(net: Any) -> tuple[str, ...]:
     """Return the field `trained` for the parameters that require gradients; empty if that is the default."""
-    named = dict(_unwrapped(net).named_parameters())
+    named = dict(unwrapped(net).named_parameters())
     plain = {_own_name(name): part.requires_grad for name, part in named.items() if "lora_" not in name}
     frozen = [name for name, is_trained in plain.items() if not is_trained]
     has_adapters = len(plain) < len(named)
@@ -262,7 +283,7 @@ def trained_patterns(net: Any) -> tuple[str, ...]:
     return tuple(dict.fromkeys(patterns))
 
 
-def _unwrapped(net: Any) -> Any:
+def unwrapped(net: Any) -> Any:
     """Return the module inside a wrapper, which gives its parameters other names."""
     parallel = pytorch().nn.parallel
     while True:
@@ -414,7 +435,7 @@ def describe_torch_model(  # noqa: D417 - the rest stands in Recipe
         initial = ModelBlob(Tensors.in_order(zip(names, module.weights(), strict=True)))
     except BlobError as error:
         raise ModelError(f"the weights cannot be sent: {error.message}", code="FL-MODEL-SHAPE") from error
-    task = {"server": dict(_PLAIN_MEAN)} if module.has_statistics else {}
+    task = {"server": dict(PLAIN_MEAN)} if module.has_statistics else {}
     return ModelDescription(KIND, described.to_text(), loss, initial, task)
 
 

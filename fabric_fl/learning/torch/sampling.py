@@ -46,5 +46,38 @@ def sampled(loader: Any) -> Sampled:
     return Sampled(_some(dataset, drawn), has_repeats=len(drawn) < len(indices))
 
 
+def is_plain(loader: Any) -> bool:
+    """Return whether a `DataLoader` reads each example of its data set once, in order or shuffled."""
+    data = pytorch().utils.data
+    is_usual = loader.batch_sampler is None or type(loader.batch_sampler) is data.BatchSampler
+    sampler = getattr(loader.batch_sampler, "sampler", loader.sampler)
+    is_whole = type(sampler) in (data.SequentialSampler, data.RandomSampler) and len(sampler) == len(loader.dataset)
+    return is_usual and is_whole and not getattr(sampler, "replacement", False)
+
+
+def loader_like(
+    loader: Any, dataset: Any, chances: Array | None = None, draws: int | None = None, *, trains: bool = True
+) -> Any:
+    """Return a `DataLoader` with another one's settings, for some of its examples.
+
+    Args:
+        loader: The other one.
+        dataset: The examples.
+        chances: As in `Sampled`.
+        draws: Likewise.
+        trains: Whether it is for training. Otherwise it reads all examples, in their order.
+    """
+    data, batches = pytorch().utils.data, loader.batch_sampler
+    is_ordered = not trains or isinstance(getattr(batches, "sampler", loader.sampler), data.SequentialSampler)
+    sampler = (data.SequentialSampler if is_ordered else data.RandomSampler)(dataset)
+    return data.DataLoader(
+        dataset,
+        None if batches is None else getattr(batches, "batch_size", None) or len(next(iter(batches))),
+        sampler=sampler if chances is None else data.WeightedRandomSampler(chances, draws or len(dataset)),
+        drop_last=trains and getattr(batches, "drop_last", False),
+        **{name: getattr(loader, name) for name in ("collate_fn", "num_workers", "pin_memory", "worker_init_fn")},
+    )
+
+
 def _some(dataset: Any, indices: Array) -> Any:
     return dataset if len(indices) == len(dataset) else pytorch().utils.data.Subset(dataset, indices.tolist())

@@ -5,10 +5,9 @@ from __future__ import annotations
 import copy
 import logging
 import os
-import random
-import threading
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from functools import partial
 from numbers import Real
 from typing import Any, Literal
 
@@ -19,11 +18,14 @@ from fabric_fl.data import ReadingOptions
 from fabric_fl.learning.base_trainer import BaseTrainer
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import class_weights, require_number
-from fabric_fl.learning.errors import DataError, ModelError, OptionError, TrainerError, TrainingError
+from fabric_fl.learning.errors import DataError, ModelError, OptionError, TrainingError
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.optimizers import settings_of
-from fabric_fl.learning.torch.custom_loop import Job, OwnLoop
-from fabric_fl.learning.torch.data import TorchData, moved
+from fabric_fl.learning.own_code.job import Job, warn_of_unread_share, watched
+from fabric_fl.learning.own_code.site import Site
+from fabric_fl.learning.seeding import TURN, seeded
+from fabric_fl.learning.torch.custom_loop import OwnLoop, Penalty
+from fabric_fl.learning.torch.data import TorchData, features_and_labels, moved
 from fabric_fl.learning.torch.distributed import Team, team_for
 from fabric_fl.learning.torch.dp_sgd import learn_with_noise, require_without_statistics
 from fabric_fl.learning.torch.losses import IGNORED, LOSSES
@@ -33,7 +35,6 @@ from fabric_fl.learning.torch.runtime import pytorch, require_torch
 from fabric_fl.learning.trainer import TrainingTask, TrainResult, require_kind
 
 _log = logging.getLogger(__name__)
-_drawing = threading.RLock()  # PyTorch has one generator for all threads of a process.
 
 OwnLoss = Callable[[Any, Any], Any]
 OPTIMIZERS: Mapping[str, tuple[str, Mapping[str, float]]] = {
@@ -55,8 +56,8 @@ class TorchTrainer(BaseTrainer):
             from disk; a `DataLoader` of one. If the task has a schema, also a table: a file, a DataFrame, or
             a database cursor.
         holdout: Likewise, or a share of the data such as 0.2. Scored on, never trained on.
-        model: The organisation's own module, which must be the task's; it is trained in place. Without it, the task's
-            factory makes one.
+        model: The organisation's own module, which must be the task's; it is trained in place. Or a function that
+            builds it. Without it, the task's factory makes one.
         allow: Whole names of factories that may be imported, such as `torchvision.models:resnet18`. Nothing else is.
         loss: Called as `loss(net, batch)`, for tasks with the loss `own`; returns the batch's mean loss.
         fit: Called as `fit(net, job)`, with a `Job`; replaces the built-in loop. It trains the module in place, or
@@ -75,6 +76,8 @@ class TorchTrainer(BaseTrainer):
     """
 
     corrects_drift = True
+    site: Site | None = None
+    """The organisation for which `fit` is called, which `Participant.train` sets."""
 
     def __init__(
         self,
@@ -102,13 +105,11 @@ class TorchTrainer(BaseTrainer):
         self._team: Team | None = None
         self._workers = workers
         super().__init__(data, holdout, reading)
-        if fit is not None and isinstance(holdout, Real):
-            _log.warning(
-                "`fit` reads its own data, so it may train on the share that is held out, which would distort scores "
-                "and metrics. Split the data yourself, and pass the held-out part as `holdout`"
-            )
+        self._given, self._is_share = data, isinstance(holdout, Real)
         self._allow = allow
-        self._own, self._loss, self._fit = model, loss, None if fit is None else OwnLoop(fit)
+        is_builder = callable(model) and not isinstance(model, pytorch().nn.Module)
+        self._own = model() if is_builder else model
+        self._loss, self._fit = loss, None if fit is None else OwnLoop(fit)
         self._device = _device(device)
         self._autocast, self._accumulate = autocast, accumulate
         self._key: tuple[str, Layout] | None = None
@@ -271,7 +272,7 @@ class TorchTrainer(BaseTrainer):
         module.train()
         learnt = [part for _, part in module.parts() if part.requires_grad]
         optimizer = make_optimizer(task.optimizer, float(task.learning_rate), learnt, task.settings)
-        penalty = _Penalty(task, module)
+        penalty = Penalty(task, [part for _, part in module.parts()])
         batches = self._data.shuffled(task.batch_size, seed, task.epochs)
         own = batches if self._team is None else [batch[self._team.rank :: self._team.size] for batch in batches]
         # a data set gives the parts one by one, so that no more than one lies in memory
@@ -299,14 +300,16 @@ class TorchTrainer(BaseTrainer):
         frozen = [(name, part.detach().clone()) for name, part in module.frozen()]
         learnt = {name for name, part in module.net.named_parameters() if part.requires_grad}
         module.train()
-        fixed = (task.epochs, float(task.learning_rate), task.batch_size, task.optimizer, seed, self._device)
-        penalty = _Penalty(task, module)
-        self._fit(module.called, Job(*fixed, settings_of(task.optimizer, task.settings), task.round, penalty))
-        if task.algorithm is not None and not penalty.is_used:
-            raise TrainerError(
-                f"the task trains with {task.algorithm}, but `fit` has not called `job.penalty()`",
-                remedy="Add `job.penalty()` to the loss of each step. Nothing was sent.",
-            )
+        penalty, site = Penalty(task, [part for _, part in module.parts()]), self.site
+        own = {} if site is None else {"organisation": site.name, "log": partial(site.metrics.log, task.round)}
+        data = self._data.like(self._given)
+        job, read = watched(Job.of(task, seed, self._device, penalty=penalty, data=data, **own))
+        with nullcontext() if site is None else site.calling("fit"):
+            self._fit(module.called, job)
+        penalty.require_used()
+        if self._is_share and "data" not in read:
+            self._is_share = False
+            warn_of_unread_share()
         module.net.to(self._device)
         for name, part in module.net.named_parameters():
             part.requires_grad_(name in learnt)
@@ -368,21 +371,14 @@ class TorchTrainer(BaseTrainer):
             assert self._loss is not None
             with self._precision():
                 return self._loss(module.called, batch), None, None
-        if not isinstance(batch, list | tuple) or len(batch) != 2:
-            raise DataError(
-                "the data set's elements are not pairs (features, labels)",
-                code="FL-DATA-SHAPE",
-                remedy="Let its `__getitem__` return such a pair, or ask the creator for a task with the loss `own`.",
-            )
-        features, labels = batch
+        features, labels = features_and_labels(batch)
         try:
             with self._precision():
                 outputs = module.outputs(features).float()
         except pytorch().OutOfMemoryError:
             raise
         except (RuntimeError, ValueError, TypeError, IndexError) as error:
-            shape = list(getattr(features, "shape", ()))
-            message = f"the model does not take examples of the shape {shape[1:]}: {str(error).splitlines()[0]}"
+            message = f"the model does not take {_described(features)}: {str(error).splitlines()[0]}"
             raise DataError(message, code="FL-DATA-SHAPE") from error
         return (
             LOSSES[task.loss](outputs, labels, self._weights(labels, weights) if is_training else None),
@@ -432,42 +428,8 @@ class TorchTrainer(BaseTrainer):
         torch = pytorch()
         kind = self._device.type
         devices, forked = ((), "cuda") if kind == "cpu" else (None, kind)
-        with _drawing, torch.random.fork_rng(devices, device_type=forked):
-            before = random.getstate(), np.random.get_state()  # Data sets augment with these, too.
-            torch.manual_seed(seed)
-            random.seed(seed)
-            np.random.seed(seed % 2**32)
-            try:
-                yield
-            finally:
-                random.setstate(before[0])
-                np.random.set_state(before[1])
-
-
-class _Penalty:
-    """The term whose gradient is FedProx's pull towards a module's present weights, or SCAFFOLD's correction.
-
-    Attributes:
-        is_used: Whether it was called.
-    """
-
-    def __init__(self, task: TrainingTask, module: TaskModule) -> None:
-        parts = [] if task.algorithm is None else [part for _, part in module.parts()]
-        corrections = [0.0] * len(parts) if task.correction is None else task.correction.arrays()
-        self._terms = [
-            (part, part.detach().clone(), part.new_tensor(correction))
-            for part, correction in zip(parts, corrections, strict=True)
-            if part.requires_grad
-        ]
-        self._mu = task.mu
-        self.is_used = False
-
-    def __call__(self) -> Any:
-        self.is_used = True
-        return sum(
-            ((now - first) * (self._mu / 2 * (now - first) - correction)).sum()
-            for now, first, correction in self._terms
-        )
+        with TURN, torch.random.fork_rng(devices, device_type=forked), seeded(seed):
+            yield
 
 
 @contextmanager
@@ -495,6 +457,14 @@ def _device(given: Any) -> Any:
             f"{given!r} is not one device",
             remedy='Name one, such as "cuda:0". For several GPUs, start the program with torchrun: see docs/models.md.',
         ) from error
+
+
+def _described(features: Any) -> str:
+    if isinstance(features, Mapping):
+        return f"the inputs {', '.join(map(str, features))}"
+    if isinstance(features, list | tuple):
+        return f"{len(features)} inputs"
+    return f"examples of the shape {list(getattr(features, 'shape', ()))[1:]}"
 
 
 def _classes_last(array: Array) -> Array:

@@ -1,0 +1,79 @@
+"""What a task of the kind `weights` says about its model, besides the names, shapes and values of the weights."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import asdict, dataclass
+from typing import Any, Self
+
+import numpy as np
+
+from fabric_fl.learning.errors import ModelError
+
+KIND = "weights"
+LOSS = "own"
+
+
+@dataclass(frozen=True)
+class Unsent:
+    """An array that is not sent, and that a client expects in its list of parameters.
+
+    Attributes:
+        place: Its index in that list.
+        dtype: Its type, as numpy names it.
+        values: Its initial values, as nested lists; None if there are too many.
+        tied_to: Index of the sent weight of which it is another name; None for an array that stays local.
+    """
+
+    place: int
+    dtype: str = "float32"
+    values: Any = None
+    tied_to: int | None = None
+
+
+@dataclass(frozen=True)
+class Architecture:
+    """The `architecture` of such a task. It holds no code, and names none.
+
+    Attributes:
+        frozen: SHA-256 of the frozen weights; empty if there are none.
+        statistics: Indices of the sent weights that are running statistics.
+        doubles: Indices of the sent weights that were float64.
+        unsent: Integer arrays and tied weights.
+    """
+
+    frozen: str = ""
+    statistics: tuple[int, ...] = ()
+    doubles: tuple[int, ...] = ()
+    unsent: tuple[Unsent, ...] = ()
+
+    def to_text(self) -> str:
+        """Return the JSON text for the task."""
+        said = {name: value for name, value in asdict(self).items() if value}
+        return json.dumps(said, sort_keys=True, separators=(",", ":"))
+
+    @classmethod
+    def from_text(cls, text: str) -> Self:
+        """Read the JSON text of a task, which another organisation may have written.
+
+        Raises:
+            ModelError: It is not such a text (FL-MODEL-SHAPE).
+        """
+        try:
+            fields = json.loads(text)
+            statistics, doubles = (tuple(map(int, fields.get(name, ()))) for name in ("statistics", "doubles"))
+            unsent = tuple(map(_unsent, fields.get("unsent", ())))
+            return cls(str(fields.get("frozen", "")), statistics, doubles, unsent)
+        except (ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError) as error:
+            raise ModelError(
+                f"the architecture is not one of `fabric_fl.weights_of`: {error}", code="FL-MODEL-SHAPE"
+            ) from error
+
+
+def _unsent(fields: Any) -> Unsent:
+    dtype, values, tied_to = np.dtype(fields["dtype"]), fields["values"], fields["tied_to"]
+    if dtype.kind not in "biuf":
+        raise ValueError(f"an array has the type {dtype}")
+    if values is not None:
+        values = np.array(values, dtype).tolist()
+    return Unsent(int(fields["place"]), dtype.name, values, None if tied_to is None else int(tied_to))

@@ -1,0 +1,109 @@
+"""A model that consists of arrays: lists, tuples and dicts of them, also nested, as JAX has them."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from numbers import Number
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.errors import ModelError, TrainerError
+from fabric_fl.learning.own_code.job import Job
+from fabric_fl.learning.own_code.weights import Fit, Part, Role, Weights, as_array
+from fabric_fl.learning.tff.unwrap import is_from
+from fabric_fl.learning.trainer import TrainingTask
+
+_STATISTICS = ("running_mean", "running_var", "moving_mean", "moving_variance", "batch_stats")
+
+
+class ArrayWeights(Weights):
+    """Arrays in containers. `load` builds new containers, so the caller's own are never changed.
+
+    Raises:
+        ModelError: A container holds something other than numbers.
+    """
+
+    def __init__(self, model: Any) -> None:
+        super().__init__(model, [Part(name, leaf, _role(name, leaf)) for name, leaf in _leaves(model)])
+        self._template = model
+        self._local = {part.name: as_array(part.value) for part in self.parts if part.role is Role.LOCAL}
+
+    def load(self, arrays: Sequence[Array]) -> None:
+        """Build the model anew from these values and the local arrays."""
+        values = self._local | {part.name: array for part, array in zip(self.sent, arrays, strict=True)}
+        self.model = _mapped(self._template, lambda name, leaf: _like(leaf, values[name]))
+
+    def train(self, fit: Fit, job: Job, task: TrainingTask) -> list[Array]:
+        """Call `fit`, which changes the arrays or returns trained ones."""
+        returned = fit(self.model, job)
+        is_model = isinstance(returned, Mapping | list | tuple) or bool(getattr(returned, "shape", ()))
+        trained = dict(_leaves(returned if is_model else self.model))
+        if odd := sorted(trained.keys() ^ {part.name for part in self.parts}):
+            raise TrainerError(
+                f"`fit` has returned other arrays than the model's: {odd[0]!r} is "
+                + ("not among these" if odd[0] in trained else "missing"),
+                remedy="Return only the trained model, nested as it was given. `job.log` takes metrics. Nothing was "
+                "sent.",
+            )
+        self._local = {name: as_array(trained[name]) for name in self._local}
+        return [np.array(as_array(trained[part.name]), np.float32) for part in self.sent]
+
+
+def _leaves(tree: Any, name: str = "") -> Iterator[tuple[str, Any]]:
+    """Yield everything that is no container, under its path such as `dense.0`."""
+    if isinstance(tree, Mapping | list | tuple):
+        for key, inner in _items(tree):
+            yield from _leaves(inner, _inside(name, key))
+    elif tree is not None:
+        yield name or "weights", tree
+
+
+def _mapped(tree: Any, change: Callable[[str, Any], Any], name: str = "") -> Any:
+    """Return containers of the same types, with changed leaves."""
+    if not isinstance(tree, Mapping | list | tuple):
+        return None if tree is None else change(name or "weights", tree)
+    changed = {key: _mapped(inner, change, _inside(name, key)) for key, inner in _items(tree)}
+    kind: Any = type(tree)
+    if isinstance(tree, Mapping):
+        return kind(changed)
+    return kind(**changed) if hasattr(tree, "_fields") else kind(changed.values())
+
+
+def _items(tree: Any) -> Iterator[tuple[Any, Any]]:
+    if isinstance(tree, Mapping):
+        return iter(tree.items())
+    return zip(getattr(tree, "_fields", range(len(tree))), tree, strict=True)
+
+
+def _inside(name: str, key: Any) -> str:
+    return f"{name}.{key}" if name else str(key)
+
+
+def _role(name: str, leaf: Any) -> Role:
+    kind = as_array(leaf).dtype.kind if isinstance(leaf, Number) or hasattr(leaf, "dtype") else "O"
+    if kind not in "biuf":
+        what = type(leaf).__name__ if kind == "O" else f"an array of {leaf.dtype}"
+        raise ModelError(
+            f"the weights cannot be read: {name!r} is no array of real numbers, but {what}",
+            code="FL-MODEL-KIND",
+            remedy="Pass a Keras model, a torch.nn.Module, or lists and dicts of arrays, such as "
+            "[model.coef_, model.intercept_] of scikit-learn.",
+        )
+    if kind != "f":
+        return Role.LOCAL
+    return Role.STATISTIC if any(word in name for word in _STATISTICS) else Role.TRAINED
+
+
+def _like(leaf: Any, values: Array) -> Any:
+    """Return a new array of a leaf's library and type."""
+    if is_from(leaf, "torch"):
+        return leaf.new_tensor(values, requires_grad=leaf.requires_grad)
+    if is_from(leaf, "jax", "jaxlib"):
+        return sys.modules["jax"].numpy.array(values, leaf.dtype)
+    if is_from(leaf, "tensorflow"):
+        tensor = sys.modules["tensorflow"].cast(values, leaf.dtype)
+        return sys.modules["tensorflow"].Variable(tensor) if hasattr(leaf, "assign") else tensor
+    return np.array(values, leaf.dtype) if hasattr(leaf, "dtype") else values.item()

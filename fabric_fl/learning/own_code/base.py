@@ -1,0 +1,169 @@
+"""What the trainers for own code share: the checks of what that code returns, and which metrics leave."""
+
+from __future__ import annotations
+
+import logging
+import math
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
+from numbers import Integral
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.aggregation import ModelBlob, Tensors, digest, encode
+from fabric_fl.aggregation.millionths import ERRORS
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.errors import DataError, ModelError, TrainerError, TrainingError
+from fabric_fl.learning.own_code.architecture import Architecture
+from fabric_fl.learning.own_code.local_metrics import numbers_in
+from fabric_fl.learning.own_code.site import Site
+from fabric_fl.learning.own_code.weights import plain, shape_difference
+from fabric_fl.learning.seeding import seed_tensorflow, seeded
+from fabric_fl.learning.trainer import TrainingTask, TrainResult
+from fl_chaincode.records import Task
+
+logger = logging.getLogger(__name__)
+
+
+class OwnCodeTrainer(ABC):
+    """A trainer that calls an organisation's own code, for one task of the kind `weights`.
+
+    Attributes:
+        task: The task's record.
+        site: The organisation.
+    """
+
+    corrects_drift = True  # `check` rejects the task if it cannot, and says why.
+
+    def __init__(self, task: Task, site: Site) -> None:
+        self.task, self.site = task, site
+        self._architecture = Architecture.from_text(task.model.architecture)
+
+    @abstractmethod
+    def _train(self, task: TrainingTask, model: ModelBlob, seed: int) -> tuple[list[Array], list[Array], int]:
+        """Return the weights before and after training, and the number of examples."""
+
+    @abstractmethod
+    def _evaluate(self, task: TrainingTask, model: ModelBlob) -> Mapping[str, Any] | None:
+        """Return what the organisation's code has measured; None if it has no held-out data."""
+
+    @abstractmethod
+    def _has_penalty(self, model: ModelBlob) -> bool:
+        """Compare the organisation's model with the task's, and return whether `job.penalty()` can be offered."""
+
+    def check(self, task: TrainingTask, model: ModelBlob) -> None:
+        """Check the model and what `evaluate` returns, before anybody waits for this organisation."""
+        if not self._has_penalty(model) and task.algorithm is not None:
+            raise ModelError(
+                f"{task.id} trains with {task.algorithm}, for which `fit` needs `job.penalty()`, and only the `fit` of "
+                "a PyTorch module has that",
+                code="FL-MODEL-OPTION",
+                remedy="Create the task without `algorithm`. Your own code may still add such a term to its loss.",
+            )
+        metrics = self._measured(task, model)
+        if metrics is None:
+            return
+        missing = [name for name in dict.fromkeys(task.metrics) if name not in metrics]
+        if self.task.stop is not None and self.task.stop.metric in missing:
+            raise TrainerError(
+                f"{task.id} stops by {self.task.stop.metric}, which `evaluate` of {self.site.name} does not return"
+            )
+        if missing:
+            logger.warning("%s asks for %s, which your `evaluate` does not return", task.id, ", ".join(missing))
+        if not 0 <= metrics.get("accuracy", 0) <= 1:
+            logger.warning("`evaluate` returns an accuracy above 1, which others read as a proportion")
+
+    def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
+        """Call `fit`, and return the update.
+
+        Raises:
+            TrainerError: `fit` has returned other shapes, or has never changed a weight.
+            TrainingError: A weight is NaN or infinite.
+        """
+        seed %= 2**31  # which every library takes
+        with seeded(seed):
+            seed_tensorflow(seed)
+            first, last, count = self._train(task, model, seed)
+        whose = f"`fit` of {self.site.name}"
+        if difference := shape_difference([array.shape for array in last], model.layout):
+            raise TrainerError(f"after {whose}, the model has {difference}")
+        names = model.tensors.names
+        if unfit := [name for name, array in zip(names, last, strict=True) if not np.isfinite(array).all()]:
+            raise TrainingError(
+                f"after {whose} in round {task.round}, the weight {plain(unfit[0])} holds NaN or infinity",
+                remedy="Check the data for missing values, scale them, or lower the learning rate. Nothing was sent.",
+            )
+        delta = [before - after for before, after in zip(first, last, strict=True)]
+        self._require_change(task, delta, whose)
+        return TrainResult(Tensors(dict(zip(names, delta, strict=True))), count)
+
+    def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
+        """Return the loss, the accuracy and the metrics that the task names. Others stay in the private folder.
+
+        Raises:
+            DataError: There are no held-out data (FL-DATA-HOLDOUT).
+            TrainerError: `evaluate` has returned no loss, or a metric that a masked task cannot round.
+        """
+        metrics = self._measured(task, model)
+        if metrics is None:
+            raise self._no_holdout()
+        sent = _sent_names(task)
+        if kept := {name: value for name, value in metrics.items() if name not in sent}:
+            self.site.metrics.note_evaluation(digest(encode(model)), kept)
+        return {name: value for name, value in metrics.items() if name in sent}
+
+    def close(self) -> None:  # noqa: B027 - The organisation's objects are its own to close.
+        """Release nothing."""
+
+    def _measured(self, task: TrainingTask, model: ModelBlob) -> dict[str, float] | None:
+        with seeded(0):  # Scores are differences of losses, so each evaluation must draw the same numbers.
+            returned = self._evaluate(task, model)
+        if returned is None:
+            return None
+        numbers = numbers_in(returned)
+        if "loss" not in numbers:
+            raise TrainerError(
+                f"`evaluate` of {self.site.name} has returned no number under the name loss, but "
+                + (", ".join(map(str, returned)) or "nothing"),
+                remedy='Return a dict such as {"loss": 0.31, "accuracy": 0.9}; in Keras, add `return_dict=True`.',
+            )
+        # A metric that these examples cannot give is left out. A loss that is NaN counts as the worst.
+        metrics = {name: value for name, value in numbers.items() if name == "loss" or math.isfinite(value)}
+        if self.task.masking is not None:
+            for name in sorted(metrics.keys() & _sent_names(task) - set(ERRORS)):
+                self._require_proportion(name, returned[name], metrics[name])
+        return metrics
+
+    def _require_proportion(self, name: str, returned: Any, value: float) -> None:
+        is_count = isinstance(returned.item() if hasattr(returned, "item") else returned, Integral)
+        if not 0 <= value <= 1 or (is_count and name != "accuracy"):
+            raise TrainerError(
+                f"{self.task.id} is masked, and cannot round {name} so that it hides single records: `evaluate` of "
+                f"{self.site.name} has returned {value:g}, which is not a proportion",
+                remedy=f"Return it as a float between 0 and 1. Besides those, a masked task takes {', '.join(ERRORS)}. "
+                "A metric that the task's `metrics` do not name stays in your organisation.",
+            )
+
+    def _require_change(self, task: TrainingTask, delta: Sequence[Array], whose: str) -> None:
+        """Reject code that has never changed a trained weight. Later, it may well keep its best epoch."""
+        statistics = set(self._architecture.statistics)
+        trained = [array for place, array in enumerate(delta) if place not in statistics] or delta
+        if any(array.any() for array in trained):
+            self.site.metrics.note_update(task.round)
+        elif not self.site.metrics.has_update():
+            raise TrainerError(
+                f"{whose} has changed no weight in round {task.round}",
+                remedy="Train the model that `fit` is given, or return the trained one. Nothing was sent.",
+            )
+
+    def _no_holdout(self) -> DataError:
+        return DataError(
+            f"{self.site.name} has nothing to evaluate models with",
+            code="FL-DATA-HOLDOUT",
+            remedy="Give `train` a `holdout` and `evaluate`, or a client with that method.",
+        )
+
+
+def _sent_names(task: TrainingTask) -> set[str]:
+    return {"loss", "accuracy", *task.metrics}

@@ -1,0 +1,132 @@
+"""The trainer that calls a client with the methods of Flower's `NumPyClient`. Flower is not imported."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.aggregation import ModelBlob
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.errors import ModelError, OptionError, TrainerError
+from fabric_fl.learning.optimizers import settings_of
+from fabric_fl.learning.own_code.base import OwnCodeTrainer
+from fabric_fl.learning.own_code.local_metrics import numbers_in
+from fabric_fl.learning.own_code.models import values_of
+from fabric_fl.learning.own_code.site import Site
+from fabric_fl.learning.own_code.weights import as_array
+from fabric_fl.learning.trainer import TrainingTask
+from fabric_fl.learning.trainer_checks import require_count
+from fl_chaincode.records import Task
+
+_OWN_ARRAYS = "Create the task from the arrays that the client exchanges: fl.weights_of(client.get_parameters({}))."
+
+
+class ClientTrainer(OwnCodeTrainer):
+    """Train with `client.fit(parameters, config)`, and measure with `client.evaluate(parameters, config)`.
+
+    It has no `num_examples`, so in a masked task the first `fit` runs before joining.
+
+    Raises:
+        OptionError: The client has no method `fit`.
+        ModelError: The task lacks frozen weights that the client would expect.
+    """
+
+    def __init__(self, task: Task, site: Site, client: Any) -> None:
+        super().__init__(task, site)
+        self._client = getattr(client, "numpy_client", client)  # which `to_client()` has wrapped
+        if isinstance(client, type) or not callable(getattr(self._client, "fit", None)):
+            raise OptionError(
+                f"`client` is a {type(client).__name__}, not an object with the method `fit`",
+                remedy="Pass an object with `fit(parameters, config)` and `evaluate(parameters, config)`.",
+            )
+        if self._architecture.frozen:
+            message = f"{task.id} does not hold its model's frozen weights, so it cannot give them to a client"
+            raise ModelError(message, code="FL-MODEL-OPTION", remedy=_OWN_ARRAYS)
+        self._unsent = {array.place: array for array in self._architecture.unsent}
+        self._local: dict[int, Array] = {}  # by place: the arrays that are not sent, as the client last returned them
+        self._round = 0
+        self._held_out: int | None = None
+
+    def holdout_examples(self, task: TrainingTask, model: ModelBlob) -> int:
+        """Return the number of examples that the client's `evaluate` reports."""
+        if self._held_out is None:
+            self._measured(task, model)
+        if not self._held_out:
+            raise self._no_holdout()
+        return self._held_out
+
+    def module(self, _task: TrainingTask, model: ModelBlob) -> list[Array]:
+        """Return a model as a new list of the client's parameters."""
+        doubles = set(self._architecture.doubles)
+        sent = [np.array(array, "f8" if place in doubles else "f4") for place, array in enumerate(values_of(model))]
+        parameters = list(sent)
+        for place, unsent in sorted(self._unsent.items()):
+            if unsent.tied_to is not None and not 0 <= unsent.tied_to < len(sent):
+                raise ModelError("the task ties a weight to one that it does not have", code="FL-MODEL-SHAPE")
+            parameters.insert(
+                place, np.array(self._local_at(place) if unsent.tied_to is None else sent[unsent.tied_to])
+            )
+        return parameters
+
+    def _has_penalty(self, _model: ModelBlob) -> bool:
+        return False
+
+    def _train(self, task: TrainingTask, model: ModelBlob, _seed: int) -> tuple[list[Array], list[Array], int]:
+        self._round = task.round
+        parameters = self.module(task, model)
+        expected = len(parameters)
+        trained, count, metrics = self._call("fit", parameters, task, "parameters")
+        if not isinstance(trained, list | tuple) or len(trained) != expected:
+            what = f"{len(trained)} arrays" if isinstance(trained, list | tuple) else f"a {type(trained).__name__}"
+            raise TrainerError(f"`fit` of {self.site.name} has returned {what}, and was given a list of {expected}")
+        arrays = [np.array(as_array(array)) for array in trained]
+        self._local = {place: array for place, array in enumerate(arrays) if place in self._unsent}
+        if numbers := numbers_in(metrics):
+            self.site.metrics.log(task.round, **numbers)
+        last = [array.astype(np.float32) for place, array in enumerate(arrays) if place not in self._unsent]
+        return values_of(model), last, require_count(count, f"`fit` of {self.site.name} has returned")
+
+    def _evaluate(self, task: TrainingTask, model: ModelBlob) -> Mapping[str, Any] | None:
+        if not hasattr(self._client, "evaluate"):
+            return None
+        loss, count, metrics = self._call("evaluate", self.module(task, model), task, "loss")
+        # A NumPyClient without its own `evaluate` reports no examples.
+        self._held_out = 0 if count == 0 else require_count(count, f"`evaluate` of {self.site.name} has returned")
+        return {**metrics, "loss": loss} if self._held_out else None
+
+    def _call(self, method: str, parameters: list[Array], task: TrainingTask, first: str) -> tuple[Any, Any, Any]:
+        config = {
+            "server_round": self._round,
+            "epochs": task.epochs,
+            "batch_size": task.batch_size,
+            "learning_rate": float(task.learning_rate),
+            "optimizer": task.optimizer,
+            **settings_of(task.optimizer, task.settings),
+        }
+        with self.site.calling(method):
+            returned = getattr(self._client, method)(parameters, config)
+        if not isinstance(returned, tuple | list) or len(returned) != 3 or not isinstance(returned[2], Mapping):
+            raise TrainerError(
+                f"`{method}` of {self.site.name} must return ({first}, number of examples, dict of metrics)"
+            )
+        return returned[0], returned[1], returned[2]
+
+    def _local_at(self, place: int) -> Array:
+        if place not in self._local:
+            unsent = self._unsent[place]
+            self._local[place] = self._asked(place) if unsent.values is None else np.array(unsent.values, unsent.dtype)
+        return self._local[place]
+
+    def _asked(self, place: int) -> Array:
+        """Return a local array that is too large for the task to list."""
+        with self.site.calling("get_parameters"):
+            own = self._client.get_parameters({}) if hasattr(self._client, "get_parameters") else []
+        if not 0 <= place < len(own):
+            raise ModelError(
+                f"parameter {place} is a large integer array, which the task does not hold",
+                code="FL-MODEL-OPTION",
+                remedy="Give the client the method `get_parameters(config)`, which returns all its parameters.",
+            )
+        return np.array(own[place])

@@ -1,0 +1,185 @@
+"""Count examples as a person would, and hold out a share of them, whatever holds them."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import sys
+from collections.abc import Iterator, Mapping
+from numbers import Number
+from typing import Any
+
+import numpy as np
+import numpy.typing as npt
+
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.datasets.holdout import Share
+from fabric_fl.learning.errors import DataError
+from fabric_fl.learning.own_code.weights import as_array
+from fabric_fl.learning.tff.unwrap import is_from
+from fabric_fl.learning.torch.sampling import is_plain, loader_like, sampled
+
+Indices = npt.NDArray[np.intp]
+
+_COLUMNS = 3  # A list of so many arrays or fewer is [x, y, weights], and a longer one a list of examples.
+_INPUTS = 64  # Beside labels, a list of so many arrays or fewer may be the inputs of a model.
+_ROWS = 1024  # that are hashed at a time
+
+
+def count_examples(data: Any) -> int | None:
+    """Return the number of examples in arrays, pairs, dicts, data frames, data sets or loaders; None if unclear."""
+    return next(iter(_counts(data)), None)
+
+
+def split(data: Any, share: Share) -> tuple[Any, Any]:
+    """Return the data to train on and the held-out data, both in the form of `data`. The second is None if it is empty.
+
+    In arrays and data frames, the content of an example decides its side. In a data set, its position does.
+
+    Raises:
+        DataError: The data cannot be split, or nothing is left to train on.
+    """
+    count = None if is_from(data, "keras", "tf_keras") or hasattr(data, "element_spec") else count_examples(data)
+    if not count or (_is_loader(data) and not is_plain(data)):
+        raise _cannot_split(data)
+    columns = list(_columns(data, count))
+    positions = np.arange(count)
+    has_values = all(hasattr(column, "shape") and hasattr(column, "__array__") for column in columns)
+    held = share.chosen(_rows(columns, count) if has_values else [(positions, positions)])
+    if held.all():
+        raise share.leaves_nothing(is_held_out=False)
+    held_out = _taken(data, count, positions[held], is_held_out=True) if held.any() else None
+    return _taken(data, count, positions[~held], is_held_out=False), held_out
+
+
+def _counts(data: Any) -> list[int]:
+    """Return the numbers of examples that the data can mean, the most likely first."""
+    if _is_setting(data):
+        return []
+    if isinstance(data, tuple | Mapping):
+        return _common(data)
+    if isinstance(data, list):
+        are_columns = len(data) <= _INPUTS and all(hasattr(part, "shape") or _is_group(part) for part in data)
+        inner = _common(data) if are_columns else []
+        return [*inner, len(data)] if len(data) <= _COLUMNS else [len(data), *inner]
+    if hasattr(data, "element_spec"):
+        return _of_tensorflow(data)
+    if _is_loader(data):
+        is_stream = isinstance(data.dataset, sys.modules["torch"].utils.data.IterableDataset)
+        return _counts(data.dataset) if is_stream else [len(sampled(data).dataset)]
+    if is_from(data, "keras", "tf_keras") and hasattr(data, "on_epoch_end"):  # A Sequence holds batches.
+        sizes = [count_examples(data[number]) for number in range(len(data))]
+        return [] if None in sizes else [sum(size or 0 for size in sizes)]
+    if isinstance(shape := getattr(data, "shape", None), tuple) or is_from(shape, "tensorflow"):
+        return [int(length) for length in tuple(shape or ())[:1]]
+    return [len(data)] if hasattr(data, "__len__") else []
+
+
+def _common(group: Any) -> list[int]:
+    """Return the numbers on which all members of a pair or dict agree."""
+    first, *others = [_counts(part) for part in _members(group)] or [[]]
+    return [count for count in first if all(count in counts for counts in others)]
+
+
+def _members(group: Any) -> list[Any]:
+    return [part for part in (group.values() if isinstance(group, Mapping) else group) if not _is_setting(part)]
+
+
+def _of_tensorflow(dataset: Any) -> list[int]:
+    """Count a `tf.data.Dataset` by reading it once."""
+    tf = sys.modules["tensorflow"]
+    if dataset.cardinality() == tf.data.INFINITE_CARDINALITY:
+        return []
+    shapes = [spec.shape for spec in tf.nest.flatten(dataset.element_spec)]
+    is_batched = all(shape.rank for shape in shapes) and (
+        all(shape[0] is None for shape in shapes) or _was_batched(dataset)
+    )
+    return [sum(int(tf.nest.flatten(element)[0].shape[0]) if is_batched else 1 for element in dataset)]
+
+
+def _was_batched(dataset: Any) -> bool:
+    """Return whether a step of the pipeline makes batches. With `drop_remainder`, their shapes do not show it."""
+    name = type(dataset).__name__.lower()
+    return "unbatch" not in name if "batch" in name else any(map(_was_batched, dataset._inputs()))
+
+
+def _columns(data: Any, count: int) -> Iterator[Any]:
+    """Yield what has a row for each example."""
+    if _holds_columns(data, count):
+        for part in _members(data):
+            yield from _columns(part, count)
+    else:
+        yield data
+
+
+def _rows(columns: list[Any], count: int) -> Iterator[tuple[Array, Array]]:
+    """Yield the bytes of each example's features and of its label, some examples at a time."""
+    for start in range(0, count, _ROWS):
+        rows = np.arange(start, min(count, start + _ROWS))
+        *features, labels = (_bytes(_taken(column, count, rows, is_held_out=True)) for column in columns)
+        yield np.hstack([np.empty((len(rows), 0), np.uint8), *features]), labels
+
+
+def _bytes(column: Any) -> Array:
+    """Return uint8 `[examples, bytes]`."""
+    array = as_array(column)
+    if array.dtype.kind not in "biufcmM":  # The bytes of text depend on the longest one, and objects are addresses.
+        array = np.array([list(hashlib.sha256(repr(np.asarray(row).tolist()).encode()).digest()) for row in array])
+    return np.ascontiguousarray(array.reshape(len(array), -1)).view(np.uint8)
+
+
+def _taken(data: Any, count: int, rows: Indices, *, is_held_out: bool) -> Any:
+    """Return some examples in the form of `data`."""
+    if _is_setting(data):
+        return data
+    if _holds_columns(data, count):
+        kind: Any = type(data)
+        if isinstance(data, Mapping):
+            return kind({name: _taken(part, count, rows, is_held_out=is_held_out) for name, part in data.items()})
+        parts = [_taken(part, count, rows, is_held_out=is_held_out) for part in data]
+        return kind(*parts) if hasattr(data, "_fields") else kind(parts)
+    if _is_loader(data):
+        return loader_like(data, _taken(data.dataset, count, rows, is_held_out=is_held_out), trains=not is_held_out)
+    return _rows_of(data, rows)
+
+
+def _rows_of(column: Any, rows: Indices) -> Any:
+    if isinstance(column, list):
+        return [column[row] for row in rows]
+    if hasattr(column, "iloc"):
+        return column.iloc[rows]
+    if is_from(column, "datasets"):  # of Hugging Face
+        return column.select(rows)
+    if is_from(column, "tensorflow") and hasattr(column, "shape"):
+        return sys.modules["tensorflow"].gather(column, rows)
+    if hasattr(column, "shape") and hasattr(column, "__getitem__"):
+        return column[rows]
+    torch_data = sys.modules.get("torch.utils.data")
+    if torch_data and isinstance(column, torch_data.Dataset) and not isinstance(column, torch_data.IterableDataset):
+        return torch_data.Subset(column, rows.tolist())
+    raise _cannot_split(column)
+
+
+def _holds_columns(data: Any, count: int) -> bool:
+    return _is_group(data) or (isinstance(data, list) and len(data) != count)
+
+
+def _is_group(data: Any) -> bool:
+    return isinstance(data, tuple | Mapping)
+
+
+def _is_setting(data: Any) -> bool:
+    """Return whether it is a single value, which may stand beside the examples."""
+    return data is None or isinstance(data, str | bytes | Number | os.PathLike)
+
+
+def _is_loader(data: Any) -> bool:
+    return is_from(data, "torch") and hasattr(data, "batch_sampler")
+
+
+def _cannot_split(data: Any) -> DataError:
+    return DataError(
+        f"a share cannot be held out of this {type(data).__name__.strip('_')}",
+        code="FL-DATA-HOLDOUT",
+        remedy="Split the data yourself, and pass the held-out part as `holdout`.",
+    )

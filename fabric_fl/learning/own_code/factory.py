@@ -1,0 +1,38 @@
+"""The trainer for the arguments of `train` in a task of the kind `weights`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from fabric_fl.learning.errors import OptionError
+from fabric_fl.learning.own_code.base import OwnCodeTrainer
+from fabric_fl.learning.own_code.client_trainer import ClientTrainer
+from fabric_fl.learning.own_code.fit_trainer import FitTrainer
+from fabric_fl.learning.own_code.site import Site
+from fl_chaincode.records import Task
+
+_OPTIONS = ("model", "fit", "evaluate", "examples", "client")
+
+
+def own_code_trainer(task: Task, site: Site, data: Any, holdout: Any, options: Mapping[str, Any]) -> OwnCodeTrainer:
+    """Return the trainer that calls an organisation's functions, or its client.
+
+    Raises:
+        OptionError: An argument is unknown, missing, or would have no effect.
+    """
+    given = {name: value for name, value in options.items() if value is not None}
+    if unknown := [name for name in given if name not in _OPTIONS]:
+        raise OptionError(
+            f"{task.id} is trained with your own code, so `{unknown[0]}` would have no effect",
+            remedy=f"Apply it in your `fit`. The options of such a task are {', '.join(_OPTIONS)}.",
+        )
+    if "client" not in given:
+        return FitTrainer(task, site, data, holdout, **given)
+    client = given.pop("client")
+    if others := [name for name, value in {"data": data, "holdout": holdout, **given}.items() if value is not None]:
+        raise OptionError(
+            f"a client has its own model and data, so `{others[0]}` would have no effect",
+            remedy="Pass either `client`, or data with `model`, `fit` and `evaluate`.",
+        )
+    return ClientTrainer(task, site, client)

@@ -1,0 +1,187 @@
+"""The trainer that calls `fit(model, job)` and `evaluate(model, data)`."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Mapping
+from functools import cached_property, partial
+from numbers import Integral, Real
+from typing import Any
+
+from fabric_fl.aggregation import Layout, ModelBlob
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.datasets.holdout import Share
+from fabric_fl.learning.errors import DataError, ModelError, OptionError, TrainerError
+from fabric_fl.learning.own_code.base import OwnCodeTrainer
+from fabric_fl.learning.own_code.examples import count_examples, split
+from fabric_fl.learning.own_code.job import Job, warn_of_unread_share, watched
+from fabric_fl.learning.own_code.local_metrics import numbers_in
+from fabric_fl.learning.own_code.models import copy_of, is_builder, values_of, weights_in
+from fabric_fl.learning.own_code.site import Site
+from fabric_fl.learning.own_code.weights import Fit, Weights
+from fabric_fl.learning.seeding import TURN, seeded
+from fabric_fl.learning.trainer import TrainingTask
+from fl_chaincode.records import Task
+
+logger = logging.getLogger(__name__)
+
+_CALL = "Call `train(task, data, holdout=…, model=…, fit=…, evaluate=…)`, or `train(task, client=…)`: docs/own-code.md."
+
+
+class FitTrainer(OwnCodeTrainer):
+    """Train an organisation's own model with its own functions. docs/own-code.md describes the arguments.
+
+    Raises:
+        OptionError: An argument is missing, or would have no effect.
+        DataError: The examples cannot be counted, or a share cannot be held out.
+    """
+
+    def __init__(
+        self,
+        task: Task,
+        site: Site,
+        data: Any,
+        holdout: Any,
+        *,
+        model: Any = None,
+        fit: Fit | None = None,
+        evaluate: Callable[[Any, Any], Any] | None = None,
+        examples: int | None = None,
+    ) -> None:
+        super().__init__(task, site)
+        _require_arguments(task, holdout, model, fit, evaluate, examples)
+        self._is_share = isinstance(holdout, Real)
+        if self._is_share:
+            share = Share(float(holdout))
+            data, holdout = split(data, share)
+            if holdout is None:
+                logger.warning("%s, so %s gives no scores", share.leaves_nothing(is_held_out=True).message, site.name)
+        elif evaluate is not None and holdout is None:
+            logger.warning("%s has `evaluate` but no `holdout`, so it gives no scores", site.name)
+        if evaluate is None and holdout is not None:
+            logger.warning("%s has a `holdout` but no `evaluate`, so it gives no scores", site.name)
+        self._data, self._holdout, self._examples = data, holdout, examples
+        self._model, self._fit, self._measure = model, fit, evaluate
+        self._weights: Weights | None = None
+        self._layout: Layout | None = None
+
+    def check(self, task: TrainingTask, model: ModelBlob) -> None:
+        """Check also that there is a `fit`, and that its examples can be counted."""
+        if self._fit is None:
+            raise OptionError(f"{self.site.name} trains in {task.id}, and `fit` is missing", remedy=_CALL)
+        if self.num_examples(task) > task.max_examples:
+            message = f"{self.site.name} has {self._examples} examples, and {task.id} allows {task.max_examples}"
+            raise DataError(message, code="FL-DATA-TOO-MANY")
+        super().check(task, model)
+
+    def num_examples(self, _task: TrainingTask) -> int:
+        """Return the number of training examples, by which the update is weighted."""
+        if self._examples is None:
+            with seeded(0):  # A sampler may draw random numbers.
+                self._examples = count_examples(self._data)
+        if self._examples is None:
+            what = "without `data`" if self._data is None else f"in a {type(self._data).__name__.strip('_')}"
+            raise DataError(
+                f"the examples of {self.site.name} cannot be counted {what}",
+                code="FL-DATA-TYPE",
+                remedy="Give their number as `examples=`. The parts of a pair or a dict must have the same length.",
+            )
+        if not self._examples:
+            raise DataError(f"{self.site.name} has no examples to train on", code="FL-DATA-EMPTY")
+        return int(self._examples)
+
+    def holdout_examples(self, _task: TrainingTask, _model: ModelBlob) -> int | None:
+        """Return the number of held-out examples; None if they cannot be counted."""
+        if self._measure is None or self._holdout is None:
+            raise self._no_holdout()
+        return self._held_out_count
+
+    def module(self, _task: TrainingTask, model: ModelBlob) -> Any:
+        """Return a new object of the organisation's own kind, with a model's weights."""
+        with TURN:
+            if is_builder(self._model):
+                weights = self._arranged(model)
+            else:
+                try:
+                    weights = self._arranged(model, copy_of(self._model))
+                except ModelError as error:
+                    logger.warning("%s. Your own object gets the committed weights instead", error.message)
+                    weights = self._own(model)
+            weights.load(values_of(model))
+            return weights.model
+
+    @cached_property
+    def _held_out_count(self) -> int | None:
+        with seeded(0):
+            return count_examples(self._holdout)
+
+    def _has_penalty(self, model: ModelBlob) -> bool:
+        return self._own(model).has_penalty
+
+    def _train(self, task: TrainingTask, model: ModelBlob, seed: int) -> tuple[list[Array], list[Array], int]:
+        weights = self._own(model)
+        weights.load(values_of(model))
+        first = weights.read()  # A model with fewer bits has rounded them.
+        own = {"data": self._data, "organisation": self.site.name, "log": partial(self.site.metrics.log, task.round)}
+        last = weights.train(self._call_fit, Job.of(task, seed, weights.device, **own), task)
+        return first, last, self.num_examples(task)
+
+    def _call_fit(self, model: Any, job: Job) -> object:
+        assert self._fit is not None  # `check` has seen to it.
+        job, read = watched(job)
+        with self.site.calling("fit"):
+            returned = self._fit(model, job)
+        if self._is_share and "data" not in read:
+            self._is_share = False
+            warn_of_unread_share()
+        return returned
+
+    def _evaluate(self, _task: TrainingTask, model: ModelBlob) -> Mapping[str, Any] | None:
+        if self._measure is None or self._holdout is None:
+            return None
+        weights = self._own(model)
+        weights.load(values_of(model))
+        with self.site.calling("evaluate"):
+            returned = self._measure(weights.model, self._holdout)
+        if isinstance(returned, Mapping):
+            return returned
+        if loss := numbers_in({"loss": returned}):
+            return loss
+        raise TrainerError(
+            f"`evaluate` of {self.site.name} has returned a {type(returned).__name__}",
+            remedy='Return a dict such as {"loss": 0.31, "accuracy": 0.9}; in Keras, add `return_dict=True`.',
+        )
+
+    def _own(self, model: ModelBlob) -> Weights:
+        """Return the organisation's model, which is built and compared with the task's once."""
+        if self._weights is None:
+            self._weights = self._arranged(model)
+        elif model.layout != self._layout:  # `Participant.evaluate` may be given another task's model.
+            self._weights.arrange(model.layout, self._architecture.frozen)
+        self._layout = model.layout
+        return self._weights
+
+    def _arranged(self, model: ModelBlob, own: Any = None) -> Weights:
+        with seeded(0):
+            if own is None:
+                with self.site.calling("model"):
+                    own = self._model() if is_builder(self._model) else self._model
+            weights = weights_in(own)
+            weights.arrange(model.layout, self._architecture.frozen)
+        return weights
+
+
+def _require_arguments(task: Task, holdout: Any, model: Any, fit: Any, evaluate: Any, examples: Any) -> None:
+    if model is None or (fit is None and evaluate is None):
+        missing = "model" if model is None else "fit"
+        raise OptionError(f"{task.id} is trained with your own code, and `{missing}` is missing", remedy=_CALL)
+    for name, function in (("fit", fit), ("evaluate", evaluate)):
+        if function is not None and not callable(function):
+            raise OptionError(f"`{name}` is a {type(function).__name__}, not a function", remedy=_CALL)
+    if examples is not None and (isinstance(examples, bool) or not isinstance(examples, Integral) or int(examples) < 1):
+        raise OptionError(f"`examples` is {examples!r}", remedy="Give the number of training examples, 1 or more.")
+    if examples is not None and isinstance(holdout, Real):
+        raise OptionError(
+            "`examples` cannot be the number of training examples, because a share of them is held out",
+            remedy="Leave out `examples`, or pass the held-out data themselves.",
+        )

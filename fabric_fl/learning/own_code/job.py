@@ -1,0 +1,71 @@
+"""What `fit(model, job)` is given besides the model."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, fields
+from typing import Any, Self
+
+from fabric_fl.learning.optimizers import settings_of
+from fabric_fl.learning.trainer import TrainingTask
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True)
+class Job:
+    """One round of an organisation's training.
+
+    Attributes:
+        learning_rate: This round's, if the task lets it decay.
+        optimizer: By its name in the task, such as sgd.
+        seed: From which the same call draws the same numbers.
+        device: The device of a PyTorch module; None for other models.
+        settings: The optimizer's other settings by their names in the task, such as `momentum`.
+        round: Number of the model that is being trained, from 1. A schedule that follows from it survives a restart.
+        penalty: Returns the term that FedProx or SCAFFOLD adds to each step's loss; 0 if the task has neither.
+        data: The organisation's training data, without a share that is held out.
+        organisation: Its registered name.
+        log: Records training metrics, as in `job.log(train_loss=0.3)`. They stay in the organisation.
+    """
+
+    epochs: int
+    learning_rate: float
+    batch_size: int
+    optimizer: str
+    seed: int
+    device: Any
+    settings: Mapping[str, float] = field(default_factory=dict)
+    round: int = 1
+    penalty: Callable[[], Any] = lambda: 0.0
+    data: Any = field(default=None, repr=False)
+    organisation: str = ""
+    log: Callable[..., None] = lambda **_: None
+
+    @classmethod
+    def of(cls, task: TrainingTask, seed: int, device: Any = None, **own: Any) -> Self:
+        """Return the job for a task's present round. `own` has the fields that the task does not decide."""
+        settings = settings_of(task.optimizer, task.settings)
+        fixed = (task.epochs, float(task.learning_rate), task.batch_size, task.optimizer)
+        return cls(*fixed, seed, device, settings, task.round, **own)
+
+
+def watched(job: Job) -> tuple[Job, set[str]]:
+    """Return a copy of a job, and a set that collects the names of the attributes that are read from it."""
+    read: set[str] = set()
+
+    class Watched(Job):
+        def __getattribute__(self, name: str) -> Any:
+            read.add(name)
+            return getattr(job, name)
+
+    return Watched(**{member.name: getattr(job, member.name) for member in fields(job)}), read
+
+
+def warn_of_unread_share() -> None:
+    """Warn that a share was held out of data that `fit` has not used."""
+    logger.warning(
+        "`fit` does not read `job.data`, so it may train on the share that is held out, which would distort scores and "
+        "metrics. Train on `job.data`, or split the data yourself and pass the held-out part as `holdout`"
+    )

@@ -1,0 +1,89 @@
+"""The weights of a model of Keras 2 or 3, on any backend."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator, Sequence
+from copy import deepcopy
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.own_code.job import Job
+from fabric_fl.learning.own_code.weights import Fit, Part, Role, Weights, as_array
+from fabric_fl.learning.trainer import TrainingTask
+
+PACKAGES = ("keras", "tf_keras")
+
+
+class KerasWeights(Weights):
+    """A Keras model. Its trainable weights are sent, and the other weights of trainable layers as statistics.
+
+    Raises:
+        ModelError: It is not built.
+    """
+
+    def __init__(self, model: Any) -> None:
+        self._layers = list(model._flatten_layers())
+        if not model.built and not any(layer.built and layer.weights for layer in self._layers):
+            raise ModelError(
+                "the Keras model has no weights yet",
+                code="FL-MODEL-SHAPE",
+                remedy="Give it an input shape, or call it once with a batch, before you pass it.",
+            )
+        super().__init__(model, list(_parts(model, self._layers)))
+        packages = (kind.__module__.partition(".")[0] for kind in type(model).__mro__)
+        self._keras = sys.modules[next(package for package in packages if package in PACKAGES)]
+
+    def load(self, arrays: Sequence[Array]) -> None:
+        """Assign these values."""
+        for part, array in zip(self.sent, arrays, strict=True):
+            part.value.assign(array)
+        for layer in self._layers:
+            if hasattr(layer, "adapt") and hasattr(layer, "finalize_state"):  # It computes with copies of its weights.
+                layer.finalize_state()
+
+    def train(self, fit: Fit, job: Job, task: TrainingTask) -> list[Array]:
+        """Call `fit`, which trains the model or returns a trained one."""
+        self._keras.utils.set_random_seed(job.seed)
+        states = (variable for variable in self.model.variables if variable.name == "seed_generator_state")
+        for place, state in enumerate(states):  # Each random layer of Keras 3 has its own generator.
+            state.assign(np.array([(job.seed + place) % 2**31, 0], state.dtype))
+        with self._restoring_frozen(lambda variable, array: variable.assign(array)):
+            returned = fit(self.model, job)
+        if isinstance(returned, self._keras.Model) and returned is not self.model:
+            return KerasWeights(returned).read()
+        return self.read()
+
+    def copy(self) -> Any:
+        """Return a copy that Keras has saved and loaded, for which it must know the model's own classes."""
+        classes = {type(layer).__name__: type(layer) for layer in self._layers}
+        own = {name: kind for name, kind in classes.items() if kind.__module__.partition(".")[0] not in PACKAGES}
+        with self._keras.utils.custom_object_scope(own):
+            copied = deepcopy(self.model)
+        if [(part.shape, part.role) for part in KerasWeights(copied).parts] != [
+            (part.shape, part.role) for part in self.parts
+        ]:
+            raise ValueError("Keras gives the copy other weights")
+        return copied
+
+
+def _parts(model: Any, layers: Sequence[Any]) -> Iterator[Part]:
+    trained = {id(variable) for variable in model.trainable_weights}
+    of_metrics = {id(variable) for metric in getattr(model, "metrics", ()) for variable in metric.variables}
+    # A layer comes after the models that contain it, so the innermost one decides.
+    learns = {id(variable): layer.trainable for layer in layers for variable in layer.weights}
+    for variable in model.weights:
+        if not hasattr(variable, "assign"):  # Keras 2 lists vocabularies among the weights.
+            continue
+        if id(variable) in trained:
+            role = Role.TRAINED
+        elif variable.trainable or not learns[id(variable)]:
+            role = Role.FROZEN
+        else:
+            role = Role.STATISTIC
+        if id(variable) in of_metrics or (role is not Role.FROZEN and as_array(variable).dtype.kind != "f"):
+            role = Role.LOCAL
+        yield Part(getattr(variable, "path", variable.name), variable, role)

@@ -1,0 +1,97 @@
+"""Metrics that stay in an organisation: those of `job.log`, and those of `evaluate` that the task does not name."""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from fabric_fl.learning.errors import LearningError, TrainerError
+from hlf.osutil.atomic_write import PRIVATE
+
+
+class LocalMetrics:
+    """A file in the private folder, with a line of JSON for each entry.
+
+    Args:
+        private: The organisation's private folder.
+        task: ID of the task.
+        show: Is given the newest value of each training metric, whenever one is logged.
+    """
+
+    def __init__(self, private: Path, task: str, show: Callable[[Mapping[str, float]], None] = lambda _: None) -> None:
+        self._path = private / task / "local-metrics.jsonl"
+        self._show = show
+        self._newest: dict[str, float] = {}
+
+    def log(self, number: int, /, **numbers: Any) -> None:
+        """Record metrics of training the `number`-th model. A later value replaces an earlier one.
+
+        Raises:
+            TrainerError: A value is not a single number.
+        """
+        metrics = numbers_in(numbers)
+        if others := [name for name in numbers if name not in metrics]:
+            raise TrainerError(
+                f"`job.log` was given a {type(numbers[others[0]]).__name__} for {others[0]}",
+                remedy="Give it single numbers, as in `job.log(train_loss=0.3)`.",
+            )
+        self._newest = self._newest | metrics
+        self._show(self._newest)
+        self._append({"model": number, "metrics": metrics})
+
+    def note_update(self, number: int) -> None:
+        """Record that training the `number`-th model has changed the weights."""
+        self._append({"update": number})
+
+    def has_update(self) -> bool:
+        """Return whether training has changed the weights in any round."""
+        return any("update" in entry for entry in self._entries())
+
+    def note_evaluation(self, digest: str, metrics: Mapping[str, float]) -> None:
+        """Record what `evaluate` has measured of the model with this digest."""
+        self._append({"digest": digest, "metrics": metrics})
+
+    def add_to(self, rows: Collection[dict[str, Any]]) -> None:
+        """Add the metrics to the rows of a history. A training metric whose name is taken gets the prefix `train_`."""
+        known: defaultdict[int | str, dict[str, float]] = defaultdict(dict)
+        for entry in self._entries():
+            if "metrics" in entry:
+                known[entry.get("digest") or entry["model"]] |= entry["metrics"]
+        for row in rows:
+            row |= {name: value for name, value in known[row["digest"]].items() if name not in row}
+        taken = {"loss", "accuracy", *(name for row in rows for name in row)}
+        for row in rows:
+            row |= {f"train_{name}" if name in taken else name: value for name, value in known[row["model"]].items()}
+
+    def _entries(self) -> Iterator[dict[str, Any]]:
+        with suppress(FileNotFoundError):
+            for line in self._path.read_bytes().splitlines():
+                with suppress(ValueError):  # A process that was killed may have left half a line.
+                    yield json.loads(line)
+
+    def _append(self, entry: Mapping[str, Any]) -> None:
+        try:
+            self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            self._path.touch(PRIVATE)
+            with self._path.open("a") as file:
+                file.write(f"\n{json.dumps(entry)}")
+        except OSError as error:
+            raise LearningError(
+                f"{self._path} cannot be written: {error.strerror}",
+                code="FL-LEARN-STATE",
+                remedy="Free some space there, and start the job again. Nothing was sent.",
+            ) from error
+
+
+def numbers_in(values: Mapping[Any, Any]) -> dict[str, float]:
+    """Return the values that are single numbers, of any library, by name."""
+    numbers = {}
+    for name, value in values.items():
+        if not isinstance(value, str | bytes):
+            with suppress(TypeError, ValueError, RuntimeError):
+                numbers[str(name)] = float(value.item() if hasattr(value, "item") else value)
+    return numbers

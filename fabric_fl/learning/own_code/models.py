@@ -1,0 +1,143 @@
+"""An organisation's model as a task's weights, and a task's weights as arrays."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.aggregation import BlobError, ModelBlob, StateBlob, Tensors
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.models.description import PLAIN_MEAN, ModelDescription
+from fabric_fl.learning.own_code.architecture import KIND, LOSS, Architecture, Unsent
+from fabric_fl.learning.own_code.array_weights import ArrayWeights
+from fabric_fl.learning.own_code.keras_weights import PACKAGES, KerasWeights
+from fabric_fl.learning.own_code.weights import Role, Weights, plain
+from fabric_fl.learning.tff.unwrap import is_from
+from fabric_fl.learning.torch.runtime import require_package
+from fl_chaincode.records import Task
+
+_LISTED = 4096  # numbers of all local arrays together whose initial values the task lists
+
+
+def weights_of(model: Any) -> ModelDescription:
+    """Describe a model by its weights only, for a task in which each organisation trains with its own code.
+
+    Args:
+        model: A model of Keras 2 or 3; a `torch.nn.Module`; lists and dicts of arrays, also nested; or a function that
+            builds one of these. Frozen weights and integer arrays are not sent.
+
+    Returns:
+        What `create_task` takes as the model.
+
+    Raises:
+        ModelError: The weights cannot be read, none can change, or one is NaN or infinite.
+    """
+    weights = weights_in(model() if is_builder(model) else model)
+    if not weights.sent:
+        raise ModelError(
+            "the model has no weight that training can change",
+            code="FL-MODEL-SHAPE",
+            remedy="Unfreeze a layer. Arrays of weights must have a floating-point type.",
+        )
+    named = [(part.name, array) for part, array in zip(weights.sent, weights.read(), strict=True)]
+    if unfit := [name for name, array in named if not np.isfinite(array).all()]:
+        message = f"the weight {unfit[0]} holds NaN or infinity"
+        raise ModelError(message, code="FL-MODEL-SHAPE", remedy="Give the model finite initial weights.")
+    try:
+        initial = ModelBlob(Tensors.in_order(named))
+    except BlobError as error:
+        message = f"the weights cannot be sent: {error.message}"
+        raise ModelError(message, code="FL-MODEL-SHAPE", remedy="Join or reshape the model's arrays.") from error
+    architecture = Architecture(
+        weights.frozen_digest(),
+        tuple(place for place, part in enumerate(weights.sent) if part.role is Role.STATISTIC),
+        tuple(place for place, part in enumerate(weights.sent) if weights.array(part.value).dtype == np.float64),
+        tuple(_unsent(weights)),
+    )
+    fixed = {"server": dict(PLAIN_MEAN)} if architecture.statistics else {}
+    return ModelDescription(KIND, architecture.to_text(), LOSS, initial, fixed)
+
+
+def is_builder(model: Any) -> bool:
+    """Return whether it is a function or class that builds a model, and not a model, which can be called, too."""
+    return callable(model) and not is_from(model, "torch", *PACKAGES)
+
+
+def weights_in(model: Any) -> Weights:
+    """Return the weights of a model, by its library.
+
+    Raises:
+        ModelError: They cannot be read.
+    """
+    if is_from(model, *PACKAGES) and hasattr(model, "trainable_weights"):  # It may be a PyTorch module, too.
+        return KerasWeights(model)
+    if is_from(model, "torch") and hasattr(model, "state_dict"):
+        from fabric_fl.learning.own_code.torch_weights import TorchWeights
+
+        return TorchWeights(model)
+    return ArrayWeights(model)
+
+
+def copy_of(model: Any) -> Any:
+    """Return an independent copy of a model; a function that builds one stays as it is.
+
+    Raises:
+        ModelError: Its library cannot copy it.
+    """
+    if is_builder(model):
+        return model
+    weights = weights_in(model)
+    try:
+        return weights.copy()
+    except Exception as error:  # whatever the library or the model's own class raises
+        raise ModelError(
+            f"the {type(model).__name__} cannot be copied: {str(error).partition(chr(10))[0][:200]}",
+            code="FL-MODEL-OPTION",
+            remedy="Pass a function that builds the model, as in `model=build`.",
+        ) from error
+
+
+def values_of(model: ModelBlob) -> list[Array]:
+    """Return a model's arrays. A variance that rounding has made negative becomes 0."""
+    return [
+        np.maximum(array, np.float32(0)) if name.endswith(("running_var", "moving_variance")) else array
+        for name, array in model.tensors.items()
+    ]
+
+
+def arrays_by_name(_task: Task, model: ModelBlob) -> dict[str, Array]:
+    """Return copies of a model's arrays by name. The names keep their numbers if two would be equal without."""
+    names = [plain(name) for name in model.tensors.names]
+    keys = names if len(set(names)) == len(names) else model.tensors.names
+    return {key: np.array(array) for key, array in zip(keys, values_of(model), strict=True)}
+
+
+def save_arrays(place: Path, task: Task, _number: int, model: ModelBlob, _state: StateBlob | None) -> Path:
+    """Write a model's arrays by name, as safetensors.
+
+    Raises:
+        LearningUnavailableError: The package safetensors is not installed.
+    """
+    require_package("safetensors", "safetensors")
+    from safetensors.numpy import save_file
+
+    save_file(arrays_by_name(task, model), place)
+    return place
+
+
+def _unsent(weights: Weights) -> Iterator[Unsent]:
+    """Yield what a client's list of parameters has besides the weights that are sent."""
+    sent = {id(part.value): place for place, part in enumerate(weights.sent)}
+    room = _LISTED
+    for place, part in enumerate(weights.parts):
+        if part.role is Role.TIED and id(part.value) in sent:
+            yield Unsent(place, tied_to=sent[id(part.value)])
+        elif part.role in (Role.LOCAL, Role.TIED):
+            array = weights.array(part.value)
+            fits = array.size <= room and array.dtype.kind in "biuf"
+            room -= array.size if fits else 0
+            yield Unsent(place, array.dtype.name, array.tolist()) if fits else Unsent(place)

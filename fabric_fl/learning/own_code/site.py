@@ -1,0 +1,33 @@
+"""The organisation for which a trainer calls its own code."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+
+from fabric_fl.learning.own_code.local_metrics import LocalMetrics
+
+
+@dataclass(frozen=True)
+class Site:
+    """An organisation in one task.
+
+    Attributes:
+        name: Its registered name.
+        metrics: Where it keeps the metrics that it does not send.
+    """
+
+    name: str
+    metrics: LocalMetrics
+
+    @contextmanager
+    def calling(self, function: str) -> Iterator[None]:
+        """Add to an exception from this block whose function has raised it."""
+        try:
+            yield
+        except Exception as error:
+            error.add_note(
+                f"This happened in `{function}` of {self.name}. The same call of `train` continues the task."
+            )
+            raise

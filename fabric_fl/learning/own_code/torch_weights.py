@@ -1,0 +1,104 @@
+"""The weights of a `torch.nn.Module`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.own_code.job import Job
+from fabric_fl.learning.own_code.weights import Fit, Part, Role, Weights
+from fabric_fl.learning.torch.custom_loop import OwnLoop, Penalty
+from fabric_fl.learning.torch.model import require_module, unwrapped
+from fabric_fl.learning.torch.runtime import pytorch
+from fabric_fl.learning.trainer import TrainingTask
+
+
+class TorchWeights(Weights):
+    """A module's state dict. Parameters that require gradients are sent, and the buffers of layers that learn.
+
+    Raises:
+        ModelError: It is no module, or has lazy layers.
+    """
+
+    has_penalty = True
+
+    def __init__(self, model: Any) -> None:
+        require_module(model)
+        self._net = unwrapped(model)
+        super().__init__(model, list(_parts(self._net)))
+        self._loop: OwnLoop | None = None
+
+    @property
+    def device(self) -> Any:
+        """The device of the first weight that is sent."""
+        return self.sent[0].value.device
+
+    def load(self, arrays: Sequence[Array]) -> None:
+        """Copy these values into the module, and call its `eval`."""
+        self._refresh()
+        for part, array in zip(self.sent, arrays, strict=True):
+            _assign(part.value, array)
+        self.model.eval()
+
+    def train(self, fit: Fit, job: Job, task: TrainingTask) -> list[Array]:
+        """Call `fit`, which trains the module or returns a trained copy."""
+        self._loop = self._loop or OwnLoop(fit)
+        self.model.train()
+        frozen = {part.name.rpartition(".")[0] for part in self.parts if part.role is Role.FROZEN}
+        statistics = {part.name.rpartition(".")[0] for part in self.sent if part.role is Role.STATISTIC}
+        for name, layer in self._net.named_modules():
+            if name in frozen - statistics and getattr(layer, "running_mean", None) is not None:
+                layer.eval()
+        penalty = Penalty(task, [part.value for part in self.sent])
+        with self._restoring_frozen(_assign):
+            self._loop(self.model, replace(job, penalty=penalty))
+        penalty.require_used()
+        self._refresh()
+        return self.read()
+
+    def _refresh(self) -> None:
+        """Look the tensors up again: moving a module to another device, or training it, may replace them."""
+        state = self._net.state_dict(keep_vars=True)
+        self.parts, self.sent = (
+            [part._replace(value=state.get(part.name, part.value)) for part in parts]
+            for parts in (self.parts, self.sent)
+        )
+
+
+def _assign(tensor: Any, array: Array) -> None:
+    with pytorch().no_grad():
+        tensor.copy_(pytorch().from_numpy(np.array(array)))
+
+
+def _parts(net: Any) -> Iterator[Part]:
+    torch, seen = pytorch(), set()
+    named = dict(net.named_parameters(remove_duplicate=False))
+    # A module that was only used for inference so far may have no parameter that requires gradients.
+    trained = {name for name, tensor in named.items() if tensor.requires_grad} or set(named)
+    for name, tensor in net.state_dict(keep_vars=True).items():
+        if not isinstance(tensor, torch.Tensor):
+            continue
+        if id(tensor) in seen:
+            role = Role.TIED
+        elif name in named:
+            role = Role.TRAINED if name in trained and tensor.is_floating_point() else Role.FROZEN
+        elif not tensor.is_floating_point():
+            role = Role.LOCAL
+        else:  # An attention mask holds infinity, which cannot be sent.
+            learns = not trained.isdisjoint(_nearest(name, named)) and bool(tensor.isfinite().all())
+            role = Role.STATISTIC if learns else Role.FROZEN
+        seen.add(id(tensor))
+        yield Part(name, tensor, role)
+
+
+def _nearest(buffer: str, parameters: dict[str, Any]) -> list[str]:
+    """Return the names of the parameters of the smallest layer that has a buffer and any parameter."""
+    layer = buffer
+    while layer := layer.rpartition(".")[0]:
+        if inside := [name for name in parameters if name.startswith(f"{layer}.")]:
+            return inside
+    return list(parameters)

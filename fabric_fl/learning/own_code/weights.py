@@ -1,0 +1,152 @@
+"""The weights of an organisation's own model, in any library: which are sent, and how they are read and replaced."""
+
+from __future__ import annotations
+
+import hashlib
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from copy import deepcopy
+from enum import Enum, auto
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from fabric_fl.aggregation import Layout
+from fabric_fl.aggregation.tensors import numbered
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.own_code.job import Job
+from fabric_fl.learning.tff.unwrap import is_from
+from fabric_fl.learning.trainer import TrainingTask
+
+Fit = Callable[[Any, Job], object]
+
+
+class Role(Enum):
+    """What a task does with one of a model's arrays."""
+
+    TRAINED = auto()
+    STATISTIC = auto()  # It changes without a gradient, and is averaged like a weight.
+    FROZEN = auto()  # It is not sent, and must be the same everywhere.
+    LOCAL = auto()  # It is not sent, such as a counter.
+    TIED = auto()  # It is another name of an earlier one.
+
+
+class Part(NamedTuple):
+    """One of a model's arrays, as its library holds it."""
+
+    name: str
+    value: Any
+    role: Role
+
+    @property
+    def shape(self) -> tuple[int, ...]:
+        return tuple(int(length) for length in getattr(self.value, "shape", ()))
+
+
+class Weights(ABC):
+    """A model and its arrays.
+
+    Attributes:
+        model: The organisation's object.
+        parts: All its arrays, in the library's order.
+        sent: Those that are averaged, in the task's order once `arrange` was called.
+        device: The device of a PyTorch module.
+        has_penalty: Whether `job.penalty()` can be offered.
+    """
+
+    device: Any = None
+    has_penalty = False
+
+    def __init__(self, model: Any, parts: Sequence[Part]) -> None:
+        self.model, self.parts = model, list(parts)
+        self.sent = [part for part in parts if part.role in (Role.TRAINED, Role.STATISTIC)]
+
+    def array(self, value: Any) -> Array:
+        """Return one of the library's arrays as numpy's, which may share its memory."""
+        return as_array(value)
+
+    @abstractmethod
+    def load(self, arrays: Sequence[Array]) -> None:
+        """Give the model these values for `sent`, and put it into the mode for evaluation."""
+
+    @abstractmethod
+    def train(self, fit: Fit, job: Job, task: TrainingTask) -> list[Array]:
+        """Call `fit`, and return the trained values of `sent`, whose shapes the caller checks."""
+
+    def copy(self) -> Any:
+        """Return an independent copy of the model. It raises whatever the library raises."""
+        return deepcopy(self.model)
+
+    def read(self) -> list[Array]:
+        """Return copies of the values of `sent`, float32."""
+        return [np.array(self.array(part.value), np.float32) for part in self.sent]
+
+    def frozen_digest(self) -> str:
+        """Return SHA-256 of the frozen weights; empty if there are none. Keras names them anew in each model."""
+        # peft keeps the random head that it has replaced, which computes nothing.
+        frozen = [part for part in self.parts if part.role is Role.FROZEN and ".original_module." not in part.name]
+        known = hashlib.sha256()
+        for part in frozen:
+            known.update(f"{list(part.shape)}\n".encode())
+            known.update(self.array(part.value).tobytes())
+        return known.hexdigest() if frozen else ""
+
+    def arrange(self, layout: Layout, frozen: str) -> None:
+        """Put `sent` into a task's order, by name if the names are the task's.
+
+        Raises:
+            ModelError: The number of weights, their shapes or the frozen weights differ from the task's.
+        """
+        wanted = [plain(name) for name in layout.names]
+        named = dict(zip(map(plain, numbered(part.name for part in self.sent)), self.sent, strict=True))
+        if len(named) == len(self.sent) and sorted(named) == sorted(wanted):
+            self.sent = [named[name] for name in wanted]
+        if difference := shape_difference([part.shape for part in self.sent], layout):
+            raise ModelError(
+                f"your model has {difference}",
+                code="FL-MODEL-SHAPE",
+                remedy="Build the model as the task's creator does, and freeze the same layers.",
+            )
+        if self.frozen_digest() != frozen:
+            raise ModelError(
+                "your model's frozen weights are not those of the task's creator",
+                code="FL-MODEL-SHAPE",
+                remedy="Frozen weights are not sent. Load the same pretrained weights as the creator, or build the "
+                "model with the same seed.",
+            )
+
+    @contextmanager
+    def _restoring_frozen(self, assign: Callable[[Any, Array], object]) -> Iterator[None]:
+        """Undo what a block does to frozen weights, which would otherwise differ between organisations."""
+        before = [(part.value, self.array(part.value).copy()) for part in self.parts if part.role is Role.FROZEN]
+        try:
+            yield
+        finally:
+            for value, array in before:
+                assign(value, array)
+
+
+def as_array(value: Any) -> Array:
+    """Return an array of any library as numpy's. Types with fewer bits than float32 that numpy lacks become that."""
+    if is_from(value, "torch"):
+        value = value.detach().cpu()
+        return np.asarray((value.float() if value.is_floating_point() and value.element_size() < 4 else value).numpy())
+    array = np.asarray(value.numpy() if hasattr(value, "numpy") else value)
+    return array.astype(np.float32) if array.dtype.name.startswith(("bfloat", "float8")) else array
+
+
+def plain(name: str) -> str:
+    """Return a tensor's name without its number."""
+    return name.partition(":")[2]
+
+
+def shape_difference(shapes: Sequence[tuple[int, ...]], layout: Layout) -> str:
+    """Return how shapes differ from a task's, as the end of a sentence; empty if they do not."""
+    if len(shapes) != len(layout.shapes):
+        return f"{len(shapes)} arrays of weights to send, and the task has {len(layout.shapes)}"
+    for name, own, wanted in zip(layout.names, shapes, layout.shapes, strict=True):
+        if own != wanted:
+            return f"the shape {list(own)} for the weight {plain(name)}, and the task has {list(wanted)}"
+    return ""

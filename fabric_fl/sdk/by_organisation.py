@@ -1,0 +1,104 @@
+"""The options of `LocalNetwork.train`, each for all organisations or as a dict by organisation."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+from fabric_fl.learning.errors import OptionError
+from fabric_fl.ledger.display_names import listed
+from fabric_fl.sdk.errors import UnknownNameError
+
+logger = logging.getLogger(__name__)
+
+
+def options_by_organisation(
+    options: Mapping[str, Any], trainers: Sequence[str], others: Sequence[str], name_of: Callable[[str], str]
+) -> dict[str, dict[str, Any]]:
+    """Return each organisation's options. A model is never shared, because it is trained in place.
+
+    Args:
+        options: As they were passed.
+        trainers: The names of those that train. An option by organisation must name all of them.
+        others: The names of those that only validate, and have data or held-out data.
+        name_of: Returns an organisation's name for its name or MSP ID, or raises `UnknownNameError`.
+
+    Raises:
+        OptionError: Only some keys of a dict are organisations, a trainer is missing, or all would get one client.
+    """
+    own: dict[str, dict[str, Any]] = {name: {} for name in (*trainers, *others)}
+    for option, value in options.items():
+        named = _by_name(option, value, name_of)
+        is_shared = named is None or len({id(item) for item in named.values()}) < len(named)
+        if named is None:
+            named = dict.fromkeys((*trainers, *others), _for_all(option, value, trainers))
+        elif missing := [name for name in trainers if name not in named]:
+            raise OptionError(
+                f"`{option}` is given by organisation, but not for {listed(missing)}",
+                remedy="Name every organisation that trains. None stands for the default.",
+            )
+        for name, item in named.items():
+            if item is not None:
+                own.setdefault(name, {})[option] = _copied(item) if option == "model" and is_shared else item
+    return own
+
+
+def _by_name(option: str, value: Any, name_of: Callable[[str], str]) -> dict[str, Any] | None:
+    """Return a dict by organisation under their names; None for any other value."""
+    if not isinstance(value, Mapping):
+        return None
+    names, unknown = {}, []
+    for key in value:
+        try:
+            names[key] = name_of(key) if isinstance(key, str) else None
+        except UnknownNameError:
+            names[key] = None
+        if names[key] is None:
+            unknown.append(repr(key))
+    if len(unknown) == len(value) and option not in ("fit", "evaluate", "client", "examples"):  # These are no dicts.
+        return None
+    if unknown:
+        raise OptionError(
+            f"`{option}` is given by organisation, and this network has none called {listed(unknown)}",
+            remedy="Use only the organisations' names as its keys, or none of them.",
+        )
+    return {str(names[key]): item for key, item in value.items()}
+
+
+def _for_all(option: str, value: Any, trainers: Sequence[str]) -> Any:
+    if value is None or len(trainers) < 2:
+        return value
+    if option == "client":
+        raise OptionError(
+            "with one `client`, all organisations would train on its data",
+            remedy=f"Give each its own, as in client={{{trainers[0]!r}: …, {trainers[1]!r}: …}}.",
+        )
+    return _warning_of_equal_data(value) if option == "fit" and callable(value) else value
+
+
+def _warning_of_equal_data(fit: Callable[[Any, Any], object]) -> Callable[[Any, Any], object]:
+    """Return a `fit` for all organisations that warns once if it cannot tell them apart."""
+    from fabric_fl.learning.own_code.job import watched
+
+    is_checked = False
+
+    def checked(model: Any, job: Any) -> object:
+        nonlocal is_checked
+        job, read = watched(job)
+        returned = fit(model, job)
+        if not is_checked and read.isdisjoint({"data", "organisation"}):
+            logger.warning(
+                "`fit` reads neither `job.data` nor `job.organisation`, so all organisations train on the same data. "
+                "Train on `job.data`, or pass a `fit` for each organisation, in a dict by name"
+            )
+        is_checked = True
+        return returned
+
+    return checked
+
+
+def _copied(model: Any) -> Any:
+    from fabric_fl.learning.own_code.models import copy_of
+
+    return copy_of(model)

@@ -1,0 +1,143 @@
+"""`on_round`: a function of the caller's that sees each committed model."""
+
+from __future__ import annotations
+
+import queue
+import threading
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property, partial
+from typing import Any
+
+from fabric_fl.learning.errors import OptionError
+from fabric_fl.learning.seeding import TURN
+from fabric_fl.ledger.status import TaskStatus
+
+_NO_METRICS = ("model", "round")
+_LOOK_S = 0.1
+
+
+@dataclass(frozen=True)
+class CommittedRound:
+    """What `on_round` is given.
+
+    Attributes:
+        number: Number of the committed model, from 1.
+        metrics: The numbers in its row of the history, by name.
+    """
+
+    number: int
+    metrics: Mapping[str, float]
+    _load: Callable[[], Any] = field(repr=False, compare=False)
+
+    @cached_property
+    def model(self) -> Any:
+        """The model in its own library, like `Result.model`. It is fetched when it is first used."""
+        return self._load()
+
+
+OnRound = Callable[[CommittedRound], object]
+
+
+class RoundCaller:
+    """Call `on_round` once for each model of a task, in order, as soon as its metrics are known.
+
+    Args:
+        task: ID of the task.
+        on_round: The caller's function.
+        history: Returns the task's history as it is now.
+        load: Returns a model by its number.
+    """
+
+    def __init__(
+        self,
+        task: str,
+        on_round: OnRound,
+        history: Callable[[], Sequence[Mapping[str, Any]]],
+        load: Callable[[int], Any],
+    ) -> None:
+        self._task, self._on_round, self._history, self._load = task, require_function(on_round), history, load
+        self._called: int | None = None  # the last model; None in a process that only helps to train
+
+    def look(self, status: TaskStatus) -> None:
+        """Report the models whose rounds are settled."""
+        if status.task.id == self._task:
+            self._called = self._called or 0
+            settled = min((unsettled.round.j - 1 for unsettled in status.unsettled), default=status.head.j)
+            if settled > self._called:
+                self.report([row for row in self._history() if row["model"] <= settled])
+
+    def report(self, history: Sequence[Mapping[str, Any]]) -> None:
+        """Report the models of a history that were not reported yet."""
+        for row in history:
+            if self._called is not None and row["model"] > self._called:
+                self._called = number = row["model"]
+                numbers = {name: value for name, value in row.items() if isinstance(value, int | float)}
+                metrics = {name: value for name, value in numbers.items() if name not in _NO_METRICS}
+                _call(self._on_round, CommittedRound(number, metrics, partial(self._load, number)))
+
+
+class CallerThread:
+    """Run the `on_round` of jobs in the thread that has started them, while each job waits for its call.
+
+    TensorBoard's writers, MLflow's runs and matplotlib belong to the thread that has opened them.
+    """
+
+    def __init__(self) -> None:
+        self._calls: queue.SimpleQueue[tuple[OnRound, CommittedRound, threading.Event] | None] = queue.SimpleQueue()
+        self._is_closed = False
+
+    def relayed(self, on_round: OnRound) -> OnRound:
+        """Return the function that a job calls instead."""
+        require_function(on_round)
+
+        def relay(round_: CommittedRound) -> None:
+            done = threading.Event()
+            self._calls.put((on_round, round_, done))
+            while not self._is_closed and not done.wait(_LOOK_S):
+                pass
+
+        return relay
+
+    def serve(self, seconds: float) -> None:
+        """Wait for a call or for `wake`, and make the call. It raises whatever that raises."""
+        try:
+            call = self._calls.get(timeout=seconds)
+        except queue.Empty:
+            return
+        if call is not None:
+            on_round, round_, done = call
+            with TURN:  # It may use the random numbers on which another organisation's `fit` depends.
+                _call(on_round, round_)
+            done.set()
+
+    def wake(self, *_: object) -> None:
+        """End the waiting of `serve`. Thread-safe."""
+        self._calls.put(None)
+
+    def close(self) -> None:
+        """Let the jobs continue without their calls."""
+        self._is_closed = True
+
+
+def _call(on_round: OnRound, round_: CommittedRound) -> None:
+    try:
+        on_round(round_)
+    except Exception as error:
+        error.add_note(f"This happened in `on_round`, for model {round_.number}. The same call continues the task.")
+        raise
+
+
+def require_function(on_round: Any) -> OnRound:
+    """Return `on_round`.
+
+    Raises:
+        OptionError: It cannot be called.
+    """
+    if not callable(on_round):
+        raise OptionError(
+            f"`on_round` is a {type(on_round).__name__}, not a function",
+            remedy="Pass one such as `lambda round: print(round.number, round.metrics)`.",
+        )
+    function: OnRound = on_round
+    return function

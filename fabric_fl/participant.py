@@ -22,6 +22,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self
 
 from fabric_fl import notebook
+from fabric_fl._waivers import Accept
 from fabric_fl.aggregation import AggregationWorker
 from fabric_fl.blobs import BlobStore
 from fabric_fl.jobs import workflow
@@ -36,7 +37,6 @@ from fabric_fl.learning.disclosure.rules import OwnRules
 from fabric_fl.learning.factory import trainer_for_task
 from fabric_fl.learning.own_code.local_metrics import LocalMetrics
 from fabric_fl.learning.registry import kind_of
-from fabric_fl.learning.torch.distributed import rank
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.wallet import Wallet
 from fabric_fl.models import CommittedModel
@@ -217,7 +217,7 @@ class Participant:
         """Register this organisation on the ledger; repeating it changes nothing."""
         self.ledger.register(name, description)
 
-    def create_task(self, id: str, model: Any = None, *, accept: bool = False, **fields: Any) -> Task:  # noqa: A002
+    def create_task(self, id: str, model: Any = None, *, accept: Accept = False, **fields: Any) -> Task:  # noqa: A002
         """Create a task, and lock its reward budget. Repeating the call changes nothing.
 
         The task is masked only if `masking` is given. By default all registered organisations train.
@@ -228,7 +228,8 @@ class Participant:
                 `torch.nn.Module`, with `input`, the shape of one example; `weights_of(model)`, to train any model with
                 your own code; the result of `describe_mlp`; or the `model` field of a task file, such as
                 `{"kind": "logistic"}`.
-            accept: Create it although, together with other tasks, it reveals a single organisation's update.
+            accept: The check to waive, or a list of them; True waives both. `revealed-update`: with other tasks, it
+                reveals an organisation's update. `site-column`: a column of an analysis identifies the organisations.
             fields: Those of a task file, with the same checks; see docs/tasks.md. Also `loss`, `client_optimizer` and
                 `server_optimizer`, as names or objects. A compiled model or a `model_fn` has its own.
 
@@ -250,7 +251,7 @@ class Participant:
         *,
         holdout: Any = None,
         stop: threading.Event | None = None,
-        accept: bool = False,
+        accept: Accept = False,
         without_noise: bool = False,
         progress: bool | None = None,
         approval: str | None = None,
@@ -259,7 +260,8 @@ class Participant:
     ) -> Result:
         """Take part in a task until it has ended, with the trainer that its kind of model needs.
 
-        `evaluate` and `compare` then use the same data. After any interruption, the same call continues.
+        `evaluate` and `compare` then use the same data. After any interruption, the same call continues. At the end,
+        it waits up to a minute for the last payments; `on_wait` is called if they are not final then.
 
         Args:
             task: ID of the task.
@@ -291,19 +293,17 @@ class Participant:
         if has_trainer:
             self._use_given()
         if record.id != task:  # The kind of model is not known until the records are counted.
-            if rank():  # Rank 0 counts them.
-                if not self.await_task(task, record, stop):
-                    return self.result(record.id)
-            else:
-                if not has_trainer:
-                    self._use_new(record, data, holdout, {name: options[name] for name in options.keys() & {"reading"}})
-                if workflow.count_first(member, task, choices) is not None:
-                    return self.result(record.id)
-                table = self.table
+            if not has_trainer:
+                self._use_new(record, data, holdout, {name: options[name] for name in options.keys() & {"reading"}})
+            if not workflow.count_in_one_rank(member, task, record, choices):
+                return self.result(record.id)
+            table = self.table
             record = self.ledger.task(task)
         if not has_trainer:
             self._use_new(record, data, holdout, options, table)
-        result = self._result(workflow.run(member, task, choices, then=partial(self._report_benefit, stop)))
+        model = workflow.run(member, task, choices, then=partial(self._report_benefit, stop))
+        workflow.await_settlement(member, model.task, stop)
+        result = self._result(model)
         if rounds is not None and not choices.is_stopped and result.committed.task.id == task:
             rounds.report(result.history)  # An organisation that does not validate ends before the last settlement.
         return result
@@ -357,7 +357,7 @@ class Participant:
         task: str,
         *,
         stop: threading.Event | None = None,
-        accept: bool = False,
+        accept: Accept = False,
         without_noise: bool = False,
         progress: bool | None = None,
         approval: str | None = None,
@@ -369,8 +369,9 @@ class Participant:
         Args:
             task: ID of the task.
             stop: when it is set, the job ends after its current step.
-            accept: join a masked task even if its sums, with those of other tasks, reveal an organisation's update.
-                Also join or continue a task with noise whose models learn nothing.
+            accept: the check to waive, or a list of them; True waives both. `revealed-update` joins a masked task even
+                if its sums, with those of other tasks, reveal an organisation's update. `noisy-model` joins or
+                continues a task with noise whose models learn nothing.
             without_noise: train without noise although the organisation has privacy budgets. No budget covers this.
             progress: show a progress bar; by default, only in a notebook.
             approval: the digest of the approved page, which is recorded on the ledger when the organisation joins.
@@ -383,8 +384,8 @@ class Participant:
         Raises:
             LedgerRefused: the task does not exist, this organisation is not registered, or the contract rejects a call
                 for a lasting reason.
-            ShownError: the sums of this task and of others would reveal an organisation's update, and `accept` is not
-                set. This is checked once, before joining.
+            ShownError: the sums of this task and of others would reveal an organisation's update, and `accept` does
+                not waive that. This is checked once, before joining.
             JobRunningError: another process takes part in the task from the same private folder.
             ApprovalMissing: an approver of this organisation has declined the task or withdrawn an approval; or
                 participant.json says `"approval": "always"`, and there is none.

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal, cast
 
+from fabric_fl._waivers import Accept
 from fabric_fl.aggregation import AggregationWorker
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.jobs.approval_policy import ApprovalPolicy
@@ -50,7 +51,7 @@ class RunOptions:
     """
 
     stop: threading.Event | None = None
-    accept: bool = False
+    accept: Accept = False
     without_noise: bool = False
     progress: bool | None = None
     approval: str | None = None

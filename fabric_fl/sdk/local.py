@@ -46,15 +46,23 @@ logger = logging.getLogger(__name__)
 _LOOK_S = 0.25
 _READY_S = 300.0  # Fabric's own programs need a minute on a busy computer.
 _GUARD = """\
-import sys
-if not sys.stdin.read():
+import os, select, sys
+def has_input(seconds):
+    return select.select([0], [], [], seconds)[0]
+parent = os.getppid()
+while not has_input(1) and os.getppid() == parent:
+    pass
+if not (has_input(0) and os.read(0, 1)):
     import shutil
     from fabric_fl import network
     network.down(sys.argv[1])
     for temporary in sys.argv[2:]:
         shutil.rmtree(temporary, ignore_errors=True)
 """
-"""A program that ends the network if its input closes without a word, as it does when this process is killed."""
+"""A program that ends the network if this process ends without a word, as it does when it is killed.
+
+It does not wait for the end of its input, which forked workers keep open.
+"""
 
 
 def local_network(
@@ -161,7 +169,9 @@ class LocalNetwork(Mapping[str, Participant]):
                 jobs[name] = partial(me.await_task, task, record, stop)
         is_shown = (in_cell() or sys.stderr.isatty()) if shown is None else shown
         result: Result = self._run(task, jobs, stop, caller, shown=is_shown)[trainers[0]]
-        return result
+        if self[trainers[0]].msp_id in record.validators or stop.is_set():
+            return result
+        return self[trainers[0]].result(result.committed.task.id)  # The validators may have settled later.
 
     def close(self) -> None:
         """End the network and every organisation's connection."""

@@ -90,13 +90,17 @@ class Totals:
         """Return the different cells that may be labels."""
         return {cell for cell in cells if isinstance(cell, str)}
 
+    def is_filled(self, cells: Sequence[object]) -> bool:
+        """Return whether no cell is empty."""
+        return all(cells)
+
     def _plausible(self, rows: Rows, count: int, later: Callable[[], Iterable[Row]]) -> set[int]:
         """Return the rows of totals that are recognised whatever their numbers are."""
         totals: set[int] = set()
         for position in {0, *self._texts[:_LAST]}:
             others = [other for other in self._texts if other != position]
             cells = rows.column(position)
-            if others and all(rows.column(others[0])):
+            if others and self.is_filled(rows.column(others[0])):
                 if position in self._texts and not self._above:
                     self._values.update(map(heading, self._labels(cells)))
                 continue

@@ -622,6 +622,8 @@ class _Reading:
         names = [self._header_row[position] for position in plan.place.positions.values()] if plan.place else []
         if isinstance(cells, TypedCells):
             return cells.are_in(names)
+        if not any(name in iter(cells) for name in names):  # Nearly no block has one, which this shows faster.
+            return np.zeros(len(cells), np.bool_)
         return np.fromiter((cell in names for cell in cells), np.bool_, len(cells))
 
     def _exclude(self, numbers: Numbers, rows: Stretch, is_sparse: Mask, repeats_name: Mask) -> list[int]:

@@ -8,6 +8,7 @@ import math
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import islice
 from typing import Self, TypeVar
 
 import numpy as np
@@ -107,7 +108,10 @@ class Unnamed:
     @property
     def counts(self) -> Counter[object]:
         """Return how many records each patient or machine has."""
-        for cell, _ in self._counts.most_common(_NAMELESS):
+        are_single = self._counts.total() == len(self._counts)  # Then the first are the most common, without a search.
+        for cell, _ in (
+            [*islice(self._counts.items(), _NAMELESS)] if are_single else self._counts.most_common(_NAMELESS)
+        ):
             if word_of(cell) in NOTHING | {""}:
                 del self._counts[cell]
         return self._counts

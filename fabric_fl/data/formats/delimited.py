@@ -9,13 +9,14 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
-from itertools import islice
+from io import StringIO
+from itertools import chain, islice
 from pathlib import Path
 from typing import TYPE_CHECKING, TextIO
 
 from fabric_fl.data.clarifications import QUOTED_ROWS
 from fabric_fl.data.errors import TableError
-from fabric_fl.data.formats.source import HEAD, Layout, Multiline, Row
+from fabric_fl.data.formats.source import HEAD, ROWS_OF_PART, Layout, Multiline, Row
 from fabric_fl.data.parsing.header import header_row
 from fl_device.textfile import BLANKS, OR_WINDOWS, Encoding, encoding_of, joined, mended, told_of
 
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
 MAX_BYTES = 2 << 30
 MAX_LINE = 1 << 20  # characters
 
+_BLOCK = 1 << 16  # characters
 _SEPARATORS = {"commas": ",", "semicolons": ";", "tabs": "\t", "vertical bars": "|", "blanks": BLANKS}
 _MANY_ZEROS = re.compile("\0{5,}")
 _SEPARATED = re.compile(r"[;|,]$")  # where cells end so, blanks separate nothing
@@ -155,39 +157,51 @@ class _Text:
             raise TableError(f"{self.path} cannot be read: {error.strerror}", code="FL-DATA-FILE") from None
 
     def rows(self, position: int = 0, number: int = 0) -> Iterator[Row]:
+        return chain.from_iterable(self._batches(position, number))
+
+    def _batches(self, position: int, number: int) -> Iterator[Iterable[Row]]:
+        """Yield a few rows at a time. Those before a faulty row are yielded before the error is raised."""
+        batch: list[Row] = []
         try:
             with self.opened() as file:
                 file.seek(position)
                 if self.by_line:
-                    yield from self._split(file)
+                    yield self._split(file)
                     return
-                reader = self._reader(self._lines(file))
-                line = 0
-                for row in reader:
-                    number += 1
-                    line += 1
-                    if reader.line_num == line:
-                        yield row
-                    else:
-                        line = reader.line_num
-                        yield Multiline(row, self.separator)
+                reader = self._reader(self._separated(chain.from_iterable(_blocks(file, self.path))))
+                while True:
+                    line = reader.line_num
+                    try:
+                        batch.extend(islice(reader, ROWS_OF_PART))
+                    except (csv.Error, TableError):
+                        yield map(self._marked, batch)
+                        raise
+                    if not batch:
+                        return
+                    yield batch if reader.line_num - line == len(batch) else map(self._marked, batch)
+                    number, batch = number + len(batch), []
         except csv.Error as error:
             raise TableError(
-                f"{self.path.name}, row {number + 1}: a quotation mark is not closed, or is in the middle of a cell "
-                f"({error})",
+                f"{self.path.name}, row {number + len(batch) + 1}: a quotation mark is not closed, or is in the "
+                f"middle of a cell ({error})",
                 code="FL-DATA-QUOTES",
                 remedy=f"Correct that row. If no cell has several lines, pass --answer {QUOTED_ROWS}=rows instead.",
             ) from None
 
-    def _lines(self, file: TextIO) -> Iterator[str]:
-        lines = _lines(file, self.path)
+    def _marked(self, row: Row) -> Row:
+        text = "".join(map(str, row))
+        return Multiline(row, self.separator) if "\n" in text or "\r" in text else row
+
+    def _separated(self, lines: Iterator[str]) -> Iterator[str]:
         return map(joined, lines) if self.separator == BLANKS else lines
 
     def _reader(self, lines: Iterable[str]) -> Reader:
         return csv.reader(lines, delimiter=self.separator, skipinitialspace=True, strict=True)
 
     def _split(self, file: TextIO) -> Iterator[Row]:
-        return map(self._cells, self._lines(file)) if self.by_line else self._reader(self._lines(file))
+        """Return the rows. No line is read ahead, so that the file's position is that of the next row."""
+        lines = self._separated(_lines(file, self.path))
+        return map(self._cells, lines) if self.by_line else self._reader(lines)
 
     def _cells(self, line: str) -> Row:
         """Return the cells of one line. If its quotation marks do not pair up, those around single cells count."""
@@ -198,13 +212,23 @@ class _Text:
             return [cell[1:-1] if len(cell) > 1 and cell[0] == cell[-1] == '"' else cell for cell in cells]
 
 
+def _blocks(file: TextIO, path: Path) -> Iterator[Iterable[str]]:
+    """Yield the lines of `_lines` in blocks, without a Python step for each, as long as none needs mending."""
+    position = file.tell()
+    while text := file.read(_BLOCK):
+        end = file.readline(_BLOCK)
+        if len(end) == _BLOCK or "\0" in text or "\0" in end:
+            file.seek(position)
+            yield _lines(file, path)
+            return
+        yield StringIO(text + end, newline="")
+        position = file.tell()
+
+
 def _lines(file: TextIO, path: Path) -> Iterator[str]:
     """Yield the lines as the program wrote them, without what a power cut left."""
     line = ""
     while part := file.readline(MAX_LINE):
-        if not line and len(part) < MAX_LINE and "\0" not in part:  # Nearly every line is such a one.
-            yield part
-            continue
         line += part
         if len(part) == MAX_LINE:  # perhaps because zeros stand there
             line = _MANY_ZEROS.sub("\0" * 4, line)

@@ -162,6 +162,10 @@ class _Cells(TypedCells):
         used = distinct(codes[self._rows][slice(None) if among is None else among].astype(np.int64))
         return [words[code] for code in used.values.tolist()], used.places
 
+    def different(self) -> list[str]:
+        cells = self._column.series[self._rows]
+        return [cells[0]] if (cells == cells[0]).all() else cells.unique().to_list()
+
     def are_in(self, texts: Sequence[object]) -> Mask:
         return self._column.series[self._rows].is_in(texts).to_numpy()
 

@@ -223,6 +223,10 @@ class TypedCells(Sequence[object]):
         """Return the different texts of all cells or of some, and the index of each cell's text."""
 
     @abstractmethod
+    def different(self) -> list[str]:
+        """Return the different texts."""
+
+    @abstractmethod
     def are_in(self, texts: Sequence[object]) -> npt.NDArray[np.bool_]:
         """Return which cells are one of these texts."""
 

@@ -21,8 +21,8 @@ _SIDES = [tuple(pair.split()) for pair in _PAIRS.split(",")]
 """The words for a debit and for a credit."""
 _NEGATIVE = {"debit": {debit for debit, _ in _SIDES}, "credit": {credit for _, credit in _SIDES}}
 _BOUNDS = frozenset(("<", ">", "<=", ">=", "≤", "≥"))
+_SIGNS = _BOUNDS.union(*_SIDES)
 _FEW = 40  # different cells
-_LONGEST = 12  # characters
 
 
 class Qualifiers:
@@ -65,9 +65,14 @@ class Qualifiers:
                 skipped = {*excluded}
                 cells = [cell for index, cell in enumerate(cells) if index not in skipped]
             with suppress(TypeError):  # A DataFrame may hold lists.
-                seen.update(cells.words()[0] if isinstance(cells, TypedCells) else cells)
-            if len(seen) > _FEW or any(len(word_of(cell)) > _LONGEST for cell in seen):
+                seen.update(cells.different() if isinstance(cells, TypedCells) else cells)
+            if len(seen) > _FEW or not self._may_qualify({*map(word_of, seen)} - NOTHING - {"", "="}):
                 del self._cells[position]
+
+    def _may_qualify(self, words: set[str]) -> bool:
+        """Return whether a column with these words so far can still turn out to be a qualifier."""
+        units = [unit for column, _ in self._read.values() for unit in conversions(column)]
+        return not words or any(word in _SIGNS or is_unit(word) or find_unit(word, units) for word in words)
 
     def questions(self) -> Iterator[Question]:
         """Yield a question for each unused column that has units, currencies, signs or comparisons."""

@@ -22,3 +22,7 @@ class Totals(totals.Totals):
         if isinstance(cells, TypedCells):
             return set(cells.words(~np.isfinite(cells.numbers(POINT)))[0])
         return super().texts_of(cells)
+
+    def is_filled(self, cells: Sequence[object]) -> bool:
+        """Return whether no cell is empty."""
+        return not cells.are_in([""]).any() if isinstance(cells, TypedCells) else super().is_filled(cells)

@@ -48,6 +48,7 @@ SLOW = (
     "unit/workspace/test_what_leaves.py",
     "unit/reporting/test_headline.py",
     "unit/jobs/test_buckets.py",
+    "unit/jobs/test_combinations.py",
     "unit/jobs/test_crossing_task.py",
     "unit/jobs/test_horizon.py",
     "unit/jobs/test_living_differences.py",

@@ -1,0 +1,135 @@
+"""Federated training in plain numpy, from the papers and the manual. It imports nothing of the product.
+
+The network has two inputs, three tanh units and one output, and minimises the mean squared error. Its weights are one
+vector: the first kernel and bias, then the second kernel and bias.
+
+References:
+    McMahan et al. 2017 (FedAvg); Li et al. 2020 (FedProx); Hsu et al. 2019 (FedAvgM); Reddi et al. 2021, Algorithm 2.
+    Yin et al. 2018 (median, trimmed mean); Blanchard et al. 2017 (Krum), with the neighbours of docs/codec.md.
+    Karimireddy et al. 2020 (SCAFFOLD), with the differences that docs/models.md states.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import numpy as np
+from independent_round import H
+
+Data = tuple[np.ndarray, np.ndarray]
+LAST_LAYER = np.arange(13) >= 9
+
+
+def gradient(w: np.ndarray, x: np.ndarray, y: np.ndarray) -> np.ndarray:
+    hidden = np.tanh(x @ w[:6].reshape(2, 3) + w[6:9])
+    error = 2 * (hidden @ w[9:12] + w[12] - y) / len(y)
+    inner = np.outer(error, w[9:12]) * (1 - hidden**2)
+    return np.concatenate([(x.T @ inner).ravel(), inner.sum(axis=0), hidden.T @ error, [error.sum()]])
+
+
+class Federation:
+    """The members and the server of one task.
+
+    Args:
+        task: The task's JSON. `own`, if it is there, stands for the last layer.
+        initial: The initial weights.
+        data: Each member's features and labels.
+
+    Attributes:
+        w: The common model.
+        has_clipped: Whether a bound has changed any update.
+    """
+
+    def __init__(self, task: Mapping[str, Any], initial: np.ndarray, data: Mapping[str, Data]) -> None:
+        self.w, self.has_clipped = initial.astype(float), False
+        self._task, self._training, self._data = task, task["training"], data
+        self._is_own = LAST_LAYER & ("own" in task)
+        self._own = dict.fromkeys(data, self.w)
+        self._correction = {member: np.zeros(13) for member in data}
+        self._largest_weight = dict.fromkeys(data, 0.0)
+        self._m, self._v = np.zeros(13), np.full(13, float(task["server"].get("initial_preconditioner_value", 0)))
+
+    def run_round(self, j: int, trained: Mapping[str, int], summands: Sequence[Sequence[str]]) -> set[str]:
+        """Make the j-th model, and return whose updates are in it.
+
+        Args:
+            j: The number of the model.
+            trained: Who has trained for it, and last in which round.
+            summands: Whose updates have arrived: each member by itself, or whole masked groups.
+        """
+        sent = {member: self._clipped(self._train(member, j, number)) for member, number in trained.items()}
+        sizes = {member: len(self._data[member][1]) for member in sent}
+        totals = [sum(sizes[member] for member in group) for group in summands]
+        means = [np.average([sent[m] for m in group], 0, [sizes[m] for m in group]) for group in summands]
+        lower_median = sorted(totals)[(len(totals) - 1) // 2]
+        weights = np.minimum(totals, self._task["aggregation"].get("heaviest", math.inf) * lower_median)
+        kept, mean = self._combine(np.array(means), weights)
+        if self._training.get("algorithm") == "scaffold":
+            most = max(sizes[member] for group in summands for member in group)
+            length = self._rate(j) * self._training["epochs"] * math.ceil(most / self._training["batch_size"])
+            for group, weight, total in zip(summands, weights, totals, strict=True):
+                for member in group:
+                    self._correct(member, weight * sizes[member] / total, (sent[member] - mean) / length)
+        self._step(mean)
+        return {member for index in kept for member in summands[index]}
+
+    def _rate(self, j: int) -> float:
+        decay = float(self._training.get("decay", 1)) ** ((j - 1) // self._training.get("decay_every", 1))
+        return float(self._training["learning_rate"]) * decay
+
+    def _train(self, member: str, j: int, number: int) -> np.ndarray:
+        (x, y), batch = self._data[member], self._training["batch_size"]
+        seed = int(H("fl/train/v1", self._task["id"], j if "masking" in self._task else number, member)[:16], 16) >> 1
+        w = first = np.where(self._is_own, self._own[member], self.w)
+        for epoch in range(self._training["epochs"]):
+            order = np.random.default_rng((seed, epoch)).permutation(len(y))
+            for rows in np.split(order, range(batch, len(y), batch)):
+                pull = float(self._training.get("mu", 0)) * (w - first)
+                w = w - self._rate(j) * (gradient(w, x[rows], y[rows]) + pull - self._correction[member])
+        self._own[member] = w
+        return np.where(self._is_own, 0, first - w)
+
+    def _clipped(self, update: np.ndarray) -> np.ndarray:
+        limit = self._task["quantisation"]["bound"] / 2 ** self._task["quantisation"]["f"]
+        sent = np.clip(update, -limit, limit)
+        sent = sent * min(1.0, float(self._task["aggregation"].get("norm", math.inf)) / np.linalg.norm(sent))
+        self.has_clipped |= not np.array_equal(sent, update)
+        return sent
+
+    def _combine(self, updates: np.ndarray, weights: np.ndarray) -> tuple[Sequence[int], np.ndarray]:
+        """Return which updates the rule keeps, and their mean."""
+        rule, liars = self._task["aggregation"]["rule"], self._task["aggregation"].get("byzantine")
+        every = range(len(updates))
+        if rule in ("none", "norm-bound"):
+            return every, np.average(updates, 0, weights)
+        if rule == "median":
+            return every, np.median(updates, axis=0)
+        if rule == "trimmed-mean":
+            return every, np.sort(updates, axis=0)[liars:-liars].mean(axis=0)
+        distances = ((updates[:, np.newaxis] - updates) ** 2).sum(axis=2)
+        scores = np.sort(distances)[:, : len(updates) - liars].sum(axis=1)  # The nearest is the update itself.
+        kept = np.argsort(scores, kind="stable")[: 1 if rule == "krum" else len(updates) - liars]
+        return list(kept), updates[kept].mean(axis=0)
+
+    def _correct(self, member: str, weight: float, change: np.ndarray) -> None:
+        total = self._largest_weight[member] * self._correction[member] + weight * change
+        self._largest_weight[member] = max(self._largest_weight[member], weight)
+        self._correction[member] = total / self._largest_weight[member]
+
+    def _step(self, d: np.ndarray) -> None:
+        step = self._task["server"]["step"]
+        given = {name: float(value) for name, value in self._task["server"].items() if name != "step"}
+        if step in ("fedavg", "fedavgm"):
+            self._m = given.get("momentum", 0) * self._m + d
+            self.w = self.w - given["learning_rate"] * self._m
+            return
+        beta_1, beta_2 = given.get("beta_1", 0), given.get("beta_2", 0)
+        self._m = beta_1 * self._m + (1 - beta_1) * d
+        self._v = {
+            "fedadagrad": self._v + d**2,
+            "fedadam": beta_2 * self._v + (1 - beta_2) * d**2,
+            "fedyogi": self._v - (1 - beta_2) * d**2 * np.sign(self._v - d**2),
+        }[step]
+        self.w = self.w - given["learning_rate"] * self._m / (np.sqrt(self._v) + given["epsilon"])

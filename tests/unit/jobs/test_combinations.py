@@ -1,0 +1,271 @@
+"""Every allowed pair of a task's options and mishaps gives the oracle's models, keeps all tokens, and passes the audit.
+
+The ledger only says who was asked and who answered in each round. The oracle computes everything else.
+"""
+
+import random
+import threading
+from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
+from itertools import combinations
+
+import grpc
+import numpy as np
+import pytest
+from soaking import times
+from training_oracle import Federation, gradient
+from waiting import wait_for
+
+from fabric_fl import FabricFLError, Participant
+from fabric_fl.audit import replay_task
+from fabric_fl.blobs import BlobReader, BlobStore
+from fabric_fl.learning import describe_mlp
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.memory import MemoryLedger
+from hlf.gateway.errors import CommitStatusError, EvaluateError
+
+pytestmark = pytest.mark.soak
+
+SWITCHES = ("masks", "sampling", "decay", "own", "unequal", "clipping", "absence", "restart", "outage")
+OPTIONS = {
+    "algorithm": (None, "fedprox", "scaffold"),
+    "server": ("fedavg", "fedavgm", "fedadagrad", "fedadam", "fedyogi"),
+    "rule": ("none", "norm-bound", "median", "trimmed-mean", "krum", "multi-krum"),
+    "sending": ("sealed", "in two steps"),
+    "scoring": ("merit", "standing", "leave-one-out", "none"),
+    **dict.fromkeys(SWITCHES, (False, True)),
+}
+WEIGHTED = OPTIONS["rule"][:2]
+FORBIDDEN = [
+    *((("algorithm", "scaffold"), ("server", step)) for step in OPTIONS["server"][1:]),
+    *((("algorithm", "scaffold"), ("rule", rule)) for rule in OPTIONS["rule"][2:]),
+    (("scoring", "leave-one-out"), ("masks", True)),
+    (("masks", True), ("sampling", True)),
+]
+PLAINEST = {name: values[0] for name, values in OPTIONS.items()}
+TASK, ROUNDS, BUDGET = "task", 4, 100_003
+NETWORK = describe_mlp([2, 3, 1], "mean_squared_error")
+UNEQUAL = (9, 14, 61, 20, 37)
+
+
+def pairs_of(case):
+    return set(combinations(case.items(), 2))
+
+
+def covering(seed):
+    """Draw cases until every allowed pair has occurred: each time the one with most new pairs among some."""
+    draw = random.Random(seed)
+    items = [(name, value) for name, values in OPTIONS.items() for value in values]
+    missing = [pair for pair in combinations(items, 2) if pair[0][0] != pair[1][0] and pair not in FORBIDDEN]
+    while missing:
+        drawn = ({name: draw.choice(values) for name, values in OPTIONS.items()} | dict(missing[0]) for _ in range(300))
+        allowed, wanted = (case for case in drawn if pairs_of(case).isdisjoint(FORBIDDEN)), set(missing)
+        best = max(allowed, key=lambda case: len(pairs_of(case) & wanted))
+        missing = [pair for pair in missing if pair not in pairs_of(best)]
+        yield best
+
+
+def name_of(case):
+    return "+".join(name if value is True else value for name, value in case.items() if value).replace(" ", "-")
+
+
+def examples(site, count):
+    x = np.random.default_rng(site).normal(site % 3 - 1, 1, (count, 2)).astype(np.float32).astype(float)
+    return x, (x @ [1 - site % 4, 0.5] + site % 2).astype(np.float32).astype(float)
+
+
+class KilledError(Exception):
+    pass
+
+
+class Unreliable:
+    """A member's connection. In an outage, its next transaction loses its answer, and then a read fails."""
+
+    def __init__(self, contract):
+        self._contract, self.failures = contract, 0
+
+    def submit(self, *args):
+        answer = self._contract.submit(*args)
+        if self.failures == 2:
+            self.failures = 1
+            raise CommitStatusError("connection refused", grpc_code=grpc.StatusCode.UNAVAILABLE)
+        return answer
+
+    def evaluate(self, *args):
+        if self.failures == 1:
+            self.failures = 0
+            raise EvaluateError("connection refused", grpc_code=grpc.StatusCode.UNAVAILABLE)
+        return self._contract.evaluate(*args)
+
+
+class Trial:
+    """The members of one case, on a ledger in memory. The first three validate, and the others may be absent."""
+
+    def __init__(self, case, folder, worker):
+        self.case, self._folder, self._worker = case, folder, worker
+        draw = random.Random(name_of(case))
+        self.groups = (draw.choice((1, 2)) if case["rule"] in WEIGHTED else 3) if case["masks"] else 0
+        self.members = [f"Org{number + 1}MSP" for number in range(max(3 * self.groups, 4 + case["sampling"]))]
+        sizes = [UNEQUAL[site % 5] if case["unequal"] else 16 for site in range(len(self.members))]
+        self.data = {member: examples(site, sizes[site]) for site, member in enumerate(self.members)}
+        self.stores = {member: BlobStore(folder / member / "store") for member in self.members}
+        self._chain = MemoryLedger(self.members)
+        self._connections = {member: Unreliable(self._chain.client(member)._contract) for member in self.members}
+        self.ledger = self._chain.client(self.members[0])
+        self._fatal = draw.choice(("trained", "journaled", "submitted", "aggregated", "attested", "committed"))
+        self.trained = []
+        self.mishaps = {name for name in ("absence", "restart", "outage") if case[name]}
+        self._lock = threading.Lock()
+
+    def create(self):
+        self.ledger.init_consortium()
+        for member in self.members:
+            self._chain.client(member).register(member)
+        for member in self.members[: len(self.members) // 2 + 1]:
+            self._chain.client(member).issue("budget", self.members[0], BUDGET)
+        with self.participant(self.members[0]) as me:
+            return me.create_task(TASK, NETWORK, **self._fields())
+
+    def _fields(self):
+        case = self.case
+        training = {"learning_rate": 0.05, "epochs": 2, "batch_size": 8}
+        training |= {"algorithm": case["algorithm"]} if case["algorithm"] else {}
+        training |= {"mu": 0.5} if case["algorithm"] == "fedprox" else {}
+        training |= {"decay": 0.7} if case["decay"] else {}
+        rule = {"rule": case["rule"]} | ({"heaviest": 2} if case["rule"] in WEIGHTED else {})
+        rule |= {"norm": 0.1 if case["clipping"] else 50} if case["rule"] == "norm-bound" else {}
+        fields = {
+            "rounds": ROUNDS,
+            "training": training,
+            "aggregation": rule,
+            "sending": case["sending"],
+            "server": {"step": case["server"]} | ({"learning_rate": 0.8} if case["server"] == "fedavg" else {}),
+            "scoring": {"rule": case["scoring"]},
+            "budget": 0 if case["scoring"] == "none" else BUDGET,
+            "validators": self.members[:3],
+            "k": len(self.members) - case["sampling"],
+            "min_updates": len(self.members) - case["sampling"] if self.groups in (1, 3) else 3,
+        }
+        fields |= {"masking": {"groups": self.groups}} if self.groups else {}
+        fields |= {"own": ["dense_1/*"]} if case["own"] else {}
+        return fields | ({"quantisation": {"bound": 2**20}} if case["clipping"] else {})
+
+    def participant(self, member):
+        signed = self._chain.client(member)._signed
+        return Participant(
+            member,
+            FLLedger(self._connections[member], self._chain.events, patience=0, signed=signed),
+            private=self._folder / member / "private",
+            store=self.stores[member],
+            others=self.stores,
+            worker=self._worker,
+            on_step=lambda step, _, number: self._after(member, step, number),
+            on_wait=lambda _: None,
+        )
+
+    def run(self):
+        """Return each member's result."""
+        stop = threading.Event()
+        with ThreadPoolExecutor(len(self.members)) as pool:
+            jobs = [pool.submit(self._job, member, stop) for member in self.members]
+            wait(jobs, 240, FIRST_EXCEPTION)
+            stop.set()
+            return [job.result() for job in jobs]
+
+    def _job(self, member, stop):
+        holdout = examples(self.members.index(member) + 12, 30)
+        try:
+            with self.participant(member) as me:
+                return me.train(TASK, self.data[member], holdout=holdout, stop=stop)
+        except KilledError:
+            return self._job(member, stop)
+
+    def _after(self, member, step, number):
+        if step == "trained":
+            self.trained.append((member, number))
+        if number >= 2 and step == "journaled" and member in self.members[3:] and self._happens("absence"):
+            self._close_without_one(number)
+        elif number >= 2 and step == self._fatal and self._happens("restart"):
+            raise KilledError
+        elif number >= 2 and step == "trained" and self._happens("outage"):
+            for connection in self._connections.values():
+                connection.failures = 2
+
+    def _happens(self, mishap):
+        """Return True once for each mishap of the case."""
+        with self._lock:
+            is_due = mishap in self.mishaps
+            self.mishaps.discard(mishap)
+        return is_due
+
+    def _close_without_one(self, number):
+        """Do what the validators do when their patience has ended, so that the test need not wait for it."""
+        round_ = self.ledger.round(TASK, number)
+        wait_for(lambda: len(self.ledger.status(TASK).submitted) == len(round_.selected) - 1, 120)
+        is_needed = round_.min_updates == len(round_.selected)
+        for validator in round_.validators:
+            self._chain.client(validator).vote(TASK, number, "abort" if is_needed else "close", 0)
+        (self.ledger.abort if is_needed else self.ledger.seal)(TASK, number)
+
+
+@pytest.mark.parametrize("case", [case for seed in range(times(1, 12)) for case in covering(seed)], ids=name_of)
+def test_a_task_gives_the_oracles_models_keeps_all_tokens_and_passes_the_audit(case, tmp_path, worker, monkeypatch):
+    monkeypatch.setattr("fabric_fl.jobs.retry._LOOK_S", 0)
+    trial = Trial(case, tmp_path, worker)
+    task, ledger = trial.create(), trial.ledger
+
+    results = trial.run()
+
+    assert {result.number for result in results} == {ROUNDS}
+    assert not trial.mishaps
+    oracle = Federation(task.to_json(), NETWORK.initial.tensors.flat(), trial.data)
+    rounds = {round_.number: round_ for round_ in ledger.rounds(TASK)}
+    with trial.participant(trial.members[0]) as me:
+        for model in ledger.models(TASK)[1:]:
+            trained = {member: number for member, number in trial.trained if rounds[number].j == model.j}
+            sent, groups = set(rounds[model.round].set), rounds[model.round].groups
+            summands = [group for group in groups or zip(trial.members) if sent.issuperset(group)]
+            assert oracle.run_round(model.j, trained, summands) == set(model.included)
+            np.testing.assert_allclose(me.model(TASK, model.j).tensors.flat(), oracle.w, atol=2e-5, rtol=0)
+    assert oracle.has_clipped == case["clipping"]
+
+    settled = [round_.settlement.payments for round_ in ledger.scores(TASK).rounds]
+    paid = {member: sum(payments.get(member, 0) for payments in settled) for member in trial.members}
+    assert sum(paid.values()) > 0 or not task.scoring.is_cumulative
+    returned = {task.sponsor: BUDGET - sum(paid.values())}
+    assert {member: ledger.balance(member) - returned.get(member, 0) for member in paid} == paid
+    for result in results:
+        assert {member: score.payment for member, score in result.scores.items() if score.payment} == {
+            member: tokens for member, tokens in paid.items() if tokens
+        }
+
+    replay = replay_task(ledger, BlobReader(BlobStore(tmp_path / "auditor"), trial.stores), TASK, tmp_path / "replay")
+    assert replay.identical, replay
+
+
+@pytest.mark.parametrize("pair", FORBIDDEN, ids=lambda pair: name_of(dict(pair)))
+def test_each_pair_that_is_left_out_is_rejected(pair, tmp_path, worker):
+    with pytest.raises(FabricFLError, match=r"scaffold needs|FL-TASK-MASKING"):
+        Trial(PLAINEST | dict(pair), tmp_path, worker).create()
+
+
+def test_the_manuals_scaffold_reaches_the_pooled_optimum_with_unequal_sizes_clipping_and_sampling():
+    """The oracle follows the manual where it differs from the paper, so this checks what the manual claims."""
+    data = {str(site): examples(site, size) for site, size in enumerate(UNEQUAL)}
+    x, y = (np.concatenate(parts) for parts in zip(*data.values(), strict=True))
+    slopes = {}
+    for algorithm in (None, "scaffold"):
+        task = {
+            "id": TASK,
+            "training": {"algorithm": algorithm, "learning_rate": 0.02, "epochs": 5, "batch_size": 16, "decay": 0.997},
+            "server": {"step": "fedavg", "learning_rate": 1},
+            "aggregation": {"rule": "norm-bound", "norm": 0.3},
+            "quantisation": {"f": 24, "bound": 2**30},
+        }
+        oracle, draw = Federation(task, NETWORK.initial.tensors.flat(), data), random.Random(0)
+        for j in range(1, 601):
+            selected = draw.sample(list(data), 4)
+            oracle.run_round(j, dict.fromkeys(selected, j), list(zip(selected)))
+        assert oracle.has_clipped
+        slopes[algorithm] = np.linalg.norm(gradient(oracle.w, x, y))
+
+    assert slopes["scaffold"] < 0.1 * slopes[None], slopes

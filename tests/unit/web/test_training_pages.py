@@ -104,7 +104,8 @@ def test_a_task_names_the_member_whose_updates_do_harm(pages):
     text = read(pages, "/tasks/first")
 
     assert text.index(f"The updates of Lakeview Medical Centre were {HARMFUL}.") < text.index("Accuracy , more")
-    assert text.index("Loss , less is better") < text.index("3 of 4 models running")
+    assert "Loss , less is better" in text
+    assert "Loss over the rounds" not in text  # That is the title of charts that are folded away.
     assert "Lakeview Medical Centre 0.00 90 0 for training 90 for checking" in text
 
 

@@ -114,7 +114,7 @@ def test_what_is_wrong_with_a_network_that_is_down_is_found(
         told = findings(home)
 
     assert [finding.problem for finding in told["Fabric's programs"]] == ["the program fabric-ca-client was not found"]
-    assert "hyperledger-fabric.readthedocs.io/en/latest/install.html" in told["Fabric's programs"][0].remedy
+    assert "`fabric-fl network install`" in told["Fabric's programs"][0].remedy
     assert [port.problem.partition(" (")[2] for port in told["ports"]] == [
         "orderers[0]) is taken by another process",
         "orderer1 admin) is taken by another process",

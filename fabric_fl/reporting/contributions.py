@@ -102,6 +102,7 @@ def creation_notices(task: Task) -> Iterator[str]:
     yield from _rule_notices(task)
     if task.budget and task.scoring.rule != "none":
         yield from _turn_notices(task)
+        yield from _krum_notices(task)
         yield from _checking_notices(task)
 
 
@@ -118,6 +119,18 @@ def _turn_notices(task: Task) -> Iterator[str]:
         yield (
             "With `k: 1`, harmful updates are paid in full: scores compare the updates of one round, so a single "
             "update always counts as average. To pay by contribution, set `k` to 2 or more."
+        )
+
+
+def _krum_notices(task: Task) -> Iterator[str]:
+    remedy = "To pay by contribution, use the rule `median`, `trimmed-mean` or `norm-bound`."
+    if task.aggregation.rule == "krum":
+        harm = ", in full even if it does harm" if task.scoring.is_cumulative else ""
+        yield f"The rule krum keeps one update in each round, and only that one is paid for training{harm}. {remedy}"
+    elif task.aggregation.rule == "multi-krum":
+        yield (
+            "The rule multi-krum excludes the most distant updates of each round, also honest ones, and these are not "
+            f"paid for training. {remedy}"
         )
 
 

@@ -145,6 +145,17 @@ def test_tables_are_counted_before_the_task_is_created_and_a_cursor_is_read_once
     assert set(result.model.predict({"age": 50})) == {"yes", "no"}
 
 
+def test_a_rank_that_is_a_separate_organisation_counts_its_records(network, tmp_path, monkeypatch):
+    (tmp_path / "schema.yaml").write_text(SCHEMA)
+    (tmp_path / "own.csv").write_text("age,sick\n" + "".join(f"{20 + n},{'yn'[n % 2]}\n" for n in range(60)))
+    network["North"].create_task("ranked", data=tmp_path / "schema.yaml", rounds=1, trainers=["North"])
+    monkeypatch.setattr("fabric_fl.jobs.workflow._HEAD_START_S", 0)
+    for name, value in {"RANK": "1", "WORLD_SIZE": "3", "MASTER_ADDR": "127.0.0.1"}.items():
+        monkeypatch.setenv(name, value)
+
+    assert network["North"].train("ranked", tmp_path / "own.csv").committed.task.id == "ranked"
+
+
 def test_if_one_fails_all_stop_and_the_same_call_continues(network):
     network["North"].create_task("again", MODEL, rounds=1)
     with pytest.raises(DataError, match="shape") as error:
@@ -197,7 +208,7 @@ def test_tokens_are_paid_spent_on_compute_and_offered(network):
     east.ledger.publish_prices("prices", {"gpu-hour": 7})
 
     for _ in range(2):
-        north.transfer("East", 10, request_id="once")
+        north.transfer("East", np.int64(10), request_id="once")
     north.ledger.confirm_order(north.order("East", "gpu-hour", 3).request_id)
     offer = north.offer(40, 1000)
 
@@ -209,6 +220,8 @@ def test_tokens_are_paid_spent_on_compute_and_offered(network):
         assert "East (Org3MSP)" in error.value.remedy
     with pytest.raises(LedgerRefused, match="FL-TOKEN-FUNDS"):
         north.transfer("East", 10**6)
+    with pytest.raises(LedgerRefused, match=r"1\.5 is not a whole number"):
+        north.transfer("East", 1.5)
 
 
 @pytest.mark.parametrize("names", ["North", [], ["North", "north"], ["North", ""], 3])
@@ -230,6 +243,18 @@ def test_a_directory_keeps_the_state_and_a_result_outlives_the_network(tmp_path)
         assert (network["North"].result("kept").digest, network["North"].balance()) == (result.digest, 50)
     with pytest.raises(NetworkError, match="holds a network of 1 organisations, not 2"):
         fl.local_network(["North", "South"], directory=tmp_path)
+
+
+FORKING = """
+import multiprocessing, fabric_fl as fl
+with fl.local_network(["North"]):
+    pool = multiprocessing.get_context("fork").Pool(1)
+pool.terminate()
+"""
+
+
+def test_closing_does_not_wait_for_forked_workers():
+    subprocess.run([sys.executable, "-c", FORKING], check=True, timeout=240)
 
 
 ENDLESS = """

@@ -42,8 +42,15 @@ FORBIDDEN = [
     (("masks", True), ("sampling", True)),
 ]
 PLAINEST = {name: values[0] for name, values in OPTIONS.items()}
+HARDEST = [
+    PLAINEST | dict.fromkeys(SWITCHES, True) | {"algorithm": "scaffold", "rule": rule, without: False}
+    for rule in WEIGHTED
+    for without in ("masks", "sampling")
+]
+"""SCAFFOLD carries state from round to round, so it also meets all switches at once."""
 TASK, ROUNDS, BUDGET = "task", 4, 100_003
 NETWORK = describe_mlp([2, 3, 1], "mean_squared_error")
+SEEDS = range(times(1, 12))
 UNEQUAL = (9, 14, 61, 20, 37)
 
 
@@ -207,7 +214,7 @@ class Trial:
         (self.ledger.abort if is_needed else self.ledger.seal)(TASK, number)
 
 
-@pytest.mark.parametrize("case", [case for seed in range(times(1, 12)) for case in covering(seed)], ids=name_of)
+@pytest.mark.parametrize("case", [*HARDEST, *(case for seed in SEEDS for case in covering(seed))], ids=name_of)
 def test_a_task_gives_the_oracles_models_keeps_all_tokens_and_passes_the_audit(case, tmp_path, worker, monkeypatch):
     monkeypatch.setattr("fabric_fl.jobs.retry._LOOK_S", 0)
     trial = Trial(case, tmp_path, worker)

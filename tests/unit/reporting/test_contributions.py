@@ -118,3 +118,13 @@ def test_a_notebook_draws_a_line_for_each_organisation():
 
     assert [list(line.get_ydata()) for line in axes.lines] == [[1.5, 1.5], [0.5, 0.5], [1.0], [1, 1]]
     assert [text.get_text() for text in axes.get_legend().get_texts()] == [r"_North \$\x\$", B, C, "average"]
+
+
+@pytest.mark.parametrize(("rule", "says"), [("krum", "in full even if it does harm"), ("multi-krum", "are not paid")])
+def test_the_creator_is_told_that_krum_decides_who_is_paid(rule, says):
+    fields = {"k": 3, "min_updates": 3, "aggregation": {"rule": rule, "byzantine": 1}}
+
+    (notice,) = creation_notices(task(**fields, budget=10))
+
+    assert says in notice
+    assert [*creation_notices(task(**fields, budget=0))] == []

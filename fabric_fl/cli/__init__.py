@@ -36,6 +36,7 @@ _COMMANDS = {
         "masks": ("fabric_fl.cli.masks:masks", "Check that all members mask their updates correctly."),
     },
     "Verify": {
+        "explain": ("fabric_fl.cli.explain:explain", "Explain what an error code means, and what to do."),
         "audit": ("fabric_fl.cli.audit:audit", "Recompute a task's rounds from the ledger and the stores."),
         "ledger": ("fabric_fl.cli.ledger:ledger", "Read ledger records and their history."),
     },

@@ -1,0 +1,59 @@
+"""`fabric-fl explain`: what an error code means, and what to do."""
+
+from __future__ import annotations
+
+import dataclasses
+import difflib
+from typing import TYPE_CHECKING
+
+import click
+
+from fabric_fl.cli.support.output import Output, with_output
+
+if TYPE_CHECKING:
+    from fabric_fl.cli.support.error_codes import Explanation
+
+_MOST_CASES = 12
+
+
+@click.command()
+@click.argument("code", required=False)
+@with_output
+def explain(code: str | None, out: Output) -> None:
+    """Explain what an error CODE means, and what to do.
+
+    The beginning of a code, such as FL-DATA, lists those that begin so. Without CODE, all are listed.
+    """
+    from fabric_fl.cli.support.error_codes import codes, explanation
+
+    known = codes()
+    wanted = "FL-" + (code or "").strip(" :").upper().replace("_", "-").removeprefix("FL-")
+    if wanted in known:
+        found = explanation(wanted)
+        out.text(_text(found), dataclasses.asdict(found))
+    elif listed := [each for each in known if each.startswith(wanted)]:
+        out.text("\n".join(listed), listed)
+    else:
+        similar = difflib.get_close_matches(wanted, known, n=1, cutoff=0.8)
+        advice = f"Did you mean {similar[0]}?" if similar else "It may come from a newer version or another package."
+        raise click.BadParameter(f"this version has no error {wanted}. {advice}", param_hint="CODE")
+
+
+def _text(found: Explanation) -> str:
+    page = click.HelpFormatter(max_width=120)
+    page.write_text(" ".join([f"{found.code}:", *found.meanings]) if found.meanings else found.code)
+    if found.cases:
+        with page.section("When it occurs"):
+            for case in found.cases[:_MOST_CASES]:
+                page.write_dl([("-", case.message)], col_spacing=1)
+                if case.remedy:
+                    page.write_dl([(" ", case.remedy)], col_spacing=1)
+            if len(found.cases) > _MOST_CASES:
+                page.write_text(f"--json lists all {len(found.cases)} cases.")
+    if found.remedies:
+        with page.section("What to do"):
+            page.write_dl([("-", remedy) for remedy in found.remedies], col_spacing=1)
+    if found.exceptions:
+        page.write_paragraph()
+        page.write_text(f"In Python: {', '.join(found.exceptions)}")
+    return page.getvalue().rstrip()

@@ -1,0 +1,77 @@
+"""`fabric-fl explain` says what the errors themselves say when they are raised."""
+
+import json
+
+import pytest
+from click.testing import CliRunner
+
+from fabric_fl.cli import main
+from fabric_fl.cli.support.error_codes import Case, explanations
+from fabric_fl.errors import FabricFLError
+from fabric_fl.learning import DataError
+from fl_chaincode.errors import HELP
+
+
+@pytest.fixture(scope="module")
+def known():
+    return explanations()
+
+
+def explain(*words):
+    return CliRunner().invoke(main, ["explain", *words])
+
+
+def subclasses(base):
+    for each in base.__subclasses__():
+        yield each
+        yield from subclasses(each)
+
+
+def test_every_refusal_of_the_contract_has_its_remedy(known):
+    assert [code for code, remedy in HELP.items() if remedy not in known[code].remedies] == []
+
+
+def test_every_loaded_exception_is_named_with_its_summary(known):
+    ours = [each for each in subclasses(FabricFLError) if each.__module__.startswith(("fabric_fl.", "hlf."))]
+
+    assert DataError in ours
+    for each in (each for each in ours if "code" in vars(each)):
+        assert each.__name__ in known[each.code].exceptions
+        assert any(meaning.startswith(each.__doc__.splitlines()[0]) for meaning in known[each.code].meanings)
+
+
+def test_a_narrowed_code_has_its_own_remedy_and_not_the_meaning_of_its_class(known):
+    found = known["FL-DATA-LABELS"]
+
+    assert DataError("", code="FL-DATA-LABELS").remedy in found.remedies
+    assert found.meanings == []
+    assert "DataError" in found.exceptions
+
+
+def test_a_message_keeps_its_remedy_and_has_gaps_for_what_is_computed(known):
+    remedy = "Choose a folder that exists, is writable and has free space. Nothing was changed."
+
+    assert Case("cannot write …: …", remedy) in known["FL-OUTPUT-FILE"].cases
+
+
+@pytest.mark.parametrize("typed", ["FL-TASK-QUORUM", "task-quorum", "FL-TASK-QUORUM:"])
+def test_the_command_prints_cause_and_remedy(typed):
+    printed = explain(typed).stdout
+
+    assert "is not a majority of" in printed
+    assert HELP["FL-TASK-QUORUM"] in printed
+
+
+def test_one_code_is_explained_as_in_the_whole_reference(known):
+    found = json.loads(explain("FL-DATA-SHAPE", "--format", "json").stdout)
+
+    assert [Case(**case) for case in found["cases"]] == known["FL-DATA-SHAPE"].cases
+    assert found["remedies"] == known["FL-DATA-SHAPE"].remedies
+
+
+def test_the_beginning_of_a_code_lists_codes_and_a_misspelt_one_gets_a_suggestion():
+    misspelt = explain("FL-TASK-QOURUM")
+
+    assert explain("FL-MOTION").stdout.split() == sorted(code for code in HELP if code.startswith("FL-MOTION"))
+    assert misspelt.exit_code == 2
+    assert "Did you mean FL-TASK-QUORUM?" in misspelt.stderr

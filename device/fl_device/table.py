@@ -256,15 +256,17 @@ def _are_records(found: _Found, read: list[Float64], columns: list[dict[str, Any
     is_sparse = np.sum([~np.isfinite(values) for values in read], axis=0) * 2 >= len(read)
     keep = np.ones(len(found.rows), np.bool_)
     above = [[heading(cell) for cell in row] for row in found.above]
+    words: dict[int, list[str]] = {}
     for index, row in enumerate(found.rows):
         if is_sparse[index] or row[0] == found.above[0][0]:
-            keep[index] = kind_of([heading(cell) for cell in row], above) is None
+            words[index] = [heading(cell) for cell in row]
+            keep[index] = kind_of(words[index], above) is None
     places = [index for index, width in enumerate(found.widths) if width]  # As in the SDK, empty lines are no rows.
     if places:
         levels = {heading(word) for column in columns if column["kind"] == "category" for word in column["words"]}
         filled = found._replace(rows=[found.rows[index] for index in places])
         totals = Totals(filled.rows[:_HEAD], _is_number, levels)
-        sparse = np.flatnonzero(is_sparse[places]).tolist()
+        sparse = {order: words[index] for order, index in enumerate(places) if is_sparse[index]}
         keep[[places[index] for index in totals.among(filled, len(places), sparse)]] = False
     return keep
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from itertools import islice
 from typing import Protocol
 
@@ -71,18 +71,18 @@ class Totals:
         self._above: Row = ()
 
     def among(
-        self, rows: Rows, count: int, sparse: Collection[int] = (), later: Callable[[], Iterable[Row]] = tuple
+        self, rows: Rows, count: int, sparse: Mapping[int, Sequence[str]], later: Callable[[], Iterable[Row]] = tuple
     ) -> set[int]:
         """Return the indices of the rows of totals.
 
         Args:
             rows: The next rows of the table.
             count: Their number.
-            sparse: Indices of the rows of which half is empty or does not fit.
+            sparse: By index, the rows of which half is empty or does not fit, as `heading` writes their cells.
             later: Returns the rows after these.
         """
         totals = self._plausible(rows, count, later)
-        totals |= self._sparse(rows, count, set(sparse) - totals, totals, later)
+        totals |= self._sparse(rows, count, sparse, totals, later)
         self._above = rows.row(count - 1)
         return totals
 
@@ -125,10 +125,16 @@ class Totals:
         return totals
 
     def _sparse(
-        self, rows: Rows, count: int, sparse: set[int], known: set[int], later: Callable[[], Iterable[Row]]
+        self,
+        rows: Rows,
+        count: int,
+        sparse: Mapping[int, Sequence[str]],
+        known: set[int],
+        later: Callable[[], Iterable[Row]],
     ) -> set[int]:
         """Return the rows of totals among the sparse ones. `known` are those that were found already."""
-        labels = {index: label for index in sparse if (label := self._label_of(rows.row(index))) is not None}
+        found = ((index, self._label_of(words, rows, index)) for index, words in sparse.items() if index not in known)
+        labels = {index: label for index, label in found if label is not None}
         for position in {position for position, _ in {*labels.values()} - self._in_records}:
             cells = enumerate(rows.column(position))
             whole = [cell for index, cell in cells if index not in sparse and index not in known]
@@ -144,13 +150,14 @@ class Totals:
 
         return {index for index in labels if not is_name(index)}
 
-    def _label_of(self, row: Row) -> tuple[int, str] | None:
+    def _label_of(self, words: Sequence[str], rows: Rows, index: int) -> tuple[int, str] | None:
         """Return the position and text of a sparse row's label; None if it has none, or has a record's other texts."""
-        filled = [(position, word) for position, cell in enumerate(row) if (word := heading(word_of(cell)))]
+        filled = [(position, word) for position, word in enumerate(words) if word]
         if filled and (filled[0][1] in _ALONE or filled[0][1] in _CERTAIN):
             return filled[0]
         for order, (position, word) in enumerate(filled):
             if word in TOTALS or (not order and begins_totals(word)):
+                row = rows.row(index)
                 others = (word_of(row[other]) for other, _ in filled if other != position and other in self._texts)
                 return (position, word) if all(map(self._is_number, others)) else None
         return None

@@ -628,9 +628,10 @@ class _Reading:
 
     def _exclude(self, numbers: Numbers, rows: Stretch, is_sparse: Mask, repeats_name: Mask) -> list[int]:
         """Return the indices of the rows that are not records, and note why."""
-        suspects = np.flatnonzero(is_sparse | repeats_name).tolist()
-        kinds = {index: kind for index in suspects if (kind := kind_of(_headings(rows.row(index)), self._above))}
-        totals = self._totals.among(rows, len(numbers), np.flatnonzero(is_sparse).tolist(), self._later)
+        words = {index: _headings(rows.row(index)) for index in np.flatnonzero(is_sparse | repeats_name).tolist()}
+        kinds = {index: kind for index, row in words.items() if (kind := kind_of(row, self._above))}
+        sparse = {index: words[index] for index in np.flatnonzero(is_sparse).tolist()}
+        totals = self._totals.among(rows, len(numbers), sparse, self._later)
         kinds |= {index: TOTALS for index in totals if kinds.get(index) != HEADERS}
         for index in sorted(kinds):
             self._account.exclude(kinds[index], int(numbers[index]))

@@ -616,7 +616,11 @@ def _records(rows: Iterable[Row], header: Row) -> list[list[object]]:
     labels = [_label_of_totals(row) for row in even]
     # Without a schema, no value is known to be implausible: a row whose label no other row has may be such a one.
     single = {label for label, count in Counter(labels).items() if label and count == 1}
-    sparse = [index for index, row in enumerate(even) if labels[index] in single or 2 * row.count("") >= width]
+    sparse = {
+        index: [heading(word_of(cell)) for cell in row]
+        for index, (row, label) in enumerate(zip(even, labels, strict=True))
+        if label in single or (label and 2 * row.count("") >= width)
+    }
     totals = Totals(even[:HEAD]).among(Stretch([columns_of(even)]), len(even), sparse) if even else set()
     return [row for index, row in enumerate(even) if index not in totals]
 

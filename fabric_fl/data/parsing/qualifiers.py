@@ -45,6 +45,12 @@ class Qualifiers:
         }
         self._numeric = {*self._read, *(position for position in header.unused if _has_numbers(records, position))}
         watched = {*header.unused} - self._numeric - {*unit_columns(row, records).values()} if self._read else ()
+        self._measures = {  # These begin with a unit that is not a currency.
+            position
+            for position in watched
+            for word in {word_of(record[position]) for record in records if position < len(record)}
+            if len(word) > 1 and is_unit(word) and not is_currency(heading(word))
+        }
         self._cells: dict[int, set[object]] = {position: set() for position in sorted(watched)}
 
     def applied(self, name: str) -> dict[str, tuple[int, str]]:
@@ -98,7 +104,8 @@ class Qualifiers:
         """
         header = f" {heading(self._names[position])} "
         named = [at for at in self._numeric if f" {heading(without_unit(self._names[at]))} " in header]
-        money = [at for at, (column, _) in self._read.items() if kind != LIMITS and is_currency(column.unit or "")]
+        is_of_money = kind != LIMITS and position not in self._measures
+        money = [at for at, (column, _) in self._read.items() if is_of_money and is_currency(column.unit or "")]
         distance = min(abs(at - position) for at in self._numeric)
         beside = (
             (position + distance, position - distance) if kind == LIMITS else (position - distance, position + distance)
@@ -141,11 +148,11 @@ def _has_numbers(records: Sequence[Row], position: int) -> bool:
 
 def _are_other_units(words: set[str], column: Number) -> bool:
     """Return whether words are units, and not all the column's own. Single letters, as for a sex, are none."""
-    words, known = words - NOTHING, conversions(column)
+    words, known = {word.rstrip(".") for word in words - NOTHING}, conversions(column)
     units = {word for word in words if find_unit(word, known) or is_unit(word)}
     clear = {word for word in units if len(word) > 1 or not word.isalpha()}
-    if is_currency(column.unit or ""):
-        clear = {word for word in clear if is_currency(word) or find_unit(word, known)}
+    if column.unit is not None:
+        clear = {word for word in clear if is_currency(word) == is_currency(column.unit) or find_unit(word, known)}
     if not clear or len(units) * 2 < len(words):
         return False
     return len(words) > 1 if column.unit is None else any(find_unit(word, known) != column.unit for word in words)

@@ -91,6 +91,13 @@ def test_signs_and_currencies_in_two_columns_apply_together(table):
         assert column_of(path, schema, "amount", answers={"ccy:units": "convert", "side:signs": side}) == amounts
 
 
+def test_units_apply_to_the_nearest_number_although_the_table_has_amounts(table):
+    schema = schema_with(number("amount", "unit: EUR"), number("load", "unit: kg, units: {lb: '0.45'}"))
+    path, convert = table("amount|load|measured in", "5|90|kg", "5|200|lbs"), {"measured in:units": "convert"}
+    assert open_questions(path, schema) == {"measured in:units": "ignore"}
+    assert column_of(path, schema, "load", answers=convert) == ["90", "90"]
+
+
 def test_a_column_of_comparisons_is_asked_about_and_can_make_limits_missing(table):
     path, schema = table("age|op|crp", "40||12", "50|<|5"), schema_with(number("age"), number("crp"))
     (question,) = examine(path, schema).questions
@@ -109,6 +116,8 @@ def test_a_column_of_comparisons_is_asked_about_and_can_make_limits_missing(tabl
         ("amount (EUR)|paid in", ["5|EUR", "6|SEK"], money()),
         ("amount|fee|fee_currency", ["5|1|EUR", "6|1|SEK"], money()),
         ("x|sex", ["5|m", "6|f"], schema_with(number("x", "unit: kg"))),
+        ("x|currency", ["5|EUR", "6|SEK"], schema_with(number("x", "unit: kg"))),
+        ("x|currency", ["5|EUR", "6|EUR."], schema_with(number("x"))),
         ("x|receptor", ["5|+", "6|-"], schema_with(number("x"))),
         ("x|dose|given in", ["5|1|mg", "6|2|ml"], schema_with(number("x", "unit: kg"))),
         ("x|hb|op|ldl", ["5|1|<|2", "6|2||3"], schema_with(number("x"))),

@@ -199,5 +199,7 @@ def _require_same(what: str, given: Mapping[str, Any], usual: Mapping[str, Any])
         raise ModelError(
             f"a task cannot express {what} with {', '.join(differences)}",
             code="FL-MODEL-OPTION",
-            remedy="Use the settings that docs/tasks.md lists, or use a custom trainer: see docs/tff.md.",
+            remedy="Leave out the weights of the classes, and pass them to `train` as `class_weight`."
+            if differences == ["weight='given'"]
+            else "Use the settings that docs/tasks.md lists.",
         )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.errors import ModelError
 
 WAY_OUT = """\
@@ -15,11 +16,15 @@ Or keep your own training code, which works with any model, loss and optimizer (
 
 @contextmanager
 def offering_own_code() -> Iterator[None]:
-    """End the remedy of a `ModelError` from this block with `WAY_OUT`, once. Also usable as a decorator."""
+    """End the remedy of a `ModelError` from this block with `WAY_OUT`, and that of an error that reports one."""
     try:
         yield
-    except ModelError as error:
-        if not error.remedy.endswith(WAY_OUT):
+    except FabricFLError as error:
+        if _is_about_model(error) and not error.remedy.endswith(WAY_OUT):
             error.remedy = f"{error.remedy}\n{WAY_OUT}"
             error.add_note(WAY_OUT)
         raise
+
+
+def _is_about_model(error: BaseException | None) -> bool:
+    return error is not None and (isinstance(error, ModelError) or _is_about_model(error.__context__))

@@ -35,6 +35,8 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
         f"The updates are combined by {task['server']['step']}"
         + ("." if rule == "none" else f", after the rule {rule}."),
     ]
+    if kind_of(task["model"]["kind"]).own_code:
+        work[0] = "Each trains with its own code. The task holds only the weights."
     if "decay" in training:
         work.append(f"The learning rate is multiplied by {training['decay']} after {_every(training['decay_every'])}.")
     if "algorithm" in training:

@@ -11,6 +11,7 @@ from typing import Any
 from fabric_fl._waivers import Accept
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.learning import ModelDescription
+from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.tff.unwrap import is_from
 from fabric_fl.learning.way_out import offering_own_code
 from fabric_fl.ledger import FLLedger, LedgerRefused
@@ -49,7 +50,7 @@ class Creator:
         existing = self._ledger.find_task(task)
         trainers = self._registered() if existing is None else existing.trainers
         given = {**fields, "id": task, "trainers": fields.get("trainers") or trainers}
-        with nullcontext() if isinstance(model, ModelDescription) else offering_own_code():
+        with offering_own_code() if _could_be_own_code(model, fields) else nullcontext():
             draft = draft_of(model, given, partial(fetch_model, self._ledger, self._reader))
         draft, notes = checked_draft(self._ledger, self._msp_id, draft, accept=accept)
         created = self._create(draft)
@@ -108,3 +109,9 @@ class Creator:
                 remedy=f"To continue it, call `train({name!r}, …)` without `create_task`. To start again, choose "
                 "another ID.",
             ) from None
+
+
+def _could_be_own_code(model: Any, fields: Mapping[str, Any]) -> bool:
+    """Return whether `weights_of` is another way to the task: it has a model object, and needs no noise."""
+    is_already = isinstance(model, ModelDescription) and bool(kind_of(model.kind).own_code)
+    return not (model is None or isinstance(model, Mapping) or is_already or fields.get("privacy"))

@@ -287,6 +287,11 @@ def _leaves(task: Task, member: str, leaving: Leaving | None) -> Iterator[str]:
             "All of these are masked: random numbers hide them, and cancel out when the totals of all organisations "
             "are added."
         )
+    if kind_of(task.model.kind).own_code:
+        yield (
+            "Your organisation's own code computes the update, so fabric-fl cannot see which records it uses. It does "
+            "not check that this task and another differ in at least ten of them."
+        )
     is_measured = task.model.kind != COUNTS and (task.scoring.rule != "none" or task.worst is not None)
     if holds_out and is_measured and member in task.validators and (leaving is None or leaving.held_out):
         yield "As a validator, unmasked: how well each model does on your held-out records, and how many these are."

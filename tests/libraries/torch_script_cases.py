@@ -111,9 +111,9 @@ def test_fedprox_and_scaffold_change_the_steps_as_they_do_with_numpy(algorithm):
 
 
 def test_a_share_cannot_be_kept_from_a_loop_that_reads_its_own_data(caplog):
-    TorchTrainer((X, Y), holdout=0.2, model=line())
+    update(holdout=0.2)
     assert "held out" not in caplog.text
-    TorchTrainer((X, Y), holdout=0.2, model=line(), fit=steps)
+    update(holdout=0.2, fit=steps)
     assert "may train on the share that is held out" in caplog.text
 
 

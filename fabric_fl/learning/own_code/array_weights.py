@@ -35,6 +35,8 @@ class ArrayWeights(Weights):
         """Build the model anew from these values and the local arrays."""
         values = self._local | {part.name: array for part, array in zip(self.sent, arrays, strict=True)}
         self.model = _mapped(self._template, lambda name, leaf: _like(leaf, values[name]))
+        leaves = dict(_leaves(self.model))
+        self.sent = [part._replace(value=leaves[part.name]) for part in self.sent]
 
     def train(self, fit: Fit, job: Job, task: TrainingTask) -> list[Array]:
         """Call `fit`, which changes the arrays or returns trained ones."""

@@ -1,0 +1,62 @@
+"""Own code with Keras 2, and with the data sets and arrays of TensorFlow and JAX."""
+
+import runpy
+
+import numpy as np
+import pytest
+from own_keras import DATA, OwnKerasChecks, X
+from own_tasks import EXAMPLES, OwnTask
+
+from fabric_fl.learning import DataError
+from fabric_fl.learning.datasets.holdout import Share
+from fabric_fl.learning.own_code.examples import count_examples, split
+from fabric_fl.learning.tff.runtime import tensorflow
+
+pytestmark = [pytest.mark.tff, pytest.mark.filterwarnings("ignore")]  # TensorFlow's own
+
+
+@pytest.fixture(scope="module")
+def keras():
+    return tensorflow().keras
+
+
+class TestKeras2(OwnKerasChecks):
+    pass
+
+
+def test_data_sets_are_counted_by_examples_and_not_by_batches(keras):
+    class Batches(keras.utils.Sequence):
+        def __len__(self):
+            return 4
+
+        def __getitem__(self, number):
+            return tuple(array[10 * number : 10 * number + 10] for array in DATA)
+
+    examples = tensorflow().data.Dataset.from_tensor_slices(DATA)
+    forms = [examples, examples.batch(5).prefetch(1), examples.batch(8, drop_remainder=True).map(lambda x, y: (x, y))]
+
+    assert {count_examples(data) for data in (*forms, examples.batch(5).unbatch(), Batches())} == {32}
+    assert count_examples(examples.repeat()) is None
+    with pytest.raises(DataError, match="a share cannot be held out"):
+        split(examples, Share(0.2))
+
+
+def test_jax_gets_its_own_arrays_and_may_sort_the_keys(tmp_path):
+    import jax
+
+    model = {"w": jax.numpy.ones(4), "b": jax.numpy.zeros((), "bfloat16")}
+
+    def fit(model, job):
+        assert (isinstance(model["w"], jax.Array), model["b"].dtype) == (True, "bfloat16")
+        slopes = jax.grad(lambda model: (job.data @ model["w"] + model["b"]).mean())(model)
+        return jax.tree_util.tree_map(lambda value, slope: value - slope, model, slopes)
+
+    assert OwnTask(tmp_path, model).update(X, model=model, fit=fit).delta.flat() == pytest.approx(
+        np.append(X.mean(axis=0), 1), rel=1e-5
+    )
+
+
+def test_the_example_runs(keras, capsys):
+    runpy.run_path(str(EXAMPLES / "own_keras.py"))
+
+    assert float(capsys.readouterr().out.split()[-1]) > 0.75

@@ -1,0 +1,190 @@
+"""Own code on a local network: the same sums, scores and masks as any task; options by organisation; `on_round`."""
+
+import pickle
+import re
+import threading
+from pathlib import Path
+
+import numpy as np
+import pytest
+from click.testing import CliRunner
+from own_tasks import accuracy_of_example
+from safetensors.numpy import load_file
+
+import fabric_fl as fl
+from fabric_fl.cli import main
+from fabric_fl.learning import ModelError, describe_mlp
+from fabric_fl.learning.errors import OptionError
+from fabric_fl.learning.way_out import WAY_OUT
+from fabric_fl.tasks.taskfile import TaskFileError
+from fabric_fl.workspace.approval_text import statement
+
+ROOT = Path(__file__).parents[2]
+NAMES = ["North", "South", "East"]
+LINE = {"slope": np.zeros(3, "f4"), "height": np.zeros((), "f4")}
+
+
+def examples(seed, count):
+    x = np.random.default_rng(seed).normal(size=(count, 3)) + seed / 3
+    return x, x @ [1, -2, 0.5] + 1
+
+
+DATA = {name: examples(seed, count) for seed, (name, count) in enumerate(zip(NAMES, (40, 60, 100), strict=True))}
+HOLDOUT = {name: examples(seed, 20) for seed, name in enumerate(NAMES)}
+
+
+def stepped(model, x, y):
+    error = x @ model["slope"] + model["height"] - y
+    return {"height": model["height"] - 0.2 * error.mean(), "slope": model["slope"] - 0.2 * x.T @ error / len(y)}
+
+
+def fit(model, job):
+    job.log(records=len(job.data[1]))
+    return stepped(model, *job.data)
+
+
+def evaluate(model, data):
+    error = data[0] @ model["slope"] + model["height"] - data[1]
+    return {"loss": np.mean(error**2), "close": np.mean(abs(error) < 1), "worst": abs(error).max()}
+
+
+def pooled(rounds):
+    """With one step on all its records at each organisation, FedAvg is gradient descent on the pooled records."""
+    x, y = map(np.concatenate, zip(*DATA.values(), strict=True))
+    models = [LINE]
+    for _ in range(rounds):
+        models.append(stepped(models[-1], x, y))
+    return models
+
+
+OWN = {"holdout": HOLDOUT, "model": LINE, "fit": fit, "evaluate": evaluate}
+
+
+@pytest.fixture(scope="module")
+def network():
+    with fl.local_network(NAMES, tokens=900) as started:
+        yield started
+
+
+@pytest.fixture(scope="module")
+def trained(network):
+    seen = []
+    network["North"].create_task("line", fl.weights_of(LINE), rounds=3, budget=900, metrics=["close"])
+    watch = lambda round_: seen.append((round_, round_.model, threading.current_thread()))  # noqa: E731
+    return network.train("line", DATA, on_round=watch, **OWN), seen
+
+
+def test_unequal_organisations_reach_the_pooled_model_and_are_paid(trained):
+    result, _ = trained
+
+    assert result.model["slope"] == pytest.approx(pooled(3)[3]["slope"], abs=1e-6)
+    assert all(score.payment > 0 and score.contribution > 0 for score in result.scores.values())
+    assert pickle.loads(pickle.dumps(result)).model["height"] == result.model["height"]
+
+
+def test_on_round_sees_each_model_once_in_order_and_in_the_callers_thread(trained):
+    _, seen = trained
+
+    assert [round_.number for round_, _, _ in seen] == [1, 2, 3]
+    for (round_, model, thread), expected in zip(seen, pooled(3)[1:], strict=True):
+        assert model["slope"] == pytest.approx(expected["slope"], abs=1e-6)
+        losses = [evaluate(expected, data)["loss"] for data in HOLDOUT.values()]
+        assert round_.metrics["loss"] == pytest.approx(np.median(losses), abs=1e-5)
+        assert thread is threading.current_thread()
+
+
+def test_metrics_that_the_task_does_not_name_stay_in_each_organisation(network, trained):
+    settled = network["North"].ledger.scores("line").rounds[-1].settlement
+
+    assert set(settled.metrics) == {"loss", "close", "num_examples"}
+    for name in NAMES:
+        row = network[name].result("line").history[-1]
+        assert row["records"] == len(DATA[name][1]) == network[name].logged["records"]
+        assert row["worst"] == pytest.approx(evaluate(pooled(3)[3], HOLDOUT[name])["worst"], abs=1e-5)
+
+
+def test_without_a_local_model_the_weights_are_arrays_by_name(network, trained, tmp_path):
+    profile, file = network["East"].profile, tmp_path / "line.safetensors"
+    done = CliRunner().invoke(main, ["models", "export", "line", "--out", str(file), "--profile", str(profile)])
+    assert done.exit_code == 0, done.output
+    with fl.connect(profile) as auditor:
+        for arrays in (auditor.result("line").model, load_file(file)):
+            assert {name: array.tolist() for name, array in arrays.items()} == {
+                name: array.tolist() for name, array in trained[0].model.items()
+            }
+
+
+def test_an_exception_in_on_round_stops_a_masked_task_and_the_same_call_continues_it(network, capsys):
+    network["North"].create_task("masked", fl.weights_of(LINE), rounds=5, masking={"groups": 1}, metrics=["close"])
+    with pytest.raises(ZeroDivisionError):
+        network.train("masked", DATA, on_round=lambda round_: 1 / 0, **OWN)
+    assert network["North"].ledger.latest_model("masked").j < 5
+
+    result = network.train("masked", DATA, progress=True, **OWN)
+
+    assert result.model["slope"] == pytest.approx(pooled(5)[5]["slope"], abs=1e-5)
+    assert {round(row["close"] * 10, 9) % 2 for row in result.history} == {0}  # Of 20 records, in steps of 0.2.
+    assert "records=40" in capsys.readouterr().err
+
+
+def test_each_organisation_may_have_its_own_fit_and_one_for_all_must_read_the_job(network, caplog):
+    for task in ("by-name", "blind"):
+        network["North"].create_task(task, fl.weights_of(LINE), rounds=1, scoring={"rule": "none"})
+    fits = {name: lambda model, job, name=name: stepped(model, *DATA[name]) for name in NAMES}
+    counts, numbers = {"north": 40, "Org2MSP": 60, "East": 100}, []
+
+    result = network.train(
+        "by-name", model=LINE, fit=fits, examples=counts, on_round={**dict.fromkeys(NAMES), "East": numbers.append}
+    )
+    assert result.model["slope"] == pytest.approx(pooled(1)[1]["slope"], abs=1e-6)
+    assert [round_.number for round_ in numbers] == [1]
+    assert "same data" not in caplog.text
+
+    network.train("blind", DATA, model=LINE, fit=fits["East"])
+    assert caplog.text.count("all organisations train on the same data") == 1
+
+
+@pytest.mark.parametrize(
+    ("options", "said"),
+    [
+        ({"fit": {"North": fit, "South": fit}}, "not for East"),
+        ({"model": {"North": LINE, "slope": LINE}}, "none called 'slope'"),
+        ({"fit": {"Nord": fit}}, "none called 'Nord'"),
+        ({"client": object()}, "all organisations would train on its data"),
+        ({"on_round": 3}, "not a function"),
+    ],
+)
+def test_options_that_do_not_fit_the_organisations_are_rejected(network, trained, options, said):
+    with pytest.raises(OptionError, match=said):
+        network.train("line", DATA, **OWN | options)
+
+
+def test_a_rejected_model_optimizer_or_fit_ends_with_the_way_out(network):
+    north = network["North"]
+    north.create_task("described", describe_mlp([3, 1]), rounds=1)
+    for kind, call in (
+        (ModelError, lambda: north.create_task("other", list(LINE.values()))),
+        (TaskFileError, lambda: north.create_task("other", describe_mlp([3, 1]), client_optimizer="lion")),
+        (OptionError, lambda: north.train("described", DATA["North"], fit=fit)),
+    ):
+        with pytest.raises(kind) as raised:
+            call()
+        assert raised.value.remedy.endswith(WAY_OUT)
+        assert raised.value.__notes__[-1].endswith(WAY_OUT)
+
+
+def test_approvers_read_that_the_records_of_own_code_are_not_compared(network, trained):
+    page = statement(network["North"].ledger.task("line"), "Org1MSP", {}, None)
+
+    assert any("cannot see which records it uses" in sentence for sentence in page.leaves)
+
+
+def test_the_example_with_a_flower_client_runs():
+    assert accuracy_of_example("flower_client.py") > 0.9
+
+
+def test_the_readme_and_the_manual_show_lines_of_the_examples():
+    lines = {line.strip() for file in (ROOT / "examples").glob("*.py") for line in file.read_text().splitlines()}
+    for page in ("README.md", "docs/own-code.md"):
+        blocks = re.findall(r"^```python\n(.*?)^```$", (ROOT / page).read_text(), re.MULTILINE | re.DOTALL)
+        assert {line.strip() for block in blocks for line in block.splitlines()} - lines == set()

@@ -1,0 +1,83 @@
+"""Checks of own code that hold in Keras 2 and in Keras 3. Each version's tests subclass `OwnKerasChecks`."""
+
+import numpy as np
+import pytest
+from own_tasks import OwnTask
+
+import fabric_fl as fl
+from fabric_fl.learning import ModelError, TrainerError
+from fabric_fl.learning.own_code.models import copy_of
+
+X = np.random.default_rng(0).normal(3, 2, (32, 4)).astype("f4")
+DATA = (X, X[:, :1])
+
+
+def pretrained(keras, base=0.5):
+    """Return a model with a frozen base, and a head with a normalisation and dropout."""
+    layers = keras.layers
+    frozen = keras.Sequential(
+        [layers.Dense(3, kernel_initializer=keras.initializers.Constant(base)), layers.BatchNormalization()]
+    )
+    head = [layers.BatchNormalization(momentum=0.5), layers.Dropout(0.3), layers.Dense(1)]
+    model = keras.Sequential([keras.Input((4,)), frozen, *head])
+    frozen.trainable = False
+    model.compile(keras.optimizers.SGD(0.01), "mse")
+    return model
+
+
+def fit(model, job):
+    return model.fit(*job.data, batch_size=32, verbose=0)
+
+
+class OwnKerasChecks:
+    def test_trained_weights_and_statistics_are_sent_and_frozen_ones_compared(self, keras, tmp_path):
+        task = OwnTask(tmp_path, pretrained(keras))
+        first, again = (task.update(DATA, model=lambda: pretrained(keras), fit=fit).delta for _ in range(2))
+
+        names = [name.rpartition("/")[2] for name in task.names]
+        assert names == ["gamma", "beta", "moving_mean", "moving_variance", "kernel", "bias"]
+        assert -first.arrays()[2] == pytest.approx(0.5 * 0.5 * X.sum(axis=1).mean() / 1.001**0.5, rel=1e-4)
+        assert first == again
+        with pytest.raises(ModelError, match="frozen weights are not those"):
+            task.trainer(DATA, model=pretrained(keras, base=0.4), fit=fit)
+        with pytest.raises(ModelError, match="cannot give them to a client"):
+            task.trainer(client=pretrained(keras))
+        with pytest.raises(TrainerError, match="changed no weight"):
+            OwnTask(tmp_path / "new", pretrained(keras)).update(
+                DATA, model=pretrained(keras), fit=lambda model, job: model(X, training=True)
+            )
+
+    def test_a_subclassed_model_is_copied_with_the_committed_weights(self, keras, tmp_path):
+        class Net(keras.Model):
+            def __init__(self, **options):
+                super().__init__(**options)
+                self.out, self.tracker = keras.layers.Dense(1), keras.metrics.Mean()
+
+            def call(self, inputs):
+                return self.out(inputs)
+
+        with pytest.raises(ModelError, match="no weights yet"):
+            fl.weights_of(Net())
+        created, own = Net(), Net()
+        created(X), own(X)
+        task = OwnTask(tmp_path, created)
+
+        model = task.trainer(DATA, model=copy_of(own), fit=fit).module(task.training, task.initial)
+
+        assert len(task.names) == 2
+        assert type(model) is Net
+        assert np.array_equal(model(X), created(X))
+        assert not np.array_equal(own(X), created(X))
+
+    def test_an_adapted_normalisation_computes_with_the_tasks_values(self, keras, tmp_path):
+        def adapted(x):
+            scaling = keras.layers.Normalization()
+            scaling.adapt(x)
+            return keras.Sequential([keras.Input((4,)), scaling, keras.layers.Dense(1)])
+
+        created = adapted(X)
+        task = OwnTask(tmp_path, created)
+
+        model = task.trainer(DATA, model=lambda: adapted(X + 5), fit=fit).module(task.training, task.initial)
+
+        assert np.allclose(model(X), created(X), atol=1e-5)

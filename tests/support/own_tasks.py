@@ -1,0 +1,47 @@
+"""Trainers for own code, without a ledger."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import fabric_fl as fl
+from fabric_fl.learning import TrainingTask
+from fabric_fl.learning.factory import trainer_for_task
+from fabric_fl.learning.own_code.local_metrics import LocalMetrics
+from fabric_fl.learning.own_code.site import Site
+from fabric_fl.tasks.arguments import draft_of
+from fl_chaincode import canonical
+from fl_chaincode.training.spec_parser import specification
+
+EXAMPLES = Path(__file__).parents[2] / "examples"
+
+
+class OwnTask:
+    """A task from `weights_of(model)` with these fields, whose private folder is `private`."""
+
+    def __init__(self, private, model, **fields):
+        described = fl.weights_of(model)
+        draft = draft_of(described, {"id": "own", "trainers": ["Org1MSP", "Org2MSP", "Org3MSP"], **fields})
+        self.record = specification("task", canonical.encode(draft.spec).decode())
+        self.training, self.initial = TrainingTask.from_spec(self.record), described.initial
+        self.site = Site("North", LocalMetrics(private, "own"))
+
+    @property
+    def names(self):
+        return [name.partition(":")[2] for name in self.initial.tensors]
+
+    def trainer(self, data=None, holdout=None, **options):
+        """Return a trainer that has passed the checks before joining."""
+        trainer = trainer_for_task(self.record, data, holdout, options, lambda: self.site)
+        trainer.check(self.training, self.initial)
+        return trainer
+
+    def update(self, data=None, holdout=None, seed=1, **options):
+        return self.trainer(data, holdout, **options).train(self.training, self.initial, seed)
+
+
+def accuracy_of_example(name):
+    """Run an example as it is printed, and return the last number of its output."""
+    done = subprocess.run([sys.executable, EXAMPLES / name], capture_output=True, text=True, check=False, timeout=500)
+    assert done.returncode == 0, done.stderr
+    return float(done.stdout.split()[-1])

@@ -1,0 +1,292 @@
+"""Own code on arrays, and clients: what reaches `fit`, what is sent, and what is rejected before that."""
+
+import copy
+import json
+import random
+from typing import NamedTuple
+
+import numpy as np
+import pandas as pd
+import pytest
+from own_tasks import OwnTask
+
+import fabric_fl as fl
+from fabric_fl.aggregation import digest, encode
+from fabric_fl.learning import DataError, ModelError, TrainerError, TrainingError
+from fabric_fl.learning.datasets.holdout import Share
+from fabric_fl.learning.errors import OptionError
+from fabric_fl.learning.own_code.examples import count_examples, split
+from fabric_fl.tasks.taskfile import TaskFileError
+
+
+class Layer(NamedTuple):
+    kernel: np.ndarray
+    bias: np.ndarray
+
+
+MODEL = {"layers": [Layer(np.ones((2, 3), "f4"), np.zeros(3)), ()], "steps": np.array([7], "i2"), "scale": 0.5}
+LINE = [np.zeros(2, "f4")]
+X, Y = np.arange(200.0).reshape(100, 2), np.arange(100) % 2
+DATA = (X, Y)
+
+
+def step(model, job):
+    model[0] += 1
+
+
+def loss(model, data):
+    return {"loss": 1.0}
+
+
+@pytest.fixture
+def line(tmp_path):
+    return OwnTask(tmp_path, LINE)
+
+
+def test_nested_arrays_keep_their_containers_and_types_and_integers_stay_local(tmp_path):
+    task, seen = OwnTask(tmp_path, MODEL), []
+
+    def fit(model, job):
+        seen.append(copy.deepcopy(model))
+        kernel, bias = model["layers"][0]
+        return {"scale": 0.25, "steps": model["steps"] + 1, "layers": [Layer(kernel * 3, bias - 1), ()]}
+
+    trainer = task.trainer(DATA, model=dict(sorted((MODEL | {"scale": 9.0}).items(), reverse=True)), fit=fit)
+    for _ in range(2):
+        result = trainer.train(task.training, task.initial, 1)
+
+    assert task.names == ["layers.0.kernel", "layers.0.bias", "scale"]
+    assert [array.tolist() for array in result.delta.arrays()] == [[[-2] * 3] * 2, [1] * 3, 0.25]
+    assert result.num_examples == 100
+    layer = seen[0]["layers"][0]
+    assert (type(layer), layer.kernel.dtype, layer.bias.dtype, type(seen[0]["scale"])) == (Layer, "f4", "f8", float)
+    assert [(model["steps"].tolist(), model["steps"].dtype) for model in seen] == [([7], "i2"), ([8], "i2")]
+
+
+def test_the_job_has_the_data_untouched_and_the_same_seed_draws_the_same_numbers(tmp_path):
+    task, jobs = OwnTask(tmp_path, LINE, training={"epochs": 3, "learning_rate": 0.5}), []
+
+    def fit(model, job):
+        jobs.append(job)
+        model[0] += np.random.rand(2) + random.random()
+
+    np.random.seed(5)
+    first, again, other = (task.update(DATA, seed=seed, model=LINE, fit=fit).delta for seed in (2**62 + 9,) * 2 + (1,))
+
+    assert first == again != other
+    assert np.random.rand() == np.random.RandomState(5).rand()
+    assert jobs[0].data is DATA
+    assert (jobs[0].organisation, jobs[0].epochs, jobs[0].learning_rate, jobs[0].seed) == ("North", 3, 0.5, 9)
+    assert not LINE[0].any()
+
+
+@pytest.mark.parametrize(
+    ("fit", "kind", "said"),
+    [
+        (lambda model, job: None, TrainerError, "`fit` of North has changed no weight"),
+        (lambda model, job: [np.ones(3)], TrainerError, r"the shape \[3\] for the weight 0, and the task has \[2\]"),
+        (lambda model, job: (model, 0.3), TrainerError, "other arrays than the model's"),
+        (lambda model, job: [model[0] + np.nan], TrainingError, "the weight 0 holds NaN"),
+        (lambda model, job: job.log(curve=[1, 2]), TrainerError, "a list for curve"),
+    ],
+)
+def test_a_fit_that_cannot_be_used_is_rejected(line, fit, kind, said):
+    with pytest.raises(kind, match=said):
+        line.update(DATA, model=LINE, fit=fit)
+
+
+def test_a_fit_that_has_changed_weights_before_may_keep_them_also_after_a_restart(line):
+    line.update(DATA, model=LINE, fit=step)
+
+    assert not line.update(DATA, model=LINE, fit=lambda model, job: None).delta.flat().any()
+
+
+def test_an_exception_keeps_its_traceback_and_names_the_organisation(line):
+    def broken_fit(model, job):
+        return {}["epochs"]
+
+    with pytest.raises(KeyError) as raised:
+        line.update(DATA, model=LINE, fit=broken_fit)
+
+    assert raised.traceback[-1].name == "broken_fit"
+    assert "`fit` of North" in raised.value.__notes__[0]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "kind", "said"),
+    [
+        ({"model": None}, OptionError, "`model` is missing"),
+        ({"fit": None}, OptionError, "`fit` is missing"),
+        ({"fit": 3}, OptionError, "not a function"),
+        ({"class_weight": {0: 1}}, OptionError, "`class_weight` would have no effect"),
+        ({"client": object()}, OptionError, "`data` would have no effect"),
+        ({"examples": 0}, OptionError, "`examples` is 0"),
+        ({"model": LINE * 2}, ModelError, "2 arrays of weights to send, and the task has 1"),
+        ({"model": [np.zeros((2, 1))]}, ModelError, r"the shape \[2, 1\]"),
+        ({"data": iter(X)}, DataError, "cannot be counted"),
+        ({"data": []}, DataError, "no examples"),
+        ({"data": iter(X), "holdout": 0.2}, DataError, "a share cannot be held out"),
+        ({"evaluate": lambda model, data: [0.3, 0.9]}, TrainerError, "returned a list"),
+        ({"evaluate": lambda model, data: {"eval_loss": 0.3}}, TrainerError, "name loss, but eval_loss"),
+    ],
+)
+def test_wrong_arguments_are_rejected_before_joining(line, arguments, kind, said):
+    with pytest.raises(kind, match=said):
+        line.trainer(**{"data": DATA, "holdout": DATA, "model": LINE, "fit": step, "evaluate": loss} | arguments)
+
+
+@pytest.mark.parametrize("model", ["net.pt", [np.arange(3)], [np.array([np.inf])], {"w": np.ones(2, complex)}, None])
+def test_a_model_without_usable_weights_is_rejected(model):
+    with pytest.raises(ModelError):
+        fl.weights_of(model)
+
+
+def test_tasks_that_own_code_cannot_honour_are_rejected(tmp_path):
+    with pytest.raises(TaskFileError, match="nobody can vouch for the noise"):
+        OwnTask(tmp_path, LINE, privacy={"epsilon": 3})
+    with pytest.raises(TaskFileError, match="fedavg"):
+        OwnTask(tmp_path, {"norm.running_var": np.ones(2)}, server={"step": "fedadam"})
+    with pytest.raises(ModelError, match=r"job\.penalty"):
+        OwnTask(tmp_path, LINE, training={"algorithm": "fedprox"}).trainer(DATA, model=LINE, fit=step)
+    stopping = OwnTask(tmp_path, LINE, stop={"metric": "dice", "direction": "max", "patience": 2})
+    with pytest.raises(TrainerError, match="stops by dice"):
+        stopping.trainer(DATA, DATA, model=LINE, fit=step, evaluate=loss)
+
+
+def test_only_the_metrics_that_the_task_names_leave(tmp_path):
+    task = OwnTask(tmp_path, LINE, metrics=["dice", "auc"])
+    measured = {"loss": np.float32(2), "accuracy": 0.5, "dice": 0.25, "auc": np.nan, "sick": 3, "matrix": np.eye(2)}
+
+    def fit(model, job):
+        step(model, job)
+        job.log(loss=9, steps=1)
+        job.log(steps=4)
+
+    trainer = task.trainer(DATA, DATA, model=LINE, fit=fit, evaluate=lambda model, data: measured)
+    trainer.train(task.training, task.initial, 1)
+
+    assert trainer.evaluate(task.training, task.initial) == {"loss": 2, "accuracy": 0.5, "dice": 0.25}
+    rows = [{"model": 1, "digest": digest(encode(task.initial))}, {"model": 2, "digest": "other"}]
+    task.site.metrics.add_to(rows)
+    assert [dict(list(row.items())[2:]) for row in rows] == [{"sick": 3, "train_loss": 9, "steps": 4}, {}]
+
+
+@pytest.mark.parametrize("count", [37, 37.0, 1, np.int64(0), -0.5])
+def test_a_masked_task_rejects_a_metric_that_is_no_proportion(tmp_path, count):
+    def trainer(**fields):
+        task = OwnTask(tmp_path, LINE, masking={"groups": 1}, **fields)
+        return task.trainer(DATA, DATA, model=LINE, fit=step, evaluate=lambda *_: {"loss": 70.0, "sick": count})
+
+    trainer()
+    with pytest.raises(TrainerError, match="cannot round sick"):
+        trainer(metrics=["sick"])
+
+
+def test_what_has_no_effect_is_a_warning(line, caplog):
+    line.trainer(DATA, DATA, model=LINE, fit=step)
+    line.trainer(DATA, model=LINE, fit=step, evaluate=loss)
+    line.update(DATA, 0.2, model=LINE, fit=step, evaluate=loss)
+
+    for said in ("but no `evaluate`", "but no `holdout`", "does not read `job.data`"):
+        assert caplog.text.count(said) == 1
+
+
+FORMS = {
+    "array": X,
+    "pair": (X, Y),
+    "list of two": [X, Y],
+    "triple": (X, Y, None),
+    "named inputs": ({"a": X, "b": X}, Y),
+    "five inputs": ([X] * 5, Y),
+    "dict": {"x": X, "y": list(Y), "site": "North"},
+    "frame": pd.DataFrame({"x": X[:, 0], "word": [f"w{row}" for row in range(100)]}),
+    "frame and series": (pd.DataFrame(X), pd.Series(Y)),
+    "texts": (np.array([f"text {row}" for row in range(100)]), Y),
+    "records": [{"x": row, "y": label} for row, label in zip(X, Y, strict=True)],
+    "pairs": list(zip(X, Y, strict=True)),
+    "rows": list(X),
+}
+
+
+@pytest.mark.parametrize("data", FORMS.values(), ids=FORMS)
+def test_examples_are_counted_and_split_in_their_own_form(data):
+    trained, held_out = split(data, Share(0.3))
+
+    assert count_examples(data) == 100
+    assert type(trained) is type(held_out) is type(data)
+    assert 15 < count_examples(held_out) < 45
+    assert count_examples(trained) + count_examples(held_out) == 100
+
+
+def test_a_share_keeps_rows_together_and_a_record_on_its_side():
+    (inputs, labels), (held, held_labels) = split(({"a": X, "b": -X}, Y), Share(0.3))
+    _, (fewer, _) = split(({"a": X[:40:-1], "b": -X[:40:-1]}, Y[:40:-1]), Share(0.3))
+
+    assert sorted([*inputs["a"][:, 0], *held["a"][:, 0]]) == list(X[:, 0])
+    assert (inputs["a"] == -inputs["b"]).all()
+    assert (labels == inputs["a"][:, 0] / 2 % 2).all()
+    assert (held_labels == held["a"][:, 0] / 2 % 2).all()
+    assert set(fewer["a"][:, 0]) == {value for value in held["a"][:, 0] if value > 80}
+
+
+@pytest.mark.parametrize("data", [(X, Y[:50]), {"train": X, "test": X[:9]}, "scans/", None, iter(X)])
+def test_data_whose_number_is_unclear_need_it_given(line, data):
+    assert count_examples(data) is None
+    assert line.update(data, model=LINE, fit=step, examples=12).num_examples == 12
+
+
+class Client:
+    def __init__(self, held_out=20):
+        self.calls, self.held_out = [], held_out
+
+    def fit(self, parameters, config):
+        self.calls.append((copy.deepcopy(parameters), config))
+        for array in parameters:
+            np.add(array, 1, out=array)
+        return parameters, 30, {"train_loss": 0.5, "note": "text"}
+
+    def evaluate(self, parameters, config):
+        return 0.25, self.held_out, {"accuracy": 0.75}
+
+
+def test_a_client_gets_integer_arrays_in_their_place_and_type(tmp_path):
+    parameters = [np.array(3), np.ones(2), np.arange(2, dtype="u1"), np.ones((1, 2), "f4")]
+    task, client = OwnTask(tmp_path, parameters, training={"epochs": 2}), Client()
+    trainer = task.trainer(client=client)
+
+    result = trainer.train(task.training.for_round(4), task.initial, 1)
+
+    ((given, config),) = client.calls
+    assert [(array.dtype, array.tolist()) for array in given] == [(array.dtype, array.tolist()) for array in parameters]
+    assert config == {"server_round": 4, "epochs": 2, "batch_size": 16, "learning_rate": 0.1, "optimizer": "sgd"}
+    assert ([array.tolist() for array in result.delta.arrays()], result.num_examples) == ([[-1, -1], [[-1, -1]]], 30)
+    assert [array.tolist() for array in trainer.module(task.training, task.initial)] == [4, [1, 1], [1, 2], [[1, 1]]]
+    assert trainer.evaluate(task.training, task.initial) == {"loss": 0.25, "accuracy": 0.75}
+    assert trainer.holdout_examples(task.training, task.initial) == 20
+
+
+def test_a_large_integer_array_is_not_in_the_task_but_asked_of_the_client(tmp_path):
+    parameters = [np.ones(2), np.arange(5000)]
+    task, client = OwnTask(tmp_path, parameters), Client()
+    assert json.loads(task.record.model.architecture)["unsent"][0]["values"] is None
+    with pytest.raises(ModelError, match="large integer array"):
+        task.trainer(client=client)
+
+    client.get_parameters = lambda config: parameters
+    task.update(client=client)
+
+    assert client.calls[0][0][1].tolist() == list(range(5000))
+
+
+def test_a_client_that_evaluates_no_examples_gives_no_scores(line):
+    with pytest.raises(DataError, match="FL-DATA-HOLDOUT"):
+        line.trainer(client=Client(held_out=0)).evaluate(line.training, line.initial)
+
+
+@pytest.mark.parametrize("returned", [None, (LINE, 3), (LINE * 2, 3, {}), ([np.ones(3)], 3, {}), ([np.ones(2)], 0, {})])
+def test_a_client_that_returns_something_else_is_rejected(line, returned):
+    client = Client()
+    client.fit = lambda parameters, config: returned
+
+    with pytest.raises(TrainerError, match="`fit` of North"):
+        line.update(client=client)

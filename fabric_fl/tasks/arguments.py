@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from copy import deepcopy
 from dataclasses import replace
 from difflib import get_close_matches
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -47,17 +48,23 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
     for name, value in fields.items():
         require_no_process(value, name)
         _require_known(name)
-    described, notes = None, list[str]()
+    described, notes, compare = None, list[str](), None
+    optimizer = fields.get("client_optimizer")
+    if callable(optimizer):
+        optimizer = fields["client_optimizer"] = optimizer()
     if model is None or isinstance(model, Mapping):
         fields["model"] = model if "loss" not in fields else {**(model or {}), "loss": loss_name(fields.pop("loss"))}
     else:
         brought = _with_compiled(unwrapped(model))
+        loss = fields.get("loss", brought.loss)
         described = _described(brought, fields)
         notes = _take_metrics(brought, described, fields)
         if getattr(brought.model, "optimizer", None) is not None and "client_optimizer" not in fields:
             training = fields.get("training", {})
             if "optimizer" not in training:
-                fields["training"] = optimizer_fields(brought.model.optimizer) | training
+                optimizer = brought.model.optimizer
+                fields["training"] = optimizer_fields(optimizer) | training
+        compare = partial(_require_same_training, brought.model, loss, optimizer, described)
     _take_optimizers(fields)
     if "masking" not in fields:
         fields.setdefault("sending", "sealed")
@@ -70,6 +77,8 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
         if error.remedy != TaskFileError.remedy:
             raise
         raise TaskFileError(error.message, code=error.code, remedy=_REMEDY) from None
+    if compare is not None:
+        compare(draft.spec)
     return replace(draft, notes=(*draft.notes, *notes))
 
 
@@ -126,6 +135,24 @@ def _described(brought: Unwrapped, fields: dict[str, Any]) -> ModelDescription:
         lora=fields.pop("lora", None),
         classes=tuple(fields.pop("classes", ())),
     )
+
+
+def _require_same_training(
+    model: Any, loss: Any, optimizer: Any, described: ModelDescription, spec: Mapping[str, Any]
+) -> None:
+    """Reject a task that trains differently than the objects from which it was described."""
+    settings = {} if optimizer is None else optimizer_fields(optimizer)
+    if is_from(model, "torch"):
+        from fabric_fl.learning.torch import step_check as torch_steps
+
+        torch_steps.require_same_training(model, loss, optimizer, described, settings)
+    elif is_from(model, "keras", "tf_keras"):
+        from fabric_fl.learning.keras import step_check as keras_steps
+
+        # Training with noise ignores constraints, and any other server step than the mean would break them.
+        means = [{"step": "fedavg", "learning_rate": rate} for rate in ("1", "1.0")]
+        limits = "privacy" not in spec and spec["server"] in means
+        keras_steps.require_same_training(model, loss, optimizer, described, settings, limits=limits)
 
 
 def _take_metrics(brought: Unwrapped, described: ModelDescription, fields: dict[str, Any]) -> list[str]:

@@ -27,6 +27,10 @@ def test_pytorch():
     run_cases("torch_cases", *TORCH)
 
 
+def test_the_check_of_training_steps_with_pytorch():
+    run_cases("torch_step_cases", *TORCH)
+
+
 def test_what_scripts_for_pytorch_bring():
     run_cases("torch_script_cases", *TORCH)
 

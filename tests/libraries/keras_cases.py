@@ -7,6 +7,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import keras
+import keras_steps
 import numpy as np
 import pytest
 from keras_2_models import UNLIKE, WORDS
@@ -190,3 +191,19 @@ def test_fedprox_and_scaffold_change_the_steps_as_they_do_with_numpy(algorithm):
             updates.append(trainer.train(this_round, model, 1).delta.flat())
 
     np.testing.assert_allclose(updates[:2], updates[2:], atol=1e-5)
+
+
+@pytest.mark.parametrize("case", keras_steps.LOST)
+def test_what_a_task_would_lose_is_rejected_with_the_weights_that_differ(case):
+    model, fields, names = case(keras)
+
+    with pytest.raises(ModelError, match=f"would lose.*{names}"):
+        keras_steps.drafted(model, **fields)
+
+
+def test_what_a_task_keeps_is_compared_and_accepted(caplog):
+    caplog.set_level("INFO", "fabric_fl")
+    for model, fields in keras_steps.kept(keras):
+        keras_steps.drafted(model, **fields)
+
+    assert "not compared" not in caplog.text

@@ -26,7 +26,7 @@ MILLIONTH = ONE // 10**6
 
 def packed(digits: int, exponent: int) -> int:
     """Return the number that stands for d.dddddd * 10^exponent. `digits` has the value's sign."""
-    size = (exponent + EXPONENT + 1) * 10**DIGITS + abs(digits)
+    size: int = (exponent + EXPONENT + 1) * 10**DIGITS + abs(digits)
     return size if digits > 0 else -size
 
 

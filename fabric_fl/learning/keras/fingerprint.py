@@ -79,7 +79,7 @@ def require_same_answers(architecture: str, model: Any) -> None:
 
 def distance_between(architecture: str, first: Any, second: Any) -> float:
     """Return how far apart the answers of two models with the same weights are, both made for an architecture."""
-    inputs = _inputs(json.loads(architecture), second)
+    inputs = made_up_inputs(json.loads(architecture), second)
     expected, answers = _said(first, inputs), _said(second, inputs)
     if expected is None or answers is None:
         return 0.0
@@ -104,7 +104,7 @@ def _answers(described: Mapping[str, Any], model: Any) -> Array | None:
     own = model.get_weights()
     model.set_weights([_fixed(variable, place) for place, variable in enumerate(model.weights, 1)])
     try:
-        return _said(model, _inputs(described, model))
+        return _said(model, made_up_inputs(described, model))
     finally:
         model.set_weights(own)
 
@@ -115,11 +115,11 @@ def _said(model: Any, inputs: Array) -> Array | None:
     except Exception as error:  # noqa: BLE001  # whatever a layer raises, for instance of an image that is too small
         logger.debug("the model's outputs are not compared: %s", error)
         return None
-    ops = getattr(_package(model), "ops", None)  # which Keras 3 has
+    ops = getattr(package_of(model), "ops", None)  # which Keras 3 has
     return np.asarray(outputs if ops is None else ops.convert_to_numpy(outputs))
 
 
-def _inputs(described: Mapping[str, Any], model: Any) -> Array:
+def made_up_inputs(described: Mapping[str, Any], model: Any) -> Array:
     """Return two examples: numbers from -1 to 1, or whole ones where they are looked up. The second one is padded."""
     layers = list(_layers(described))
     known = [config["input_dim"] for kind, config in layers if kind == "Embedding"]
@@ -153,8 +153,9 @@ def _fixed(variable: Any, place: int) -> Array:
 
 
 def _library(model: Any) -> str:
-    return f"Keras {_package(model).__version__}"
+    return f"Keras {package_of(model).__version__}"
 
 
-def _package(model: Any) -> Any:
+def package_of(model: Any) -> Any:
+    """Return the Keras to which a model belongs."""
     return sys.modules[type(model).__module__.partition(".")[0]]

@@ -1,7 +1,7 @@
 """A client's update: TFF's local training loop, for whoever runs it to put into a graph of its own.
 
 Model, optimizer and order of operations are those of `tff.learning.templates.build_model_delta_client_work`, so that
-the same TensorFlow gives the same bits.
+the same TensorFlow gives the same bits. Unlike TFF, and like Keras, it applies the constraints of weights.
 """
 
 from __future__ import annotations
@@ -154,10 +154,13 @@ class ClientUpdate:
                 gradients = self._corrected(gradients, initial)
             if self._in_place:
                 descend(trained, gradients, state["learning_rate"])
-                return state
-            state, updated = self._optimizer.next(state, trained, gradients)
-            for variable, value in zip(trained, updated, strict=True):
-                variable.assign(value)
+            else:
+                state, updated = self._optimizer.next(state, trained, gradients)
+                for variable, value in zip(trained, updated, strict=True):
+                    variable.assign(value)
+            for variable in trained:
+                if variable.constraint is not None:
+                    variable.assign(variable.constraint(variable))
             return state
 
         if self._reduce:

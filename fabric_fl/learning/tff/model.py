@@ -143,6 +143,18 @@ def _in_order_of(built: Any, named: list[tuple[str, Any]]) -> list[tuple[str, An
     return [(name, values[name]) for name in names]
 
 
+def paired_weights(model: Any, rebuilt: Any) -> dict[str, tuple[Any, Any]]:
+    """Return each weight of a model that its task holds, with the same weight of the rebuilt model, by name."""
+    normalisations = (layer for layer in model._flatten_layers() if type(layer).__name__ == "Normalization")
+    constants = {id(variable) for layer in normalisations for variable in layer.weights}
+    named = _in_order_of(rebuilt, [(_name(own), own) for own in model.weights if id(own) not in constants])
+    pairs: dict[str, tuple[Any, Any]] = {}
+    for (name, own), other in zip(named, rebuilt.weights, strict=True):
+        shown = name.removesuffix(":0")
+        pairs[f"{shown} ({len(pairs)})" if shown in pairs else shown] = own, other
+    return pairs
+
+
 def _name(variable: Any) -> str:
     return str(getattr(variable, "path", variable.name))  # Keras 3 has paths
 

@@ -1,0 +1,191 @@
+"""The training steps of Keras 2 and Keras 3 that `learning.step_check` compares."""
+
+from __future__ import annotations
+
+import json
+import logging
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from functools import partial
+from inspect import isfunction
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.learning import step_check
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.fingerprint import APART
+from fabric_fl.learning.keras.fingerprint import distance_between, made_up_inputs, package_of
+from fabric_fl.learning.keras.model import build_keras_3_model
+from fabric_fl.learning.models.description import ModelDescription
+from fabric_fl.learning.optimizers import settings_of
+from fabric_fl.learning.tff.client_update import Batches, ClientUpdate
+from fabric_fl.learning.tff.model import LOSS_CLASSES, build_keras_model, paired_weights
+from fabric_fl.learning.tff.runtime import quiet, tensorflow
+from fabric_fl.learning.tff.stateful import without_state
+from fabric_fl.learning.tff.unwrap import is_from
+from fabric_fl.learning.trainer import TrainingTask
+
+logger = logging.getLogger(__name__)
+
+_KERAS = ("keras", "tf_keras")
+_PLAIN = {"optimizer": "sgd", "learning_rate": 1.0}
+_MODEL_STEPS = ((1, 1), (8, 1), (8, 0))
+"""Factors of the weights and of the examples' loss. Without the latter, even a weak penalty shows."""
+
+
+def require_same_training(
+    model: Any, loss: Any, optimizer: Any, described: ModelDescription, fields: Mapping[str, Any], *, limits: bool
+) -> None:
+    """Reject a description that trains differently than the user's Keras objects, which stay as they are.
+
+    Args:
+        model: The user's model.
+        loss: The user's loss, in any form.
+        optimizer: The user's optimizer, in any form; None if there is none.
+        described: The model as the task has it.
+        fields: The optimizer as the task has it.
+        limits: Whether the task keeps the constraints of weights.
+
+    Raises:
+        ModelError: The weights differ after a step.
+    """
+    keras = package_of(model)
+    try:
+        build = build_keras_3_model if hasattr(keras, "ops") else build_keras_model
+        rebuilt = build(described.architecture, described.initial)
+    except ModelError:  # The creator has been warned that this Keras cannot build it.
+        return
+    pairs = {name: pair for name, pair in paired_weights(model, rebuilt).items() if any(v.trainable for v in pair)}
+    own, theirs = ([pair[side] for pair in pairs.values()] for side in (0, 1))
+    for variable in () if limits else theirs:
+        variable._constraint = None
+    if hasattr(keras, "ops"):  # In a task, masks follow Keras 2.14 on purpose.
+        passes_masks = {layer.name: layer.supports_masking for layer in model._flatten_layers()}
+        for layer in rebuilt._flatten_layers():
+            layer.supports_masking = passes_masks.get(layer.name, layer.supports_masking)
+    with _restored(model), quiet():
+        start = [np.array(variable.numpy()) for variable in own]
+
+        def compare(what: str, factor: float, mine: Callable[[], object], other: Callable[[], object]) -> None:
+            steps = partial(_after, own, mine), partial(_after, theirs, other)
+            step_check.require_same_steps(what, list(pairs), step_check.enlarged(start, factor), *steps)
+
+        if not is_from(optimizer, *_KERAS):
+            optimizer, fields = keras.optimizers.SGD(1.0), _PLAIN
+        for factor in (1, 10_000):
+            mine = partial(_descend, model, own, partial(_unused_copy, optimizer), factor)
+            other = partial(_descend, rebuilt, theirs, lambda _variables: _of_task(type(optimizer), fields), factor)
+            compare(step_check.OPTIMIZER, factor, mine, other)
+        # A step would change the state of a stateful layer. Of outputs that differ, the creator has been warned.
+        if without_state(described.architecture) is not None:
+            return
+        rebuilt.set_weights(described.initial.tensors.arrays())
+        _after(own, lambda: None, start)
+        if distance_between(described.architecture, model, rebuilt) > APART:
+            return
+        x = made_up_inputs(json.loads(described.architecture), rebuilt)
+        try:
+            shape = tuple(rebuilt(x, training=False).shape)
+            y = step_check.made_up_labels(described.loss, shape, -1)
+            steps = _own_step(model, loss, described.loss), _task_step(rebuilt, described)
+            for factor, share in _MODEL_STEPS:
+                batch = x, y, np.full(shape[:-1] or shape, share, np.float32)
+                compare(step_check.MODEL, factor, *(partial(step, batch) for step in steps))
+        except ModelError:
+            raise
+        except Exception as error:  # noqa: BLE001  # whatever a layer raises, for instance of an image that is too small
+            logger.info("the model's training is not compared, because it does not take made-up data: %s", error)
+
+
+@contextmanager
+def _restored(model: Any) -> Iterator[None]:
+    """Lend the model itself: a copy is made from its configuration, and would lose what the task loses."""
+    weights = model.get_weights()
+    try:
+        yield
+    finally:
+        model.set_weights(weights)
+
+
+def _after(variables: Sequence[Any], train: Callable[[], object], start: Sequence[Array]) -> list[Array]:
+    for variable, array in zip(variables, start, strict=True):
+        variable.assign(array)
+    train()
+    return [np.array(variable.numpy()) for variable in variables]
+
+
+def _descend(model: Any, variables: Sequence[Any], make: Callable[[list[Any]], Any], factor: float) -> None:
+    """Let a new optimizer take two steps with made-up gradients."""
+    keras, learnt = package_of(model), {id(variable) for variable in model.trainable_weights}
+    trained = [variable for variable in variables if id(variable) in learnt and variable.trainable]
+    as_tensor = keras.ops.convert_to_tensor if hasattr(keras, "ops") else tensorflow().constant
+    optimizer = make(trained)
+    for step in range(2 if trained else 0):
+        gradients = [as_tensor(step_check.made_up_gradient(variable.shape, step, factor)) for variable in trained]
+        optimizer.apply_gradients(list(zip(gradients, trained, strict=True)))
+
+
+def _unused_copy(optimizer: Any, variables: list[Any]) -> Any:
+    """Return an optimizer like the user's before its first step, with what was added to it after its creation."""
+    copy, used = (_uncompiled(type(optimizer).from_config(optimizer.get_config())) for _ in range(2))
+    if hasattr(used, "build"):
+        used.build(variables)  # Its attributes now include the state, which is not copied.
+    for name, value in vars(optimizer).items():
+        if name not in vars(used) or (isinstance(value, list) and value and all(map(isfunction, value))):
+            vars(copy)[name] = value
+    return copy
+
+
+def _uncompiled(optimizer: Any) -> Any:
+    optimizer.jit_compile = False  # Compiling two steps would take seconds.
+    return optimizer
+
+
+def _of_task(kind: type, fields: Mapping[str, Any]) -> Any:
+    """Return an optimizer of a class that has only the settings of a task."""
+    given = [(name, repr(value)) for name, value in fields.items() if name not in _PLAIN]
+    return _uncompiled(kind(fields["learning_rate"], **settings_of(fields["optimizer"], given)))
+
+
+def _without_chance(model: Any) -> Any:
+    """Return a model that calls this one with its random layers turned off."""
+
+    class Steady(package_of(model).Model):  # type: ignore[misc]
+        def __init__(self) -> None:
+            super().__init__(name="steady")
+            self.inner = model
+
+        def call(self, inputs: Any) -> Any:
+            return self.inner(inputs, training=False)
+
+    return Steady()
+
+
+def _own_step(model: Any, loss: Any, name: str) -> Callable[[Sequence[Array]], object]:
+    """Return a step of plain gradient descent, as Keras's `fit` takes it."""
+    keras, steady = package_of(model), _without_chance(model)
+    compiled = vars(model).get("_compile_loss") or vars(model).get("compiled_loss")  # Keras 3, Keras 2
+    factors = getattr(compiled, "_user_loss_weights", None) if loss is getattr(model, "loss", None) else None
+    if not is_from(loss, *_KERAS):
+        kind, options = LOSS_CLASSES[name]
+        loss = getattr(keras.losses, kind)(**options)
+    if isinstance(factors, Mapping):  # by the name of the only output
+        factors = list(factors.values())
+    optimizer = _of_task(keras.optimizers.SGD, _PLAIN)
+    steady.compile(optimizer, loss, loss_weights=factors, run_eagerly=True)
+    if hasattr(keras, "ops"):
+        return lambda batch: steady.train_on_batch(*batch)
+    return lambda batch: steady.train_step(tuple(map(tensorflow().constant, batch)))
+
+
+def _task_step(rebuilt: Any, described: ModelDescription) -> Callable[[Sequence[Array]], object]:
+    """Return a step of plain gradient descent, as the task's trainers take it."""
+    if hasattr(package_of(rebuilt), "ops"):
+        return _own_step(rebuilt, described.loss, described.loss)
+    tf = tensorflow()
+    task = TrainingTask(described.kind, described.architecture, described.loss, "sgd", "1", 1, 2, 2)
+    update = ClientUpdate(_without_chance(rebuilt), task)
+    batches, options = Batches(*map(tf.constant, Batches.of([np.arange(2)]))), {"learning_rate": tf.constant(1.0)}
+    return lambda batch: update([variable.numpy() for variable in update.variables], batch, batches, None, options)

@@ -1,0 +1,81 @@
+"""Find what a task's description would lose: train with the user's own objects and with the rebuilt ones, and compare.
+
+No feature is named here. Whatever changes a training step shows as weights that differ. The steps are repeated with
+enlarged weights and gradients, at which limits and clipping act. What acts only later, such as a schedule, is not seen.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+import numpy as np
+
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.fingerprint import fixed_numbers
+
+Step = Callable[[Sequence[Array]], Sequence[Array]]
+"""Takes the trained weights, and returns them after training."""
+
+MODEL = "the model or its loss"
+OPTIMIZER = "the optimizer, or a limit on the weights,"
+
+_SHOWN = 4  # names of weights in a message
+_ROUNDING = 4 * np.finfo(np.float32).eps
+
+
+def require_same_steps(what: str, names: Sequence[str], start: Sequence[Array], own: Step, rebuilt: Step) -> None:
+    """Reject a description with which training gives other weights than with the user's own objects.
+
+    Args:
+        what: `MODEL` or `OPTIMIZER`, for the message.
+        names: The names of the trained weights.
+        start: Their values before training.
+        own: Trains with the user's objects.
+        rebuilt: Trains with those that the task describes.
+
+    Raises:
+        ModelError: It names the weights that differ (FL-MODEL-OPTION).
+    """
+    expected, found = own(start), rebuilt(start)
+    with np.errstate(all="ignore"):  # Enlarged weights may overflow; what is not finite is not compared.
+        moves = [_largest(abs(after - before)) for after, before in zip(expected, start, strict=True)]
+        # A gradient that is 0 in theory is rounding noise, which is small only beside the other gradients.
+        differing = [
+            name
+            for name, before, mine, theirs, move in zip(names, start, expected, found, moves, strict=True)
+            if _largest(abs(mine - theirs) - _ROUNDING * abs(before)) > 1e-3 * move + 1e-5 * max(moves)
+        ]
+    if differing:
+        more = f" and {len(differing) - _SHOWN} more" if len(differing) > _SHOWN else ""
+        raise ModelError(
+            f"{what} has something that this task would lose: a training step with your objects gives other weights "
+            f"than the task's in {', '.join(differing[:_SHOWN])}{more}",
+            code="FL-MODEL-OPTION",
+            remedy="Remove what acts on these weights. To train only some weights, freeze the others in the model.",
+        )
+
+
+def enlarged(weights: Sequence[Array], factor: float) -> list[Array]:
+    """Return weights near the given ones, of which none is 0, multiplied by a factor."""
+    return [np.asarray(factor * (array + fixed_numbers(array.shape, n) / 20)) for n, array in enumerate(weights)]
+
+
+def made_up_gradient(shape: Sequence[int], step: int, factor: float) -> Array:
+    """Return a gradient with numbers from -factor to factor, which differs from step to step."""
+    return np.asarray(factor * fixed_numbers(tuple(shape), 7 + step))
+
+
+def made_up_labels(loss: str, shape: Sequence[int], class_axis: int) -> Array:
+    """Return labels that a loss takes beside outputs of a shape. Numbers reach beyond the limit of Huber's loss."""
+    numbers = fixed_numbers(tuple(shape), 3)
+    if loss.startswith("sparse_"):
+        return np.asarray(numbers.argmax(class_axis))
+    if loss.startswith("categorical_"):
+        return np.asarray(numbers == numbers.max(class_axis, keepdims=True), np.float32)
+    return np.asarray(numbers > 0 if loss.startswith("binary_") else 5 * numbers, np.float32)
+
+
+def _largest(values: Array) -> float:
+    """Return the largest finite value, or 0 if that is larger."""
+    return float(np.max(values, initial=0, where=np.isfinite(values)))

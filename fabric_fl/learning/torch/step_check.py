@@ -1,0 +1,148 @@
+"""The training steps of PyTorch that `learning.step_check` compares."""
+
+from __future__ import annotations
+
+import logging
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from copy import deepcopy
+from functools import partial
+from typing import Any
+
+from fabric_fl.learning import step_check
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.models.description import ModelDescription
+from fabric_fl.learning.tff.unwrap import is_from
+from fabric_fl.learning.torch.losses import LOSSES
+from fabric_fl.learning.torch.model import TaskModule, outputs_of
+from fabric_fl.learning.torch.module_spec import Recipe
+from fabric_fl.learning.torch.runtime import pytorch
+from fabric_fl.learning.torch.trainer import make_optimizer
+
+logger = logging.getLogger(__name__)
+
+
+def require_same_training(
+    net: Any, loss: Any, optimizer: Any, described: ModelDescription, fields: Mapping[str, Any]
+) -> None:
+    """Reject a description that trains differently than the user's PyTorch objects, which stay as they are.
+
+    Args:
+        net: The user's module.
+        loss: The user's loss, in any form.
+        optimizer: The user's optimizer, in any form; None if there is none.
+        described: The module as the task has it.
+        fields: The optimizer as the task has it.
+
+    Raises:
+        ModelError: The weights differ after a step.
+    """
+    recipe, copies = Recipe.from_text(described.architecture), dict[int, Any]()
+    with pytorch().random.fork_rng(()):  # New adapters draw numbers.
+        rebuilt = TaskModule(deepcopy(net, copies), recipe)
+    originals = {id(copies[id(part)]): part for part in net.parameters() if id(part) in copies}
+    pairs = {
+        name: (originals[id(part)], part)
+        for name, part in rebuilt.parts()
+        if part.requires_grad and id(part) in originals
+    }
+    if not pairs:  # Only adapters are trained, which the task adds.
+        return
+    own, theirs = ([pair[side] for pair in pairs.values()] for side in (0, 1))
+    start = _values(own)
+
+    def compare(what: str, factor: float, mine: Callable[[], object], other: Callable[[], object]) -> None:
+        steps = partial(_after, own, mine), partial(_after, theirs, other)
+        step_check.require_same_steps(what, list(pairs), step_check.enlarged(start, factor), *steps)
+
+    with _restored(net, own), pytorch().random.fork_rng(()), pytorch().enable_grad():
+        # An optimizer over another module's parameters only gives its settings.
+        held = {id(part) for group in getattr(optimizer, "param_groups", ()) for part in group["params"]}
+        for factor in (1, 10_000) if held & {id(part) for part in net.parameters()} else ():
+            mine = partial(_descend, own, partial(_unused_copy, optimizer), factor)
+            other = partial(_descend, theirs, partial(_of_task, fields, theirs), factor)
+            compare(step_check.OPTIMIZER, factor, mine, other)
+        of_task = LOSSES.get(described.loss, lambda outputs, labels: (outputs * labels).mean())
+        x = rebuilt.taken(pytorch().from_numpy(recipe.probe.inputs())).to(own[0].device)
+        try:
+            for factor in (1, 8):
+                mine = partial(_step, net, own, x, described.loss, loss if is_from(loss, "torch") else of_task)
+                other = partial(_step, rebuilt.called, theirs, x, described.loss, of_task)
+                compare(step_check.MODEL, factor, mine, other)
+        except ModelError:
+            raise
+        except Exception as error:  # noqa: BLE001  # whatever a module raises, for instance of a second input
+            logger.info("the module's training is not compared, because it does not take made-up data: %s", error)
+
+
+@contextmanager
+def _restored(net: Any, trained: Sequence[Any]) -> Iterator[None]:
+    """Lend the module itself: a copy would lose what the task's copy loses."""
+    values = [(part, part.detach().clone()) for part in (*trained, *net.buffers())]
+    flags = [(part, part.requires_grad, part.grad) for part in net.parameters()]
+    modes = [(layer, layer.training) for layer in net.modules()]
+    try:
+        for part, *_ in flags:
+            part.grad = None
+            part.requires_grad_(False)
+        for part in trained:
+            part.requires_grad_(True)
+        yield
+    finally:
+        with pytorch().no_grad():
+            for part, value in values:
+                part.copy_(value)
+        for part, is_trained, gradient in flags:
+            part.requires_grad_(is_trained).grad = gradient
+        for layer, is_training in modes:
+            layer.training = is_training
+
+
+def _values(parts: Sequence[Any]) -> list[Array]:
+    return [part.detach().to("cpu", pytorch().float32, copy=True).numpy() for part in parts]
+
+
+def _after(parts: Sequence[Any], train: Callable[[], object], start: Sequence[Array]) -> list[Array]:
+    with pytorch().no_grad():
+        for part, array in zip(parts, start, strict=True):
+            part.copy_(pytorch().from_numpy(array))
+            part.grad = None
+    train()
+    return _values(parts)
+
+
+def _descend(parts: Sequence[Any], make: Callable[[], Any], factor: float) -> None:
+    """Let a new optimizer take two steps with made-up gradients."""
+    optimizer = make()
+    for step in range(2):
+        for part in parts:
+            part.grad = pytorch().from_numpy(step_check.made_up_gradient(part.shape, step, factor)).to(part)
+        optimizer.step()
+
+
+def _unused_copy(optimizer: Any) -> Any:
+    """Return an optimizer like the user's before its first step, with what was added to it after its creation."""
+    groups = [dict(group) for group in optimizer.param_groups]
+    copy = type(optimizer)(groups)
+    vars(copy).update(vars(optimizer) | {"state": defaultdict(dict, copy.state), "param_groups": groups})
+    return copy
+
+
+def _of_task(fields: Mapping[str, Any], parts: Sequence[Any]) -> Any:
+    given = [(name, repr(value)) for name, value in fields.items() if name not in ("optimizer", "learning_rate")]
+    return make_optimizer(fields["optimizer"], fields["learning_rate"], parts, given)
+
+
+def _step(net: Any, parts: Sequence[Any], x: Any, name: str, loss: Callable[[Any, Any], Any]) -> None:
+    """Take a step of plain gradient descent, with the random layers turned off."""
+    pytorch().default_generator.manual_seed(0)  # for what is random even in `eval`
+    outputs = outputs_of(net.eval()(x)).float()
+    outputs = outputs / (1 + outputs.detach().abs().max())  # Libraries cut off extreme probabilities differently.
+    outputs = outputs.sigmoid() if name.endswith("crossentropy") else outputs
+    labels = step_check.made_up_labels(name, outputs.shape, min(1, outputs.ndim - 1))
+    loss(outputs, pytorch().from_numpy(labels).to(outputs.device)).backward()
+    with pytorch().no_grad():
+        for part in parts:
+            part.sub_(0 if part.grad is None else part.grad)

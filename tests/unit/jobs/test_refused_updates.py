@@ -50,7 +50,9 @@ def test_the_program_that_made_it_refuses_it_and_the_others_get_none(consortium,
 
 
 def test_one_of_an_older_program_is_explained_wherever_people_look(consortium, participants, monkeypatch):
-    monkeypatch.setattr(roles_trainer, "trained", lambda trainer, *given: trainer.train(*given))  # as released
+    monkeypatch.setattr(
+        roles_trainer, "train_and_validate", lambda trainer, *given: trainer.train(*given)
+    )  # as released
     said = {msp_id: [] for msp_id in ORGANISATIONS}
     for participant in participants:
         participant._member.notify = said[participant.msp_id].append

@@ -12,35 +12,20 @@ from fabric_fl.cli.support.lazy import LazyGroup
 _COMMANDS = {
     "Get started": {
         "example": ("fabric_fl.cli.example:example", "Run a complete example on public data."),
+        "network": ("fabric_fl.cli.network:network", "Start, inspect and stop a network."),
         "todo": ("fabric_fl.cli.todo:todo", "Show the next steps, who takes them, and how."),
-        "coordinator": ("fabric_fl.cli.coordinator:coordinator", "Start the web interface."),
-        "login": ("fabric_fl.cli.coordinator:login", "Log in to the web interface."),
-    },
-    "Take part": {
-        "data": ("fabric_fl.cli.data:data", "Read and check your organisation's tables."),
-        "participant": (
-            "fabric_fl.cli.participant:participant",
-            "Register, declare data, and take part in tasks.",
-        ),
-        "approval": ("fabric_fl.cli.approval:approval", "Request and record approvals for sharing data."),
-        "device": ("fabric_fl.cli.device:device", "Train on many devices as one organisation."),
-        "compare": ("fabric_fl.cli.compare:compare", "Compare the common model with your own."),
-    },
-    "Tasks and their results": {
-        "task": ("fabric_fl.cli.task:task", "Create, show and cancel tasks; elect their validators."),
-        "round": ("fabric_fl.cli.round:round_", "List and watch a task's rounds."),
-        "models": ("fabric_fl.cli.models:models", "Show, fetch and export committed models."),
-        "results": ("fabric_fl.cli.results:results", "Show the results of an analysis."),
-        "paper": ("fabric_fl.cli.paper:paper", "Export tables, figures and methods for a journal."),
-        "report": ("fabric_fl.cli.report:report", "Write a report: result, payments and verification."),
-        "masks": ("fabric_fl.cli.masks:masks", "Check that all members mask their updates correctly."),
-    },
-    "Verify": {
         "explain": ("fabric_fl.cli.explain:explain", "Explain what an error code means, and what to do."),
-        "audit": ("fabric_fl.cli.audit:audit", "Recompute a task's rounds from the ledger and the stores."),
-        "ledger": ("fabric_fl.cli.ledger:ledger", "Read ledger records and their history."),
     },
-    "Payments": {
+    "Train together": {
+        "task": ("fabric_fl.cli.task:task", "Create, show and cancel tasks; elect their validators."),
+        "participant": ("fabric_fl.cli.participant:participant", "Register, declare data, and take part in tasks."),
+        "round": ("fabric_fl.cli.round:round_", "List and watch a task's rounds."),
+        "models": ("fabric_fl.cli.models:models", "List, show and export committed models."),
+        "compare": ("fabric_fl.cli.compare:compare", "Compare the common model with your own."),
+        "masks": ("fabric_fl.cli.masks:masks", "Check that all members mask their updates correctly."),
+        "device": ("fabric_fl.cli.device:device", "Train on many devices as one organisation."),
+    },
+    "Contributions and tokens": {
         "scores": ("fabric_fl.cli.scores:scores", "Show what each organisation contributed to a task."),
         "balances": ("fabric_fl.cli.tokens:balances", "Show each organisation's token balance."),
         "tokens": ("fabric_fl.cli.tokens:tokens", "Issue and transfer tokens, or allow others to spend them."),
@@ -48,21 +33,35 @@ _COMMANDS = {
         "orders": ("fabric_fl.cli.orders:orders", "Order compute and pay for it."),
         "market": ("fabric_fl.cli.market:market", "Sell and buy tokens for money, and show past trades."),
     },
-    "Networks and members": {
-        "network": ("fabric_fl.cli.network:network", "Start, inspect and stop a network."),
-        "doctor": ("fabric_fl.cli.doctor:doctor", "Diagnose a network and suggest fixes."),
-        "channel": ("fabric_fl.cli.channel:channel", "Propose changes to the channel: members and certificates."),
+    "Verify": {
+        "audit": ("fabric_fl.cli.audit:audit", "Recompute a task's rounds from the ledger and the stores."),
+        "ledger": ("fabric_fl.cli.ledger:ledger", "Read ledger records and their history."),
+        "report": ("fabric_fl.cli.report:report", "Write a report: result, payments and verification."),
+    },
+    "Members": {
         "invite": ("fabric_fl.cli.join:invite", "Create an invitation file for a new organisation."),
         "join": ("fabric_fl.cli.join:join", "Join a network with an invitation file."),
         "consortium": ("fabric_fl.cli.consortium:consortium", "Admit members and vote on motions."),
+        "channel": ("fabric_fl.cli.channel:channel", "Propose changes to the channel's certificates."),
         "enroll": ("fabric_fl.cli.enroll:enroll", "Get a certificate from a Fabric CA."),
+        "doctor": ("fabric_fl.cli.doctor:doctor", "Diagnose a network and suggest fixes."),
+    },
+    "Tables, analyses and the web interface": {
+        "data": ("fabric_fl.cli.data:data", "Read and check your organisation's tables."),
+        "approval": ("fabric_fl.cli.approval:approval", "Request and record approvals for sharing data."),
+        "results": ("fabric_fl.cli.results:results", "Show the results of an analysis."),
+        "paper": ("fabric_fl.cli.paper:paper", "Export tables, figures and methods for a journal."),
+        "coordinator": ("fabric_fl.cli.coordinator:coordinator", "Start the web interface."),
+        "login": ("fabric_fl.cli.coordinator:login", "Log in to the web interface."),
     },
 }
+_ALIASES = {"organisation": "participant", "contribution": "scores", "enrol": "enroll"}
 
 
 @click.group(
     cls=LazyGroup,
     lazy=_COMMANDS,
+    aliases=_ALIASES,
     context_settings={"help_option_names": ["-h", "--help"]},
     help="Train models and run analyses with other organisations, without pooling records.",
 )

@@ -10,6 +10,7 @@ import click
 from fabric_fl._command_text import command_line
 from fabric_fl.cli.data import with_corrections, with_reading
 from fabric_fl.cli.support.files import new_file, require_files
+from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.saved_data_args import share_or_file, with_confirmed
 from fabric_fl.cli.support.session import open_session, with_profile
@@ -22,7 +23,7 @@ with_name = click.option("--by", required=True, metavar="NAME", help="Who decide
 with_reason = click.option("--why", required=True, help="The reason. Only your organisation can read it.")
 
 
-@click.group()
+@click.group(cls=Group)
 def approval() -> None:
     """Request and record approvals for sharing data."""
 
@@ -115,25 +116,25 @@ def paper(task: str, by: str, newer: bool, profile: Path, out: Output) -> None:
 @with_reason
 @with_profile
 @with_output
-def refuse(task: str, by: str, why: str, profile: Path, out: Output) -> None:
+def decline(task: str, by: str, why: str, profile: Path, out: Output) -> None:
     """Decline the request for TASK. The other organisations see that yours does not take part."""
-    from fabric_fl.workspace.approval_requests import decline
+    from fabric_fl.workspace.approval_requests import decline as decline_on_ledger
     from fabric_fl.workspace.approvals import ON_PAPER
 
     approvals, asked = _asked(profile, task)
     decision = approvals.refuse(task, asked.digest, by, ON_PAPER, why)
     with open_session(profile) as session:
-        told = decline(session.ledger, task)
+        told = decline_on_ledger(session.ledger, task)
     out.text(f"{_told(decision)} {told}", _decided(decision))
 
 
-@approval.command(name="take-back")
+@approval.command()
 @click.argument("task")
 @with_name
 @with_reason
 @with_profile
 @with_output
-def take_back(task: str, by: str, why: str, profile: Path, out: Output) -> None:
+def withdraw(task: str, by: str, why: str, profile: Path, out: Output) -> None:
     """Withdraw the approval for TASK. Nothing more is sent; totals that include your data do not change."""
     from fabric_fl.reporting.withdrawal_text import TAKEN_BACK
     from fabric_fl.workspace.approvals import ON_PAPER, Approvals
@@ -141,6 +142,10 @@ def take_back(task: str, by: str, why: str, profile: Path, out: Output) -> None:
 
     decision = Approvals(Desk(_folder(profile))).take_back(task, by, ON_PAPER, why)
     out.text(f"{_told(decision)} {TAKEN_BACK} A running job stops automatically.", _decided(decision))
+
+
+approval.add_alias("refuse", "decline")
+approval.add_alias("take-back", "withdraw")
 
 
 @approval.command()

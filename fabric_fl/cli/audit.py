@@ -14,7 +14,8 @@ from typing import Any
 
 import click
 
-from fabric_fl.cli.support.files import new_file
+from fabric_fl.cli.support.files import new_file, output_argument
+from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.lazy import handle_errors
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
@@ -39,7 +40,7 @@ def _reserving_status_1() -> Iterator[None]:
         sys.exit(_FAILED)
 
 
-class _TaskOrCommand(click.Group):
+class _TaskOrCommand(Group):
     """`audit TASK` is short for `audit task TASK`; a task that is called as a command needs the long form."""
 
     def resolve_command(self, ctx: click.Context, args: list[str]) -> Any:
@@ -57,9 +58,8 @@ class _TaskOrCommand(click.Group):
 
     def _first_word(self, args: Sequence[str]) -> int:
         """Return where the options that come first end."""
-        with_value = {
-            name for parameter in self.commands["task"].params for name in parameter.opts if name.startswith("--")
-        }
+        options = (each for each in self.commands["task"].params if isinstance(each, click.Option))
+        with_value = {name for option in options if not option.is_flag for name in option.opts}
         at = 0
         while at < len(args) and args[at].startswith("-"):
             at += 2 if args[at] in with_value else 1
@@ -105,7 +105,7 @@ def audit_task(task: str, profile: Path, out: Output) -> None:
 
 @audit.command("export")
 @click.argument("task")
-@click.argument("file", type=click.Path(path_type=Path, dir_okay=False))
+@output_argument("file", click.Path(path_type=Path, dir_okay=False))
 @click.option("--no-blobs", is_flag=True, help="Leave the blobs out, for a reader who may not see updates.")
 @with_profile
 @with_output
@@ -161,9 +161,11 @@ def verify_(file: Path, roots: Path | None, out: Output) -> None:
     required=True,
     multiple=True,
     metavar="ORG",
-    help="MSP ID of the organisation to leave out. Repeat it for several; in a masked task, name a whole group.",
+    help="Name or MSP ID of the organisation to leave out. Repeat it for several, such as a whole masked group.",
 )
-@click.option("--output", type=click.Path(path_type=Path, dir_okay=False), help="File for the last model.")
+@click.option(
+    "--out", "--output", "output", type=click.Path(path_type=Path, dir_okay=False), help="File for the last model."
+)
 @with_profile
 @with_output
 def replay_(task: str, organisations: tuple[str, ...], output: Path | None, profile: Path, out: Output) -> None:
@@ -179,7 +181,8 @@ def replay_(task: str, organisations: tuple[str, ...], output: Path | None, prof
         made = Path(folder) / "rebuilt.safetensors"
         with open_session(profile) as session:
             record = session.ledger.task(task)
-            rounds = list(without(session.ledger, session.reader, task, organisations, Path(folder), made))
+            left_out = tuple(map(session.msp_id_of, organisations))
+            rounds = list(without(session.ledger, session.reader, task, left_out, Path(folder), made))
         if target.suffix == ".keras":
             from fabric_fl.aggregation import read_model
             from fabric_fl.learning.models.export import (
@@ -212,7 +215,7 @@ def replay_(task: str, organisations: tuple[str, ...], output: Path | None, prof
 @with_profile
 @with_output
 def audit_records(task: str, profile: Path, out: Output) -> None:
-    """Print TASK's records and the state of the chain as JSON, as docs/audit.md reads them with Fabric's `peer`."""
+    """Print TASK's records and the state of the chain as JSON, as Fabric's `peer` reads them."""
     from fabric_fl.audit import evidence
     from hlf.gateway import connect
     from hlf.profile import ConnectionProfile

@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
+from fabric_fl.cli.support.files import output_argument
+from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.printed_commands import home_option
 
@@ -18,14 +20,18 @@ if TYPE_CHECKING:
 F = TypeVar("F", bound=Callable[..., Any])
 
 
-@click.group()
+@click.group(cls=Group)
 def channel() -> None:
-    """Propose changes to the channel. Each command writes a FILE that the members' administrators sign."""
+    """Propose changes to the channel. Each command writes a FILE that the members' administrators sign.
+
+    To admit or dismiss a member, use `consortium agree` or `consortium dismiss`. If you collect the signatures by hand,
+    `channel admit` and `channel dismiss` write those proposals.
+    """
 
 
 def _with_file(command: F) -> F:
     home = home_option()
-    file = click.argument("file", type=click.Path(path_type=Path, dir_okay=False))
+    file = output_argument("file", click.Path(path_type=Path, dir_okay=False))
     return file(home(with_output(command)))
 
 
@@ -38,7 +44,7 @@ def revoke(organisation: str, enrollment_id: str, file: Path, home: Path, out: O
     _write(_change(home).revoke(organisation, enrollment_id), file, out, f"an administrator of {organisation}")
 
 
-@channel.command()
+@channel.command(hidden=True)
 @click.argument("organisation")
 @_with_file
 def admit(organisation: str, file: Path, home: Path, out: Output) -> None:
@@ -46,7 +52,7 @@ def admit(organisation: str, file: Path, home: Path, out: Output) -> None:
     _write(_change(home).admit(organisation), file, out, "administrators of a majority of the members")
 
 
-@channel.command()
+@channel.command(hidden=True)
 @click.argument("organisation")
 @_with_file
 def dismiss(organisation: str, file: Path, home: Path, out: Output) -> None:

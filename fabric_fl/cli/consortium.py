@@ -7,15 +7,22 @@ from pathlib import Path
 import click
 
 from fabric_fl.cli import consortium_members
+from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
-from fl_chaincode.member_records import MOTIONS, ON_THE_CHANNEL
+from fl_chaincode.member_records import ADD, CANCEL, MOTIONS, ON_THE_CHANNEL
 
 _BY_VOTES = tuple(kind for kind in MOTIONS if kind not in ON_THE_CHANNEL)
 """The others need signatures, too: `agree` and `dismiss` make them."""
 
 
-@click.group()
+@click.group(
+    cls=Group,
+    headings={
+        "Members": ("show", "agree", "dismiss", "decline", "follow"),
+        "Motions": ("motions", "vote", "retract"),
+    },
+)
 def consortium() -> None:
     """Set up and show the consortium, vote on motions."""
 
@@ -55,11 +62,14 @@ def show(profile: Path, out: Output) -> None:
 def vote(kind: str, subject: str, request_id: str | None, no: bool, profile: Path, out: Output) -> None:
     """Vote to add or remove a member, to suspend or reinstate a participant, or to cancel a task.
 
-    SUBJECT is an MSP ID, or a task's ID. The motion takes effect as soon as a majority has voted for it.
+    SUBJECT is an organisation's name or MSP ID, or a task's ID; a new member needs its MSP ID. The motion takes effect
+    as soon as a majority has voted for it.
     """
     from fabric_fl.workspace import actions
 
     with open_session(profile) as session:
+        if kind not in (ADD, CANCEL):  # Any participant could register a newcomer's MSP ID as its name.
+            subject = session.msp_id_of(subject)
         done = actions.vote(session.ledger, kind, subject, request_id, against=no)
     out.text(done.said, done.record.to_json())
 
@@ -98,3 +108,4 @@ def motions(profile: Path, out: Output) -> None:
 
 for _command in consortium_members.COMMANDS:
     consortium.add_command(_command)
+consortium.add_alias("refuse", "decline")

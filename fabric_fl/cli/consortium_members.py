@@ -1,4 +1,4 @@
-"""`fabric-fl consortium agree, refuse, dismiss, leave, follow`: who belongs to the network."""
+"""`fabric-fl consortium agree, decline, dismiss, leave, follow`: who belongs to the network."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def agree(who: str, words: str | None, inside: bool, no_wait: bool, profile: Pat
 @click.argument("who")
 @with_profile
 @with_output
-def refuse(who: str, profile: Path, out: Output) -> None:
+def decline(who: str, profile: Path, out: Output) -> None:
     """Vote against admitting or dismissing WHO. You are not asked again."""
     with open_session(profile) as session:
         members = _members(profile, session.ledger)
@@ -66,13 +66,13 @@ def refuse(who: str, profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def dismiss(who: str, no_wait: bool, profile: Path, out: Output) -> None:
-    """Vote to dismiss the member with the MSP ID WHO. Its records stay, and can be verified as before."""
+    """Vote to dismiss WHO, a member's name or MSP ID. Its records stay, and can be verified as before."""
     with open_session(profile) as session:
         members = _members(profile, session.ledger)
-        _follow(members, members.dismiss(who), who, no_wait=no_wait, out=out)
+        _follow(members, members.dismiss(session.msp_id_of(who)), who, no_wait=no_wait, out=out)
 
 
-@click.command()
+@click.command(hidden=True)
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @with_profile
 @with_output
@@ -164,4 +164,4 @@ def _follow(members: Members, motion: Motion, name: str, *, no_wait: bool, out: 
     out.text(done(motion, name), motion.to_json())
 
 
-COMMANDS = (agree, refuse, dismiss, leave, follow)
+COMMANDS = (agree, decline, dismiss, leave, follow)

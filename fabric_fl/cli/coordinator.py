@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
+from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.errors import FabricFLError
@@ -34,7 +35,7 @@ _FOLLOW_S = 10.0
 _EXTRA = ("fastapi", "itsdangerous", "jinja2", "prometheus_client")
 
 
-@click.group()
+@click.group(cls=Group)
 def coordinator() -> None:
     """Run the web interface: questions, results, approvals, members and payments."""
 

@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.group import Group
+from fabric_fl.cli.support.output import Output, with_json, with_output
 from fabric_fl.cli.support.printed_commands import remember, remember_arguments, runnable
 from fabric_fl.cli.support.saved_data_args import with_confirmed
 from fabric_fl.cli.support.session import with_profile
@@ -32,7 +33,7 @@ _OPEN = (
 _A_MINUTE = 600_000_000  # bytes of a text file that are read in it, about
 
 
-@click.group()
+@click.group(cls=Group)
 def data() -> None:
     """Read and check your organisation's tables."""
 
@@ -220,6 +221,7 @@ def words_by_column(given: tuple[str, ...], option: str) -> dict[str, list[str]]
     help="File with the schema, which says what the columns mean.",
 )
 @with_reading
+@with_json
 def read(file: Path, schema: Path, reading: ReadingOptions) -> None:
     """Print the records of FILE as the schema reads them, as a JSON list. Nothing is sent."""
     from fabric_fl.data import read_schema, read_table

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.payment import wallet_of, with_request_id
 from fabric_fl.cli.support.session import open_session, with_profile
@@ -18,7 +19,7 @@ _COLUMNS = ("SELLER", "OFFER", "TOKENS", "PRICE", "CURRENCY", "STATUS", "BUYER",
 _STATUSES = ("open", "taken", "settled", "withdrawn", "cancelled")
 
 
-@click.group()
+@click.group(cls=Group)
 def market() -> None:
     """Sell and buy tokens for money, and show past trades."""
 
@@ -51,7 +52,7 @@ def take(seller: str, offer: str, reference: str, profile: Path, out: Output) ->
     from fabric_fl.workspace import trading
 
     with open_session(profile) as session:
-        done = trading.take_offer(session.ledger, seller, offer, reference)
+        done = trading.take_offer(session.ledger, session.msp_id_of(seller), offer, reference)
     out.text(done.said, done.record.to_json())
 
 
@@ -92,7 +93,7 @@ def cancel(seller: str, offer: str, profile: Path, out: Output) -> None:
     from fabric_fl.workspace import trading
 
     with open_session(profile) as session:
-        done = trading.cancel_offer(session.ledger, seller, offer)
+        done = trading.cancel_offer(session.ledger, session.msp_id_of(seller), offer)
     out.text(done.said, done.record.to_json())
 
 
@@ -107,7 +108,7 @@ def vote(seller: str, offer: str, outcome: str, profile: Path, out: Output) -> N
     from fabric_fl.workspace import actions
 
     with open_session(profile) as session:
-        done = actions.vote_on_offer(session.ledger, seller, offer, outcome)
+        done = actions.vote_on_offer(session.ledger, session.msp_id_of(seller), offer, outcome)
     out.text(done.said, done.record.to_json())
 
 
@@ -123,8 +124,9 @@ def list_(seller: str | None, buyer: str | None, status: str | None, profile: Pa
     """List offers."""
     from fl_chaincode.records import Offer
 
-    given = {"seller": seller, "buyer": buyer, "status": status}
     with open_session(profile) as session:
+        seller, buyer = (name and session.msp_id_of(name) for name in (seller, buyer))
+        given = {"seller": seller, "buyer": buyer, "status": status}
         offers = list(session.ledger.records(Offer, {name: value for name, value in given.items() if value}))
     out.table(_COLUMNS, map(_row, offers), [offer.to_json() for offer in offers])
 

@@ -8,11 +8,12 @@ from pathlib import Path
 
 import click
 
+from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
 
 
-@click.group()
+@click.group(cls=Group)
 def masks() -> None:
     """Check the masks of a masked task."""
 

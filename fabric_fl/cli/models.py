@@ -18,7 +18,8 @@ from fabric_fl.cli.models_check import check
 from fabric_fl.cli.support.allow_option import with_allow
 from fabric_fl.cli.support.bestmodel import model_to_take
 from fabric_fl.cli.support.files import new_file
-from fabric_fl.cli.support.output import Output, with_output
+from fabric_fl.cli.support.group import Group
+from fabric_fl.cli.support.output import Output, label, with_output
 from fabric_fl.cli.support.revocation_warning import warn_revoked
 from fabric_fl.cli.support.saved_data_args import OwnData
 from fabric_fl.cli.support.session import open_session, with_profile
@@ -28,13 +29,25 @@ if TYPE_CHECKING:
     from fabric_fl.data import ReadingOptions
 
 
-@click.group()
+@click.group(cls=Group)
 def models() -> None:
-    """Show, fetch, use, check and export committed models."""
+    """List, show, use, check and export committed models."""
 
 
 models.add_command(check)
 models.add_command(calculator)
+
+
+@models.command(name="list")
+@click.argument("task")
+@with_profile
+@with_output
+def list_(task: str, profile: Path, out: Output) -> None:
+    """List the committed models of TASK. Number 0 is the initial model."""
+    with open_session(profile) as session:
+        listed = session.ledger.models(session.ledger.task(task).id)
+    rows = [(model.j, model.round, model.included, model.attested_by, model.digest[:16]) for model in listed]
+    out.table(("NUMBER", "ROUND", "UPDATES OF", "ATTESTED BY", "DIGEST"), rows, [model.to_json() for model in listed])
 
 
 @models.command()
@@ -46,10 +59,10 @@ def latest(task: str, profile: Path, out: Output) -> None:
     with open_session(profile) as session:
         model = session.ledger.latest_model(task)
     record = model.to_json()
-    out.table(("FIELD", "VALUE"), [(name, value) for name, value in record.items() if name != "schema"], record)
+    out.table(("FIELD", "VALUE"), [(label(name), value) for name, value in record.items() if name != "schema"], record)
 
 
-@models.command()
+@models.command(hidden=True)
 @click.argument("task")
 @click.option(
     "--number", type=click.IntRange(0), help="Number of the model, 0 for the initial one; default: the newest."
@@ -86,7 +99,10 @@ def fetch(task: str, number: int | None, target: Path, profile: Path, out: Outpu
 @with_profile
 @with_output
 def export(task: str, number: int | None, form: str | None, target: Path, profile: Path, out: Output) -> None:
-    """Export a committed model of TASK, for use without fabric-fl or without a network."""
+    """Export a committed model of TASK, for use without fabric-fl or without a network.
+
+    For the very bytes whose digest is on the ledger, run `models fetch TASK --out FILE`.
+    """
     is_chosen, form = form is not None, form or _form_of(target, export_forms(), "keras")
     _require_fitting(target, form)
     from fabric_fl.aggregation import read_model, read_state

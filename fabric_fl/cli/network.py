@@ -14,6 +14,8 @@ from pathlib import Path
 import click
 
 from fabric_fl import network as networks
+from fabric_fl.cli.support.files import output_argument
+from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, aligned, with_output
 from fabric_fl.cli.support.printed_commands import home_option, runnable, with_runnable
 from fabric_fl.network import Consortium, ExternalChaincode
@@ -26,7 +28,14 @@ _CONSORTIUM = Path("network/consortium.yaml")
 _home = home_option("The network's folder.")
 
 
-@click.group()
+@click.group(
+    cls=Group,
+    headings={
+        "Run a network": ("up", "status", "logs", "restart", "down"),
+        "Set up Hyperledger Fabric": ("install", "share", "import", "package", "attach"),
+        "Keep it running": ("service", "renew"),
+    },
+)
 def network() -> None:
     """Start, inspect and stop a network."""
 
@@ -272,7 +281,7 @@ def renew(home: Path, out: Output) -> None:
 
 
 @network.command()
-@click.argument("file", type=click.Path(path_type=Path, dir_okay=False))
+@output_argument("file", click.Path(path_type=Path, dir_okay=False))
 @_home
 @with_output
 def share(file: Path, home: Path, out: Output) -> None:
@@ -289,7 +298,7 @@ def share(file: Path, home: Path, out: Output) -> None:
 
 
 @network.command()
-@click.argument("folder", type=click.Path(path_type=Path, file_okay=False))
+@output_argument("folder", click.Path(path_type=Path, file_okay=False))
 @click.option(
     "--address",
     metavar="HOST:PORT",

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.payment import wallet_of, with_request_id
 from fabric_fl.cli.support.session import open_session, with_profile
@@ -17,7 +18,7 @@ if TYPE_CHECKING:
 _COLUMNS = ("BUYER", "ORDER", "PROVIDER", "SERVICE", "QUANTITY", "TOKENS", "STATUS", "ENDED BY", "JOB")
 
 
-@click.group()
+@click.group(cls=Group)
 def orders() -> None:
     """Order compute and pay for it."""
 
@@ -35,7 +36,7 @@ def place(provider: str, service: str, quantity: int, job: str, request_id: str,
     from fabric_fl.workspace import trading
 
     with open_session(profile) as session:
-        done = trading.place_order(wallet_of(session), provider, service, quantity, job, request_id)
+        done = trading.place_order(wallet_of(session), session.msp_id_of(provider), service, quantity, job, request_id)
     out.text(done.said, done.record.to_json())
 
 
@@ -62,7 +63,7 @@ def refund(buyer: str, order: str, profile: Path, out: Output) -> None:
     from fabric_fl.workspace import trading
 
     with open_session(profile) as session:
-        done = trading.refund_order(session.ledger, buyer, order)
+        done = trading.refund_order(session.ledger, session.msp_id_of(buyer), order)
     out.text(done.said, done.record.to_json())
 
 
@@ -77,7 +78,7 @@ def vote(buyer: str, order: str, outcome: str, profile: Path, out: Output) -> No
     from fabric_fl.workspace import actions
 
     with open_session(profile) as session:
-        done = actions.vote_on_order(session.ledger, buyer, order, outcome)
+        done = actions.vote_on_order(session.ledger, session.msp_id_of(buyer), order, outcome)
     out.text(done.said, done.record.to_json())
 
 
@@ -91,8 +92,9 @@ def list_(buyer: str | None, provider: str | None, status: str | None, profile: 
     """List orders."""
     from fl_chaincode.records import Order
 
-    given = {"buyer": buyer, "provider": provider, "status": status}
     with open_session(profile) as session:
+        buyer, provider = (name and session.msp_id_of(name) for name in (buyer, provider))
+        given = {"buyer": buyer, "provider": provider, "status": status}
         listed = list(session.ledger.records(Order, {name: value for name, value in given.items() if value}))
     out.table(_COLUMNS, map(_row, listed), [order.to_json() for order in listed])
 

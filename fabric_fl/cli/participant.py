@@ -20,6 +20,7 @@ from fabric_fl.cli.participant_profile import COMMANDS
 from fabric_fl.cli.support.accept_option import with_accept
 from fabric_fl.cli.support.allow_option import with_allow
 from fabric_fl.cli.support.files import require_files
+from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.live_output import LiveLines
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.printed_commands import runnable
@@ -41,7 +42,14 @@ _LEFT = "{} has permanently stopped taking part."
 _NO_TASK = "Check its ID; `fabric-fl task list` shows the tasks. With --wait, this command waits until it is created."
 
 
-@click.group()
+@click.group(
+    cls=Group,
+    headings={
+        "Take part": ("register", "run", "list", "update"),
+        "Data and privacy": ("declare", "declarations", "revoke", "privacy"),
+        "Pause or leave": ("suspend", "reinstate", "withdraw"),
+    },
+)
 def participant() -> None:
     """Register your organisation, declare data, and take part in tasks."""
 

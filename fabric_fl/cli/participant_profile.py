@@ -69,7 +69,8 @@ def reinstate(profile: Path, out: Output) -> None:
 def withdraw(yes: bool, profile: Path, out: Output) -> None:
     """End your organisation's participation permanently. What it owns and has contributed stays.
 
-    The keys of its masks and its copies of tables are deleted from its private folder.
+    The keys of its masks and its copies of tables are deleted from its private folder. To be removed from the channel
+    as well, run `consortium leave` instead.
     """
     from fabric_fl.workspace import actions
     from hlf.profile import ConnectionProfile
@@ -117,7 +118,7 @@ def declare(
     "--epsilon", help="Set the privacy budget: how much all training for PURPOSE may reveal about one record."
 )
 @click.option("--delta", help="The chance that it reveals more. Default: the present value, or 0.00001.")
-@click.option("--of", "participant", help="MSP ID of another organisation. Default: yours.")
+@click.option("--of", "participant", help="Another organisation's name or MSP ID. Default: yours.")
 @click.option(
     "--spent",
     type=click.FloatRange(0, 1000),
@@ -145,6 +146,7 @@ def privacy(
     if purpose is None and (epsilon, spent) != (None, None):
         raise click.UsageError("you can only set your own organisation's privacy budget, and must name a PURPOSE")
     with open_session(profile) as session:
+        participant = participant and session.msp_id_of(participant)
         if spent is not None:
             known = session.ledger.budget(session.msp_id, purpose or "")
             session.spending.answer(known, spent)
@@ -187,13 +189,13 @@ def _tell(done: Done[Record], out: Output) -> None:
 
 
 @click.command()
-@click.option("--of", "participant", help="MSP ID of another organisation. Default: yours.")
+@click.option("--of", "participant", help="Another organisation's name or MSP ID. Default: yours.")
 @with_profile
 @with_output
 def declarations(participant: str | None, profile: Path, out: Output) -> None:
     """List the data that an organisation has declared."""
     with open_session(profile) as session:
-        listed = session.ledger.declarations(participant or session.msp_id)
+        listed = session.ledger.declarations(session.msp_id_of(participant) if participant else session.msp_id)
     rows = [
         (
             declaration.purpose,
@@ -209,7 +211,7 @@ def declarations(participant: str | None, profile: Path, out: Output) -> None:
     out.table(columns, rows, [declaration.to_json() for declaration in listed])
 
 
-@click.command()
+@click.command(hidden=True)
 @with_profile
 @with_output
 def todo(profile: Path, out: Output) -> None:

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.payment import with_request_id
 from fabric_fl.cli.support.session import open_session, with_profile
@@ -14,7 +15,7 @@ from fabric_fl.errors import FabricFLError
 _COLUMNS = ("PROVIDER", "VERSION", "SERVICE", "TOKENS", "DESCRIPTION")
 
 
-@click.group()
+@click.group(cls=Group)
 def prices() -> None:
     """Publish and show what compute costs."""
 
@@ -47,6 +48,7 @@ def show(provider: str | None, profile: Path, out: Output) -> None:
     from fl_chaincode.records import PriceList
 
     with open_session(profile) as session:
+        provider = provider and session.msp_id_of(provider)
         price_lists = [session.ledger.prices(provider)] if provider else list(session.ledger.records(PriceList))
     rows = [
         (prices.provider, prices.version, service, price, prices.description)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from fabric_fl.cli.support.output import chosen_format, with_json
 from fabric_fl.cli.support.revocation_warning import warn_revoked
 from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.errors import FabricFLError
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
     type=click.Choice(["table", "csv", "json", "formula"]),
     default="table",
     show_default=True,
+    callback=chosen_format,
     help="A table, CSV or JSON with all digits, or the prediction as a formula for a spreadsheet.",
 )
 @click.option(
@@ -34,6 +36,7 @@ if TYPE_CHECKING:
     default="point",
     help="The decimal mark of your spreadsheet, for csv and formula.",
 )
+@with_json
 @with_profile
 def results(task: str, number: int | None, form: str, decimal: str, profile: Path) -> None:
     """Show what TASK has found: coefficients, curves, a summary, or which columns its trees use."""

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from fabric_fl.aggregation.millionths import ERRORS, NUM_EXAMPLES, examples_in, is_capped, metric_values
+from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.live_output import LiveLines
 from fabric_fl.cli.support.output import Output, with_decimals, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
 _COLUMNS = ("ROUND", "MODEL", "STATUS", "SELECTED", "SUBMITTED", "REVEALED", "QUORUM", "DIGEST", "METRICS")
 
 
-@click.group(name="round")
+@click.group(name="round", cls=Group)
 def round_() -> None:
     """List and watch a task's rounds."""
 

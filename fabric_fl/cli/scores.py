@@ -36,7 +36,7 @@ _WIDTH = 50  # bars in a line at most
 
 @click.command()
 @click.argument("task")
-@click.option("--explain", metavar="MSP_ID", help="Show the calculation of this organisation's payment.")
+@click.option("--explain", metavar="ORG", help="Show how this organisation's payment is calculated; a name or MSP ID.")
 @click.option(
     "--shapley",
     is_flag=False,
@@ -73,7 +73,7 @@ def scores(
             show_values(session, task, shapley, holdout, out)
             return
         if explain is not None:
-            _explain(session.ledger, task, explain, out)
+            _explain(session.ledger, task, session.msp_id_of(explain), out)
             return
         record, board = session.ledger.task(task), session.ledger.scores(task)
         settlements = [scored.settlement for scored in board.rounds if scored.settlement]

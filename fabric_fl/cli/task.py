@@ -16,7 +16,8 @@ from fabric_fl.cli.draft import draft
 from fabric_fl.cli.fields import fields
 from fabric_fl.cli.support.accept_option import with_accept
 from fabric_fl.cli.support.allow_option import with_allow
-from fabric_fl.cli.support.output import Output, with_decimals, with_output
+from fabric_fl.cli.support.group import Group
+from fabric_fl.cli.support.output import Output, label, with_decimals, with_output
 from fabric_fl.cli.support.printed_commands import runnable
 from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.cli.support.wait_for_counts import await_counts, missing_lines
@@ -45,7 +46,14 @@ with_waivers = with_accept(
 )
 
 
-@click.group()
+@click.group(
+    cls=Group,
+    headings={
+        "Create": ("create", "fields", "next", "replace", "draft"),
+        "Follow and control": ("list", "show", "start", "cancel"),
+        "Validators": ("validators", "elect"),
+    },
+)
 def task() -> None:
     """Create, replace, list, show, start and cancel tasks, elect their validators."""
 
@@ -232,7 +240,7 @@ def list_(profile: Path, out: Output) -> None:
         }
         for status in statuses
     ]
-    out.table(("TASK", "STATUS", "MODELS", "SPONSOR", "BUDGET"), rows, with_decimals(value))
+    out.table(("TASK", "STATUS", "MODELS", "CREATOR", "BUDGET"), rows, with_decimals(value))
 
 
 @task.command()
@@ -281,7 +289,7 @@ def show(task: str, every: bool, profile: Path, out: Output) -> None:
         **waits,
         **{f"head.{name}": value for name, value in head.items() if name not in ("schema", "task")},
     }
-    rows = [(name, value if name in waits else _short(value)) for name, value in shown.items()]
+    rows = [(label(name), value if name in waits else _short(value)) for name, value in shown.items()]
     value = with_decimals({"task": spec, "head": head}) | ({"revoked": revoked} if revoked else {})
     value |= {"stopped_without": list(stop.organisations)} if stop else {}
     if every or out.is_json:
@@ -317,6 +325,8 @@ def cancel(task: str, profile: Path, out: Output) -> None:
 
     It ends with the running round. Committed rounds are paid, and the rest of the reward budget is returned. A task
     that still waits for its trainers ends at once.
+
+    To put a warning on the result too, even of a task that has ended, run `task withdraw TASK --reason TEXT`.
     """
     from fabric_fl.workspace import actions
 
@@ -325,7 +335,7 @@ def cancel(task: str, profile: Path, out: Output) -> None:
     out.text(done.said, done.record.to_json())
 
 
-@task.command()
+@task.command(hidden=True)
 @click.argument("task")
 @click.option("--reason", required=True, help="Why, in one line. All members can read it.")
 @with_profile
@@ -369,11 +379,11 @@ def validators(task: str, profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def elect(task: str, organisations: tuple[str, ...], q: int, profile: Path, out: Output) -> None:
-    """Vote, as a validator of TASK, for ORGANISATIONS (MSP IDs) as its validators from the next round on."""
+    """Vote, as a validator of TASK, for ORGANISATIONS (names or MSP IDs) as its validators from the next round on."""
     from fabric_fl.workspace import actions
 
     with open_session(profile) as session:
-        done = actions.elect(session.ledger, task, organisations, q)
+        done = actions.elect(session.ledger, task, tuple(map(session.msp_id_of, organisations)), q)
     out.text(done.said, done.record.to_json())
 
 

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.payment import wallet_of, with_request_id
 from fabric_fl.cli.support.session import open_session, with_profile
@@ -28,9 +29,26 @@ def balances(profile: Path, out: Output) -> None:
     out.table(("MSP ID", "TOKENS"), rows, {"balances": held, "escrow": escrow, "locked": locked, "supply": supply})
 
 
-@click.group()
+@click.group(cls=Group)
 def tokens() -> None:
-    """Issue and transfer tokens, and allow others to spend them."""
+    """Issue and transfer tokens, and allow others to spend them.
+
+    Name an organisation by its registered name or its MSP ID.
+    """
+
+
+@tokens.command()
+@click.argument("organisation", required=False)
+@with_profile
+@with_output
+def balance(organisation: str | None, profile: Path, out: Output) -> None:
+    """Show how many tokens ORGANISATION has; by default, yours."""
+    with open_session(profile) as session:
+        owner = session.msp_id_of(organisation) if organisation else session.msp_id
+        if organisation:
+            session.ledger.participant(owner)  # A misspelt name is an error, and not an empty account.
+        held = session.ledger.balance(owner)
+    out.text(f"{organisation or owner} has {held} tokens.", {"organisation": owner, "balance": held})
 
 
 @tokens.command()
@@ -46,7 +64,7 @@ def issue(to: str, amount: int, request_id: str, profile: Path, out: Output) -> 
     from fabric_fl.workspace import actions
 
     with open_session(profile) as session:
-        done = actions.issue(session.ledger, to, amount, request_id)
+        done = actions.issue(session.ledger, session.msp_id_of(to), amount, request_id)
     out.text(done.said, done.record.to_json())
 
 
@@ -61,7 +79,7 @@ def transfer(to: str, amount: int, request_id: str, profile: Path, out: Output) 
     from fabric_fl.workspace import trading
 
     with open_session(profile) as session:
-        done = trading.transfer(wallet_of(session), to, amount, request_id)
+        done = trading.transfer(wallet_of(session), session.msp_id_of(to), amount, request_id)
     out.text(done.said, done.record.to_json())
 
 
@@ -80,7 +98,7 @@ def transfer(to: str, amount: int, request_id: str, profile: Path, out: Output) 
 def approve(spender: str, amount: int, expected: int, request_id: str, profile: Path, out: Output) -> None:
     """Allow SPENDER to spend AMOUNT of your organisation's tokens; 0 ends the allowance."""
     with open_session(profile) as session:
-        record = session.ledger.approve(request_id, spender, amount, expected=expected)
+        record = session.ledger.approve(request_id, session.msp_id_of(spender), amount, expected=expected)
     out.text(f"{spender} may spend {amount} tokens (request {request_id}).", record.to_json())
 
 
@@ -92,6 +110,7 @@ def approve(spender: str, amount: int, expected: int, request_id: str, profile: 
 def allowance(owner: str, spender: str, profile: Path, out: Output) -> None:
     """Show how much of OWNER's tokens SPENDER may spend."""
     with open_session(profile) as session:
+        owner, spender = session.msp_id_of(owner), session.msp_id_of(spender)
         amount = session.ledger.allowance(owner, spender)
     out.text(f"{spender} may spend {amount} tokens of {owner}.", {"owner": owner, "spender": spender, "amount": amount})
 
@@ -106,5 +125,5 @@ def allowance(owner: str, spender: str, profile: Path, out: Output) -> None:
 def transfer_from(owner: str, to: str, amount: int, request_id: str, profile: Path, out: Output) -> None:
     """Pay AMOUNT of OWNER's tokens to TO, from the allowance that OWNER gave you."""
     with open_session(profile) as session:
-        record = wallet_of(session).transfer_from(owner, to, amount, request_id)
+        record = wallet_of(session).transfer_from(session.msp_id_of(owner), session.msp_id_of(to), amount, request_id)
     out.text(f"{amount} tokens of {owner} paid to {to} (request {request_id}).", record.to_json())

@@ -20,6 +20,8 @@ from fabric_fl.errors import FabricFLError
 
 
 class NetworkError(FabricFLError):
+    """A network cannot be started, changed or stopped."""
+
     code = "FL-NETWORK"
     remedy = "Run `fabric-fl network status` to see what is running, and `fabric-fl network logs` to read its messages."
 

@@ -80,6 +80,7 @@ def _sources() -> list[str]:
 
 @dataclass(frozen=True)
 class _Class:
+    name: str
     bases: tuple[str, ...]
     summary: str
     code: str
@@ -147,6 +148,7 @@ class _Reader:
         self._sources = sources
         self._modules: dict[str, _Module] = {}
         self._classes: dict[str, _Class] = {}
+        self._with_code: list[_Class] = []
         self._found: dict[str, Explanation] = {}
         for module in self._parsed(r'\n    code(: str)? = "FL-|\nclass \w+\(\w*Error\b'):
             for node in module.nodes:
@@ -154,16 +156,20 @@ class _Reader:
                     own = dict(pair for line in node.body for pair in _assignments(line))
                     summary = " ".join((ast.get_docstring(node) or "").partition("\n\n")[0].split())
                     code, remedy = module.code(own.get("code")), module.sentence(own.get("remedy"))
-                    if code or node.name not in self._classes:
-                        self._classes[node.name] = _Class(tuple(map(_name, node.bases)), summary, code, remedy)
+                    defined = _Class(node.name, tuple(map(_name, node.bases)), summary, code, remedy)
+                    self._classes.setdefault(node.name, defined)  # Packages share a few names; the SDK comes first.
+                    if code:
+                        self._with_code.append(defined)
 
     def explain(self, wanted: list[str]) -> dict[str, Explanation]:
         """Return the explanations of these codes."""
         self._found = {code: Explanation(code) for code in wanted}
         owners = [name for name in self._classes if self._inherited(name, "code") in self._found]
-        for name in owners:
-            if self._classes[name].code:
-                self._add_class(self._found[self._classes[name].code], name)
+        for defined in self._with_code:
+            if (found := self._found.get(defined.code)) is not None:
+                _add(found.exceptions, defined.name)
+                _add(found.meanings, defined.summary)
+                _add(found.remedies, defined.remedy or self._inherited(defined.name, "remedy"))
         for module in self._parsed("|".join([*(f'"{code}"' for code in wanted), *(rf"{name}\(" for name in owners)])):
             self._read(module)
         for found in self._found.values():
@@ -185,11 +191,6 @@ class _Reader:
             return ""
         inherited = (self._inherited(base, attribute) for base in known.bases if base != name)
         return str(getattr(known, attribute)) or next(filter(None, inherited), "")
-
-    def _add_class(self, found: Explanation, name: str) -> None:
-        _add(found.exceptions, name)
-        _add(found.meanings, self._classes[name].summary)
-        _add(found.remedies, self._inherited(name, "remedy"))
 
     def _read(self, module: _Module) -> None:
         for node in module.nodes:

@@ -5,12 +5,18 @@ from __future__ import annotations
 import difflib
 import os
 import secrets
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import Any, TypeVar
+
+import click
 
 from fabric_fl.errors import FabricFLError
 from hlf.osutil.atomic_write import sync
+
+F = TypeVar("F", bound=Callable[..., Any])
+_OUT = "fabric_fl.out"
 
 
 def require_files(*paths: Path | None) -> None:
@@ -48,6 +54,30 @@ def _remedy(path: Path) -> str:
         if similar
         else ("Check the name, and that you have permission to read the file.")
     )
+
+
+def output_argument(name: str, kind: click.Path) -> Callable[[F], F]:
+    """Return a command's last argument, which says where to write. As elsewhere, --out can say that too."""
+
+    def chosen(context: click.Context, argument: click.Parameter, value: Path | None) -> Path:
+        given: list[Path] = [path for path in (value, context.meta.get(_OUT)) if path is not None]
+        if not given:
+            raise click.MissingParameter(ctx=context, param=argument)
+        if len(given) > 1:
+            raise click.UsageError(f"{name.upper()} and --out both say where to write: give one of them.")
+        return given[0]
+
+    argument = click.argument(name, metavar=name.upper(), type=kind, required=False, callback=chosen)
+    option = click.option(
+        "--out",
+        "out_path",
+        type=kind,
+        is_eager=True,
+        expose_value=False,
+        callback=lambda context, _option, path: context.meta.update({_OUT: path}),
+        help=f"Another way to give {name.upper()}.",
+    )
+    return lambda command: argument(option(command))
 
 
 @contextmanager

@@ -13,6 +13,7 @@ from typing import Any
 
 import click
 
+from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.printed_commands import with_runnable
 from fabric_fl.cli.support.remedies import remedy
 from fabric_fl.errors import FabricFLError
@@ -29,33 +30,34 @@ def handle_errors(status: int = 1) -> Iterator[None]:
         sys.exit(status)
 
 
-class LazyGroup(click.Group):
+class LazyGroup(Group):
     """A group that knows its commands by name, module and one line of help.
 
     Args:
         lazy: The commands below each heading of the help: by name "module:attribute", and the line that is shown.
+        aliases: Other words for commands.
     """
 
-    def __init__(self, *args: Any, lazy: Mapping[str, Mapping[str, tuple[str, str]]], **kwargs: Any) -> None:
-        super().__init__(*args, **kwargs)
-        self._headings = lazy
+    def __init__(
+        self, *args: Any, lazy: Mapping[str, Mapping[str, tuple[str, str]]], aliases: Mapping[str, str], **kwargs: Any
+    ) -> None:
+        super().__init__(*args, headings={heading: list(commands) for heading, commands in lazy.items()}, **kwargs)
         self._lazy = {name: command for commands in lazy.values() for name, command in commands.items()}
+        self.aliases = dict(aliases)
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return list(self._lazy)
 
-    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        if cmd_name not in self._lazy:
+    def _named(self, name: str) -> click.Command | None:
+        name = self.aliases.get(name, name)
+        if name not in self._lazy:
             return None
-        module, _, attribute = self._lazy[cmd_name][0].partition(":")
+        module, _, attribute = self._lazy[name][0].partition(":")
         command: click.Command = getattr(importlib.import_module(module), attribute)
         return command
 
-    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        widest = max(map(len, self._lazy))
-        for heading, commands in self._headings.items():
-            with formatter.section(heading):
-                formatter.write_dl([(name.ljust(widest), line) for name, (_, line) in commands.items()])
+    def _summaries(self) -> dict[str, str]:
+        return {name: line for name, (_, line) in self._lazy.items()}
 
     def invoke(self, ctx: click.Context) -> Any:
         with handle_errors():

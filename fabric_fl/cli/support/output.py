@@ -12,15 +12,18 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, TypeVar
 
 import click
+from click.core import ParameterSource
 
 F = TypeVar("F", bound=Callable[..., Any])
 
+_JSON = "fabric_fl.json"
 _GAP = 2
 """Blanks between two columns."""
 _LEAST = 12
 """No column is made narrower to fit a terminal."""
 _COMMA = re.compile(r",(?=\S)")
 """Where a list may be broken into lines."""
+_LABELS = {"j": "number", "sponsor": "creator", "worth": "benefit", "crossing": "linked"}
 _MILLIONTHS = frozenset({"best", "gain", "grade", "grades", "metrics", "min_delta", "score", "scores", "target"})
 """Fields whose numbers the ledger keeps in millionths."""
 
@@ -102,18 +105,45 @@ def _cell(value: object) -> str:
     return str(value)
 
 
+def label(field: str) -> str:
+    """Return what a table calls a field of a ledger record, such as `head.j`. JSON keeps the ledger's names."""
+    return ".".join(_LABELS.get(part, part) for part in field.split("."))
+
+
 def with_output(command: F) -> F:
-    """Give the command the option --format, and `out` to print with."""
+    """Give the command the options --format and --json, and `out` to print with."""
     option = click.option(
         "--format",
         "out",
         type=click.Choice(["table", "json"]),
         default="table",
         show_default=True,
-        callback=lambda _context, _option, form: Output(form),
+        callback=lambda context, option, form: Output(chosen_format(context, option, form)),
         help="Output format: a table, or JSON for programs.",
     )
+    return option(with_json(command))
+
+
+def with_json(command: F) -> F:
+    """Give the command the option --json, which `chosen_format` reads."""
+    option = click.option(
+        "--json",
+        is_flag=True,
+        is_eager=True,
+        expose_value=False,
+        callback=lambda context, _option, given: context.meta.update({_JSON: given}),
+        help="Print JSON, for programs.",
+    )
     return option(command)
+
+
+def chosen_format(context: click.Context, option: click.Parameter, form: str) -> str:
+    """Return the format that --format or --json asks for; the callback of --format."""
+    if not context.meta.get(_JSON):
+        return form
+    if form != "json" and context.get_parameter_source(option.name or "") is ParameterSource.COMMANDLINE:
+        raise click.UsageError(f"--json and --format {form} ask for different formats: give one of them.")
+    return "json"
 
 
 def with_decimals(value: Any) -> Any:

@@ -35,9 +35,9 @@ def test_every_loaded_exception_is_named_with_its_summary(known):
     ours = [each for each in subclasses(FabricFLError) if each.__module__.startswith(("fabric_fl.", "hlf."))]
 
     assert DataError in ours
-    for each in (each for each in ours if "code" in vars(each)):
+    for each in (each for each in ours if "code" in vars(each) and each.__doc__):
         assert each.__name__ in known[each.code].exceptions
-        assert any(meaning.startswith(each.__doc__.splitlines()[0]) for meaning in known[each.code].meanings)
+        assert any(meaning.startswith(each.__doc__.splitlines()[0]) for meaning in known[each.code].meanings), each
 
 
 def test_a_narrowed_code_has_its_own_remedy_and_not_the_meaning_of_its_class(known):

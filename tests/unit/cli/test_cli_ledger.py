@@ -205,7 +205,7 @@ def test_a_value_that_the_contract_refuses_has_the_contracts_code(call, clients,
 def test_tasks_are_listed_with_where_they_stand(call, created):
     header, row = call("task", "list").stdout.splitlines()
 
-    assert header.split() == ["TASK", "STATUS", "MODELS", "SPONSOR", "BUDGET"]
+    assert header.split() == ["TASK", "STATUS", "MODELS", "CREATOR", "BUDGET"]
     assert row.split() == ["task-1", "created", "0/1", "Org1MSP", "90"]
 
 
@@ -385,3 +385,41 @@ def test_a_masked_file_makes_a_plain_task_when_one_word_says_so(call, clients, t
     task_file.write_text(task_file.read_text().replace("id: task-1", "id: task-2"))
     assert "Org1MSP, Org2MSP, Org3MSP can read each of them" in call("task", "create", "--plain", task_file).stdout
     assert clients["Org1MSP"].task("task-2").masking is None
+
+
+def test_the_models_are_listed_and_shown_by_number(call, created):
+    digest = created["Org1MSP"].latest_model("task-1").digest
+
+    assert call("models", "list", "task-1").stdout.splitlines()[1].split() == ["0", "0", "-", "-", digest[:16]]
+    assert ["number", "0"] in [line.split() for line in call("models", "latest", "task-1").stdout.splitlines()]
+    assert call("models", "list", "misspelt").stderr.startswith("error FL-TASK-UNKNOWN")
+
+
+def test_registered_names_stand_for_msp_ids(call, created):
+    call("participant", "update", "--name", "South Clinic", organisation=2)
+
+    call("tokens", "transfer", "south clinic", 7)
+    call("tokens", "approve", "South Clinic", 2, "--expected", 0)
+    call("tokens", "transfer-from", "Org1MSP", "South Clinic", 1, organisation=2)
+    call("market", "offer", 3, 100, "EUR", organisation=2)
+    call("prices", "publish", "gpu-hour=1", organisation=2)
+    call("orders", "place", "South Clinic", "gpu-hour", 1, "a job")
+    call("consortium", "vote", "suspend", "South Clinic")
+
+    def answer(*words):
+        return json.loads(call(*words, "--json").stdout)
+
+    assert answer("tokens", "balance", "South Clinic") == {"organisation": "Org2MSP", "balance": 7 + 1 - 3}
+    assert answer("tokens", "allowance", "Org1MSP", "South Clinic")["amount"] == 1
+    assert answer("market", "list", "--seller", "South Clinic")[0]["seller"] == "Org2MSP"
+    assert answer("orders", "list", "--provider", "South Clinic")[0]["provider"] == "Org2MSP"
+    assert answer("consortium", "motions")[0]["subject"] == "Org2MSP"
+    assert answer("scores", "task-1", "--explain", "South Clinic")["participant"] == "Org2MSP"
+    assert "South Clinic (Org2MSP)" in call("tokens", "transfer", "South Clinik", 1).stderr
+    assert call("tokens", "balance", "Nort").stderr.startswith("error FL-PARTICIPANT-UNKNOWN")
+
+
+def test_a_name_cannot_take_the_place_of_an_msp_id(call, created):
+    call("participant", "update", "--name", "Org4MSP", organisation=2)
+
+    assert json.loads(call("consortium", "vote", "add", "Org4MSP", "--json").stdout)["subject"] == "Org4MSP"

@@ -1,0 +1,79 @@
+"""A group of commands that can be guessed: singular and plural both work, and a near miss gets a suggestion."""
+
+from __future__ import annotations
+
+import copy
+import difflib
+import inspect
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+import click
+
+_SENTENCE_END = re.compile(r"(?<=\.) (?=[A-Z`])")
+
+
+class Group(click.Group):
+    """A group whose help shows whole summaries.
+
+    Args:
+        headings: The names of the commands below each heading of the help. Other commands follow them.
+    """
+
+    def __init__(self, *args: Any, headings: Mapping[str, Sequence[str]] | None = None, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self.headings = headings or {}
+        self.aliases: dict[str, str] = {}
+
+    def add_alias(self, alias: str, name: str) -> None:
+        """Accept another spelling of a command, which the help does not show."""
+        hidden = copy.copy(self.commands[name])
+        hidden.name, hidden.hidden = alias, True
+        self.add_command(hidden)
+        self.aliases[alias] = name
+
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        return next(filter(None, map(self._named, _spellings(cmd_name))), None)
+
+    def resolve_command(self, ctx: click.Context, args: list[str]) -> Any:
+        typed = args[0]
+        if not ctx.resilient_parsing and not typed.startswith("-") and self.get_command(ctx, typed) is None:
+            similar = " or ".join(f"`{ctx.command_path} {words}`" for words in self._similar(ctx, typed))
+            ctx.fail(f"No such command {typed!r}." + (f" Did you mean {similar}?" if similar else ""))
+        return super().resolve_command(ctx, args)
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        summaries = self._summaries()
+        widest = max(map(len, summaries))
+        placed = {name for names in self.headings.values() for name in names}
+        others = {"Other commands" if placed else "Commands": sorted(summaries.keys() - placed)}
+        for heading, names in {**self.headings, **others}.items():
+            if names:
+                with formatter.section(heading):
+                    formatter.write_dl([(name.ljust(widest), summaries[name]) for name in names])
+
+    def _named(self, name: str) -> click.Command | None:
+        return self.commands.get(name)
+
+    def _summaries(self) -> dict[str, str]:
+        """Return the first sentence of each command that the help shows."""
+        helps = {name: command.help or "" for name, command in self.commands.items() if not command.hidden}
+        paragraphs = {name: inspect.cleandoc(text).partition("\n\n")[0] for name, text in helps.items()}
+        return {name: _SENTENCE_END.split(" ".join(text.split()))[0] for name, text in paragraphs.items()}
+
+    def _similar(self, ctx: click.Context, typed: str) -> list[str]:
+        """Return the commands of this name one level down, or else the one that is spelt most like it."""
+        names = self.list_commands(ctx)
+        below = [
+            f"{name} {inner.name}"
+            for name in names
+            if isinstance(group := self._named(name), Group) and (inner := group.get_command(ctx, typed))
+        ]
+        close = difflib.get_close_matches(typed.lower(), names, n=1)
+        return below or [self.aliases.get(name, name) for name in close]
+
+
+def _spellings(name: str) -> Iterator[str]:
+    yield name
+    yield name.removesuffix("s") if name.endswith("s") else f"{name}s"

@@ -66,9 +66,7 @@ def medians(reading: Snapshot, task: str) -> dict[int, dict[str, int]]:
 
 def _losses(reading: Snapshot, task: str, round_: int) -> dict[str, float]:
     """Return the loss that each validator measured, of those whose opening came before the round was settled."""
-    scorers, openings = (
-        needed_record(reading, Settlement, task, round_).scorers,
-        records_under(reading, Opening, task, round_),
-    )
+    scorers = needed_record(reading, Settlement, task, round_).scorers
+    openings = records_under(reading, Opening, task, round_)
     opened = {each.organisation: metric_values(each.metrics) for each in openings if each.organisation in scorers}
     return {msp_id: metrics["loss"] for msp_id, metrics in opened.items() if "loss" in metrics}

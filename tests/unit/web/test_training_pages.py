@@ -18,17 +18,17 @@ SCORES = {ORG1: 9000, ORG2: 9000, ORG3: -9000}
 HARMFUL = str(IdleRounds(scored=3, harmful=3))
 
 
-def play(scenario, task, number):
+def play(scenario, task, number, scores=SCORES):
     """Play a round in which the third hospital's update does harm. It has as many held-out records as both others."""
     for who, accuracy, records in ((ORG1, 0.8, 100), (ORG2, 0.9, 100), (ORG3, 0.1, 200)):
         metrics = {"accuracy": accuracy + number / 100, "loss": 1 / number, "num_examples": records}
         scenario.measured[who, number] = {name: round(value * 10**6) for name, value in metrics.items()}
     scenario.submit_and_reveal(number, task)
     for scorer in SCORES:
-        scenario.attest(scorer, number, task, scores=SCORES, new=SCORES)
+        scenario.attest(scorer, number, task, scores=scores, new=scores)
     scenario.call(ORG1, "rounds:Commit", task, number, scenario.aggregate(number, task=task))
     for scorer in SCORES:
-        opening = scenario.score_opening(scorer, number, SCORES, task) | {"new": SCORES}
+        opening = scenario.score_opening(scorer, number, scores, task) | {"new": scores}
         scenario.call(scorer, "scores:Open", task, number, opening)
     scenario.call(ORG1, "rounds:Settle", task, number)
 
@@ -206,3 +206,15 @@ def test_a_refresh_does_not_examine_the_scores_again(uncached, monkeypatch):
         read(uncached, path)
 
     assert len(examined) == 1
+
+
+def test_a_validator_that_does_not_train_is_paid_in_the_report_too(tmp_path):
+    scenario = Consortium()
+    scenario.create(id="two", budget=120, rounds=1, trainers=[ORG1, ORG2], k=2, scoring={"rule": "merit"})
+    play(scenario, "two", 1, {ORG1: 9000, ORG2: 9000})
+
+    with serving(scenario, tmp_path) as pages:
+        report, reason = read(pages, "/tasks/two/report"), read(pages, f"/tasks/two/pay/{ORG3}")
+
+    assert "set 120 tokens aside. 120 of them were paid." in report
+    assert "10 for checking and 0 for training. It does not train in this task." in reason

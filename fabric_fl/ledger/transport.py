@@ -146,7 +146,9 @@ def _with_plain_integers(value: Any) -> Any:
         return {name: _with_plain_integers(item) for name, item in value.items()}
     if isinstance(value, list | tuple):
         return [_with_plain_integers(item) for item in value]
-    return int(value) if isinstance(value, Integral) and type(value) is not bool else value
+    if isinstance(value, bool):
+        return value
+    return int(value) if isinstance(value, Integral) else value
 
 
 def decoded(data: bytes) -> Any:

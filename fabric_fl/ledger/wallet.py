@@ -105,10 +105,7 @@ class Wallet:
 
         A repetition names the same entries again.
         """
-        if not isinstance(tokens, Integral):
-            raise LedgerRefused(
-                "FL-ARGUMENT-INVALID", f"{tokens!r} is not a whole number of tokens", remedy="Tokens cannot be divided."
-            )
+        _require_whole(tokens)
         name, owner = uuid.uuid4().hex if request_id is None else request_id, owner or self.msp_id
 
         def covered(entries: tuple[str, ...]) -> T:
@@ -126,3 +123,9 @@ class Wallet:
                 if earlier is None:
                     raise
         return pay(name, tuple(earlier["inputs"]))
+
+
+def _require_whole(tokens: object) -> None:
+    if not isinstance(tokens, Integral):
+        message = f"{tokens!r} is not a whole number of tokens"
+        raise LedgerRefused("FL-ARGUMENT-INVALID", message, remedy="Give an integer: tokens cannot be divided.")

@@ -6,6 +6,7 @@ WORKDIR /src
 COPY pyproject.toml uv.lock README.md LICENSE ./
 COPY chaincode chaincode
 COPY device device
+COPY docs docs
 COPY fabric_fl fabric_fl
 COPY hlf hlf
 COPY deploy/old_names.py deploy/old_names.py

@@ -1,23 +1,43 @@
-"""Let type checkers and editors know the earlier paths of modules, which each package's `_moved.py` lists.
+"""Add the files that only the wheel has: the manual, and stubs for what editors cannot see without running Python.
 
-Python finds these when a program runs. Type checkers read files: the wheel gets one of one line for each path.
+The stubs have the earlier paths of modules, which each package's `_moved.py` lists, and the fields of `create_task`.
 """
 
 from __future__ import annotations
 
+import ast
 import runpy
 import shutil
 import tempfile
+import textwrap
 from pathlib import Path
 from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 _PACKAGES = ("fabric_fl", "hlf", "chaincode/fl_chaincode")
+_TABLES = ("FIELDS", "ARGUMENTS")
+_KEYWORDS = """\
+from collections.abc import Callable
+from typing import Any, Protocol
+
+from fabric_fl._waivers import Accept
+from fl_chaincode.records import Task
+
+class _CreateTask(Protocol):
+{method}
+
+def with_task_fields(method: Callable[..., Task]) -> _CreateTask: ...
+"""
 
 
-def stubs(root: Path) -> dict[str, str]:
-    """Return the text of each file by its path."""
+def manual(root: Path) -> dict[str, str]:
+    """Return the text of each page by its path in the wheel."""
+    return {f"fabric_fl/{page.relative_to(root)}": page.read_text("utf-8") for page in (root / "docs").rglob("*.md")}
+
+
+def old_names(root: Path) -> dict[str, str]:
+    """Return the text of a stub for each earlier path of a module."""
     moved: dict[str, str] = {}
     files: dict[str, Path] = {}
     for folder in (root / package for package in _PACKAGES):
@@ -41,7 +61,34 @@ def stubs(root: Path) -> dict[str, str]:
     }
 
 
-class OldNames(BuildHookInterface):  # type: ignore[type-arg]  # hatchling's own, without a configuration
+def task_keywords(root: Path) -> dict[str, str]:
+    """Return the stub that gives `Participant.create_task` a keyword for each field of a task.
+
+    The source is parsed, because the package's dependencies are not installed while the wheel is built.
+    """
+
+    def nodes(path: str) -> list[ast.AST]:
+        return list(ast.walk(ast.parse((root / "fabric_fl" / path).read_text("utf-8"))))
+
+    method = next(
+        node for node in nodes("participant.py") if isinstance(node, ast.FunctionDef) and node.name == "create_task"
+    )
+    names = [
+        ast.literal_eval(key)
+        for node in nodes("tasks/taskfields.py")
+        if isinstance(node, ast.AnnAssign) and ast.unparse(node.target) in _TABLES and isinstance(node.value, ast.Dict)
+        for key in node.value.keys
+        if key is not None
+    ]
+    own = {argument.arg for argument in (*method.args.args, *method.args.kwonlyargs)}
+    for name in (name for name in names if name not in own):
+        method.args.kwonlyargs.append(ast.arg(name, ast.Name("Any")))
+        method.args.kw_defaults.append(ast.Constant(...))
+    method.name, method.body, method.decorator_list = "__call__", method.body[:1], []
+    return {"fabric_fl/tasks/keywords.pyi": _KEYWORDS.format(method=textwrap.indent(ast.unparse(method), "    "))}
+
+
+class WheelFiles(BuildHookInterface):  # type: ignore[type-arg]  # hatchling's own, without a configuration
     """Write the files into a folder, and have hatchling take them from there."""
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
@@ -49,9 +96,10 @@ class OldNames(BuildHookInterface):  # type: ignore[type-arg]  # hatchling's own
         if version == "editable":
             return
         self._folder = Path(tempfile.mkdtemp())
-        for number, (path, text) in enumerate(stubs(Path(self.root)).items()):
-            file = self._folder / f"{number}.pyi"
-            file.write_text(text)
+        root = Path(self.root)
+        for number, (path, text) in enumerate((manual(root) | old_names(root) | task_keywords(root)).items()):
+            file = self._folder / str(number)
+            file.write_text(text, "utf-8")
             build_data["force_include"][str(file)] = path
 
     def finalize(self, version: str, _build_data: dict[str, Any], _artifact: str) -> None:

@@ -208,7 +208,7 @@ class Bucket(Remote):
         if answer.status == 403:
             return StoreWaitError(
                 f"{self} does not let this organisation write ({answer})",
-                remedy="Give it the right to put objects there: docs/participant.md has the smallest policy.",
+                remedy="Give it the right to put objects there: `fabric-fl docs participant` has the smallest policy.",
             )
         if answer.code in _NO_BUCKET or answer.status == 404 or isinstance(error, FileNotFoundError):
             return BlobStoreError(

@@ -14,6 +14,7 @@ _COMMANDS = {
         "example": ("fabric_fl.cli.example:example", "Run a complete example on public data."),
         "network": ("fabric_fl.cli.network:network", "Start, inspect and stop a network."),
         "todo": ("fabric_fl.cli.todo:todo", "Show the next steps, who takes them, and how."),
+        "docs": ("fabric_fl.cli.docs:docs", "Read the manual."),
         "explain": ("fabric_fl.cli.explain:explain", "Explain what an error code means, and what to do."),
     },
     "Train together": {

@@ -67,7 +67,7 @@ def compare(
         raise FabricFLError(
             "the value of a decision rule cannot be measured on a held-out part of a log",
             code="FL-DATA-HOLDOUT",
-            remedy="Try it in a simulator, or on a few machines: docs/decisions.md.",
+            remedy="Try it in a simulator, or on a few machines: see `fabric-fl docs decisions`.",
         )
     if own.holdout is None:
         raise FabricFLError(

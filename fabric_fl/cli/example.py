@@ -134,7 +134,7 @@ def _scans(home: Path | None, tell: Callable[[str], None], out: Output, *, plain
     tell(
         f"Next: put your own network and images into {home / 'take_part.py'}, then `cd {home} && fabric-fl network up`;"
     )
-    tell("docs/models.md has the commands that follow.")
+    tell("`fabric-fl docs models` has the commands that follow.")
 
 
 def _machines(seeds: int, home: Path | None, out: Output) -> None:

@@ -15,7 +15,7 @@ class SchemaError(FabricFLError):
     """The schema says something that cannot be."""
 
     code = "FL-DATA-SCHEMA"
-    remedy = "Correct that line; docs/data.md shows a complete schema."
+    remedy = "Correct that line; `fabric-fl docs data` shows a complete schema."
 
 
 class TableError(FabricFLError):

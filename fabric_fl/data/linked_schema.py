@@ -33,7 +33,7 @@ class CrossingFileError(SchemaError):
     """Columns of different organisations cannot be analysed together as the files say."""
 
     code = "FL-TASK-CROSSING"
-    remedy = "Correct that line; docs/crossing.md shows complete files."
+    remedy = "Correct that line; `fabric-fl docs crossing` shows complete files."
 
 
 @dataclass(frozen=True)

@@ -55,7 +55,7 @@ def open_arrays(folder: Path) -> Arrays:
             f"{folder} is a folder without {X} and {Y}",
             code="FL-DATA-FILE",
             remedy="Name a table, or pack one: `fabric-fl data pack FILE --task TASK --out FOLDER`. "
-            "docs/data.md shows its files.",
+            "`fabric-fl docs data` shows its files.",
         )
     x, y = ArrayFile(folder / X), ArrayFile(folder / Y)
     weights = ArrayFile(folder / WEIGHTS) if (folder / WEIGHTS).exists() else None

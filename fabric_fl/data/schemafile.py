@@ -25,8 +25,8 @@ UNANSWERED = "???"
 """Stands in a draft where only people know the answer."""
 MOST_COLUMNS = 1000
 TOO_WIDE = (
-    "Keep the columns that matter. Or take part with arrays, which may have any width: docs/data.md says how, under "
-    "'More than 1,000 columns'."
+    "Keep the columns that matter. Or take part with arrays, which may have any width: `fabric-fl docs data` says "
+    "how, under 'More than 1,000 columns'."
 )
 _MOST_STEPS = 1 << 52  # so that float64 holds every value exactly
 

@@ -151,7 +151,7 @@ def write_files(home: Path, clinics: Mapping[str, Scans], held_out: Scans) -> li
         raise FabricFLError(
             f"{', '.join(changed)} in {home} would be overwritten, and you have changed it",
             code="FL-OUTPUT-FILE",
-            remedy="Name a new folder with --home. docs/models.md says how your own script trains.",
+            remedy="Name a new folder with --home. `fabric-fl docs models` says how your own script trains.",
         )
     home.mkdir(parents=True, exist_ok=True)
     for file, content in contents.items():

@@ -65,7 +65,7 @@ class OptionError(LearningError, ValueError):
     """A trainer was given an option that it cannot use."""
 
     code = "FL-TRAINER-OPTION"
-    remedy = "Correct that option; docs/models.md lists them."
+    remedy = "Correct that option; `fabric-fl docs models` lists them."
 
 
 class TrainingError(LearningError):

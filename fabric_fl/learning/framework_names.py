@@ -201,5 +201,5 @@ def _require_same(what: str, given: Mapping[str, Any], usual: Mapping[str, Any])
             code="FL-MODEL-OPTION",
             remedy="Leave out the weights of the classes, and pass them to `train` as `class_weight`."
             if differences == ["weight='given'"]
-            else "Use the settings that docs/tasks.md lists.",
+            else "Use the settings that `fabric-fl docs tasks` lists.",
         )

@@ -311,7 +311,7 @@ _MISSING = {
 }
 _OWN_CODE = (
     "each organisation trains it with its own code",
-    "Take part from a program, with `me.train(task, data, model=…, fit=…)`: see docs/own-code.md.",
+    "Take part from a program, with `me.train(task, data, model=…, fit=…)`: see `fabric-fl docs own-code`.",
 )
 
 
@@ -350,7 +350,7 @@ def require_kind(name: str, architecture: str = "") -> None:
     if added is not None and _added_kind(name, added.made) is None:
         raise AddedKindError(
             f"the package {added.package} adds the kind {name}, which is neither a Study nor a Kind",
-            remedy="Tell the package's author: docs/own-studies.md shows what the entry point must name.",
+            remedy="Tell the package's author: `fabric-fl docs own-studies` shows what the entry point must name.",
         )
 
 

@@ -9,7 +9,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.errors import ModelError
 
 WAY_OUT = """\
-Or keep your own training code, which works with any model, loss and optimizer (docs/own-code.md):
+Or keep your own training code, which works with any model, loss and optimizer (see `fabric-fl docs own-code`):
     me.create_task(id, fl.weights_of(model), rounds=…)
     me.train(id, data, holdout=…, model=model, fit=fit, evaluate=evaluate)"""
 

@@ -241,7 +241,7 @@ def _size(values: Mapping[str, str], name: str) -> int:
 def _limit(*weights: int) -> None:
     if sum(weights) * 4 > _LARGEST_BLOB:
         message = "that model is too large for a form"
-        raise FabricFLError(message, code="FL-TASK-FORM", remedy="Write a task file: examples/task.yaml is one.")
+        raise FabricFLError(message, code="FL-TASK-FORM", remedy="Write a task file: `fabric-fl docs tasks` shows one.")
 
 
 def _part(part: type[Value], names: Iterable[str], values: Mapping[str, str]) -> dict[str, Any]:

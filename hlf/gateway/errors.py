@@ -33,8 +33,8 @@ _ABOUT_THE_CALLER = {
     ),
     "creator org unknown": (
         "FL-IDENTITY-REFUSED",
-        "The channel's members do not know this organisation. Either they have not admitted it yet (see `Adding an "
-        "organisation` in docs/companies.md), or they have dismissed it.",
+        "The channel's members do not know this organisation. Either they have not admitted it yet, or they have "
+        "dismissed it.",
     ),
     "access denied: channel [": (
         "FL-IDENTITY-REFUSED",

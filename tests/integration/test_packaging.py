@@ -135,6 +135,12 @@ def test_the_wheels_hold_the_packages_their_licence_and_nothing_else(wheels):
         assert any(name.endswith("/LICENSE") for name in zipfile.ZipFile(wheel).namelist())
 
 
+def test_an_installation_has_the_manual(base, tmp_path):
+    printed = run(base / "fabric-fl", "docs", "glossary", cwd=tmp_path)
+
+    assert printed == next((ROOT / "docs").rglob("glossary.md")).read_text()
+
+
 def test_plain_pip_installs_a_base_that_imports_fast_and_without_tensorflow(base, tmp_path):
     program = (
         "import sys, time; start = time.process_time(); import fabric_fl; seconds = time.process_time() - start; "

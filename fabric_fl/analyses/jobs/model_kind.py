@@ -35,7 +35,7 @@ def describe_study(request: ModelRequest) -> ModelDescription:
     if request.terms is None:
         raise StudyError(
             f"a task of the kind {request.kind} needs `data`, the schema of all tables",
-            remedy="Write one: docs/data.md shows how.",
+            remedy="Write one: `fabric-fl docs data` shows how.",
         )
     study = requested_study(request.kind, request.fields, request.terms, request.trainers)
     study.check()

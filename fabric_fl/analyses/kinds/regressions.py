@@ -67,7 +67,7 @@ class Regression(Comparing):
 
     @property
     def adjusts_for_organisation(self) -> bool:
-        return "v" in self.fields and not self.fields.get("level")
+        return "v" in self.fields and not (self.fields.get("level") or self.fields.get("intercept"))
 
     def findings(self, report: Report) -> Findings:
         if report.findings is not None:

@@ -12,7 +12,7 @@ class CrossingError(FabricFLError):
     """
 
     code = "FL-CROSS"
-    remedy = "docs/crossing.md says what a linked analysis needs."
+    remedy = "`fabric-fl docs crossing` says what a linked analysis needs."
 
 
 class MessageError(FabricFLError):

@@ -11,26 +11,29 @@ _REGRESSION = COLUMNS | {
     "within": "a column whose subgroups get separate effects; it needs an interaction such as `treated:sex`",
     "robust": "`true` for robust (sandwich) standard errors, which are the default for poisson",
 }
-_LEVEL = {"level": "`common` for one intercept for all organisations; by default, each has its own"}
+_INTERCEPT = {
+    "intercept": "`common` for one intercept for all organisations; by default, each has its own",
+    "level": "the earlier name of `intercept`",
+}
 
 
 class Linear(FederatedRegression):
     """Differences of a number."""
 
-    options = _REGRESSION | _LEVEL
+    options = _REGRESSION | _INTERCEPT
 
 
 class Logistic(FederatedRegression):
     """Odds ratios of yes and no."""
 
-    options = _REGRESSION | _LEVEL
+    options = _REGRESSION | _INTERCEPT
     iterates = True
 
 
 class Poisson(FederatedRegression):
     """Rate ratios of a count."""
 
-    options = _REGRESSION | _LEVEL | {"time": "the column with the time over which the events were counted"}
+    options = _REGRESSION | _INTERCEPT | {"time": "the column with the time over which the events were counted"}
     iterates = True
 
 

@@ -73,12 +73,14 @@ class SharedRegression(MultiRoundStudy):
         self.penalty = options.number("penalty", 0, 0, 1e6)
         self.within = options.name("within")
         self._robust = options.choice("robust")
-        level = options.name("level")
-        if level not in (None, COMMON) or (level and self.kind == COX):
-            raise StudyError(
-                f"level is {level!r}; the one choice is `common`, one intercept for all organisations, and cox has none"
-            )
-        self.common = level == COMMON
+        intercepts = {name: options.name(name) for name in ("intercept", "level")}  # The ledger has `level`.
+        for name, value in intercepts.items():
+            if value not in (None, COMMON) or (value and self.kind == COX):
+                raise StudyError(
+                    f"{name} is {value!r}; the one choice is `common`, one intercept for all organisations, and cox "
+                    "has none"
+                )
+        self.common = COMMON in intercepts.values()
 
     def _prepare(self) -> None:
         check_answer(self.kind, self.target, self.time, self.terms.schema)

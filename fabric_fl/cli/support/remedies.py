@@ -16,6 +16,7 @@ _COMMANDS = {
         "that fabric-fl started."
     ),
     "FL-IDENTITY-EXPIRED": "`fabric-fl enroll ENROLLMENT_ID` enrols it.",
+    "FL-IDENTITY-REFUSED": "`fabric-fl docs companies` says how an organisation is admitted.",
     "FL-PROFILE": "`fabric-fl network up` creates the folders of a local network, and repairs their files.",
 }
 

@@ -25,7 +25,10 @@ from fl_chaincode.records import Task
 
 logger = logging.getLogger(__name__)
 
-_CALL = "Call `train(task, data, holdout=…, model=…, fit=…, evaluate=…)`, or `train(task, client=…)`: docs/own-code.md."
+_CALL = (
+    "Call `train(task, data, holdout=…, model=…, fit=…, evaluate=…)`, or `train(task, client=…)`: see "
+    "`fabric-fl docs own-code`."
+)
 
 
 class FitTrainer(OwnCodeTrainer):

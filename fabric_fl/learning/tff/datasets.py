@@ -132,7 +132,7 @@ def _stored(batches: Iterator[tuple[Array, ...]], folder: TrainingFolder) -> Exa
         raise DataError(
             f"the dataset cannot be written to {folder.path.parent}: {error.strerror}",
             code="FL-DATA-FILE",
-            remedy="Free some space there, or give the trainer a packed folder: docs/data.md shows how.",
+            remedy="Free some space there, or give the trainer a packed folder: `fabric-fl docs data` shows how.",
         ) from error
     except BaseException:
         folder.remove()

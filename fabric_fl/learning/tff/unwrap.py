@@ -9,7 +9,7 @@ from fabric_fl.learning.errors import ModelError
 _WHY = "a majority of organisations must recompute the aggregate bit for bit, so a task cannot carry code"
 _FIELDS = (
     "The task's `server` field chooses the server step (FedAvg, FedAvgM, FedAdam, …), `aggregation` clipping and "
-    "robust rules, `masking` secure aggregation and `privacy` differential privacy. See docs/tff.md."
+    "robust rules, `masking` secure aggregation and `privacy` differential privacy. See `fabric-fl docs tff`."
 )
 
 

@@ -135,7 +135,7 @@ class Recipe:
                 f"the task's model is made by {self.factory}, code that is not allowed here, so it was not imported",
                 code="FL-MODEL-UNSAFE",
                 remedy="Ask the task's creator what it is and which package has it. Allow it only if you trust that "
-                "code with your data (docs/models.md says how), or pass your own module.",
+                "code with your data (`fabric-fl docs models` says how), or pass your own module.",
             )
 
     def make(self, allow: Collection[str] = ()) -> Any:

@@ -16,7 +16,7 @@ from hlf.gateway import EndorseError, EvaluateError, connect
 from hlf.gateway.peer import ask
 from hlf.profile import ConnectionProfile
 
-_STEPS = "docs/existing-channel.md"
+_STEPS = "`fabric-fl docs existing-channel`"
 
 
 def examine_channel(folder: str | Path) -> Iterator[Check]:

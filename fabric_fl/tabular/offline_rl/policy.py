@@ -29,7 +29,7 @@ def terms_of(task: TrainingTask) -> tuple[DataSpec, Policy]:
         raise ModelError(
             "this task learns no rule for decisions",
             code="FL-MODEL-KIND",
-            remedy="Its file needs `policy`, with the actions: see docs/decisions.md.",
+            remedy="Its file needs `policy`, with the actions: see `fabric-fl docs decisions`.",
         )
     return terms, terms.policy
 

@@ -40,6 +40,7 @@ OTHER_VALUES = {
     "reference": {"stage": "II"},
     "penalty": 20,
     "within": "stage",
+    "intercept": "common",
     "level": "common",
     "time": "age",
     "by": "stage",
@@ -97,6 +98,15 @@ def test_each_option_changes_the_methods(kind, option):
         report_of_other = report if option != "columns" else described(kind, text, {**options, option: ["stage"]})[1]
 
     assert list(other.methods(report_of_other)) != list(analysis.methods(report))
+
+
+def test_a_common_intercept_reaches_the_ledger_under_its_earlier_name():
+    text, options, *_ = example("logistic")
+
+    analysis, _ = described("logistic", text, {**options, "intercept": "common"})
+
+    assert analysis.fields["level"] == "common"
+    assert "intercept" not in analysis.fields
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""`fabric-fl explain` says what the errors themselves say when they are raised."""
+"""`fabric-fl explain` says what errors say when they are raised, and `fabric-fl docs` has the pages that they name."""
 
 import json
 
@@ -75,3 +75,13 @@ def test_the_beginning_of_a_code_lists_codes_and_a_misspelt_one_gets_a_suggestio
     assert explain("FL-MOTION").stdout.split() == sorted(code for code in HELP if code.startswith("FL-MOTION"))
     assert misspelt.exit_code == 2
     assert "Did you mean FL-TASK-QUORUM?" in misspelt.stderr
+
+
+@pytest.mark.parametrize("typed", ["glossary", "docs/glossary.md#fabric-fl"])
+def test_a_page_of_the_manual_is_printed(typed):
+    assert CliRunner().invoke(main, ["docs", typed]).stdout.startswith("# Glossary\n")
+
+
+def test_the_pages_are_listed_and_a_misspelt_one_gets_a_suggestion():
+    assert json.loads(CliRunner().invoke(main, ["docs", "--json"]).stdout)["glossary"] == "Glossary"
+    assert "Did you mean glossary?" in CliRunner().invoke(main, ["docs", "glosary"]).stderr

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from fabric_fl.learning import Trainer, TrainingTask
+from fabric_fl.learning import ModelError, Trainer, TrainingTask
 from fabric_fl.learning.models.prediction import like_input, predict, predict_arrays, predict_table, takes_arrays
-from fabric_fl.learning.registry import part_of
+from fabric_fl.learning.registry import kind_of, part_of
 from fabric_fl.learning.torch.module_spec import KIND as TORCH
 from fabric_fl.learning.trainer import abilities
 from fabric_fl.models import CommittedModel
@@ -16,6 +16,12 @@ from fabric_fl.models import CommittedModel
 def predictions(model: CommittedModel, record: Any, trainer: Trainer, module: Callable[[], Any]) -> Any:
     """Return what `Participant.predict` returns. `module` builds the model in its own library."""
     task, table = TrainingTask.from_spec(model.task), abilities(trainer).table
+    if kind_of(task.kind).own_code:
+        raise ModelError(
+            f"{task.id} holds only weights, so only your own code can predict with them",
+            code="FL-MODEL-KIND",
+            remedy="Predict with `result.model`, or with `me.module(model)`.",
+        )
     if takes_arrays(task, record):
         own = {"net": module()} if task.kind == TORCH else {}  # which may have no factory
         return predict_arrays(task, model.weights, record, **own)

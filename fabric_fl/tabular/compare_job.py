@@ -9,6 +9,7 @@ from fabric_fl.jobs.context import OrganisationContext
 from fabric_fl.jobs.journal import JournalError, make_folder
 from fabric_fl.learning import DataError, TrainingTask
 from fabric_fl.learning.registry import kind_of
+from fabric_fl.learning.trainer import abilities
 from fabric_fl.tabular.benefit.comparison import Comparison, compared
 from fabric_fl.tabular.benefit.holdout_predictions import HoldoutPredictions
 from fabric_fl.tabular.benefit.local_baseline import best_alone
@@ -22,6 +23,12 @@ def compare(member: OrganisationContext, task: str, chosen: int) -> tuple[Compar
     if not kind_of(model.task.model.kind).holds_out:
         raise DataError(f"the models of {task} learn from all records: none are held out", code="FL-DATA-HOLDOUT")
     training, trainer = TrainingTask.from_spec(model.task), member.trainer_in(model.task)
+    if kind_of(model.task.model.kind).own_code and abilities(trainer).holdout_answers is None:
+        raise DataError(
+            f"{task} is trained with your own code, whose predictions cannot be compared with labels",
+            code="FL-DATA-HOLDOUT",
+            remedy="Train a model on your data only, and measure it and `result.model` with your `evaluate`.",
+        )
     alone = replace(training, privacy=None)  # no noise: nobody else reads this model
     start = member.model(task, 0).weights
     own = best_alone(trainer, alone, task, member.msp_id, start, chosen)

@@ -35,6 +35,14 @@ def test_what_scripts_for_pytorch_bring():
     run_cases("torch_script_cases", *TORCH)
 
 
+def test_own_code_with_pytorch():
+    run_cases("own_torch_cases", *TORCH)
+
+
+def test_own_code_with_keras_3():
+    run_cases("own_keras_cases", *KERAS)
+
+
 def test_a_masked_task_on_the_newest_python():
     run_cases("newest_python_cases", "torch", interpreter=other_python("3.13"))
 

@@ -173,6 +173,20 @@ def test_a_rejected_model_optimizer_or_fit_ends_with_the_way_out(network):
         assert raised.value.__notes__[-1].endswith(WAY_OUT)
 
 
+def test_calls_that_need_predictions_say_that_only_own_code_has_them(network, trained):
+    me = network["North"]
+    for call in (lambda: me.compare("line"), lambda: me.predict(trained[0].committed, DATA["North"][0])):
+        with pytest.raises(fl.FabricFLError, match="your own code"):
+            call()
+
+
+def test_a_task_continues_from_one_with_statistics_only_by_their_plain_mean(network):
+    network["North"].create_task("norm", fl.weights_of({"batch_stats": {"var": np.ones(2)}}))
+
+    with pytest.raises(TaskFileError, match="fedavg"):
+        network["North"].create_task("more", {"from": "norm"}, server={"step": "fedadam"})
+
+
 def test_approvers_read_that_the_records_of_own_code_are_not_compared(network, trained):
     page = statement(network["North"].ledger.task("line"), "Org1MSP", {}, None)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field
 from typing import Any, Self
 
 from fabric_fl.learning.optimizers import settings_of
@@ -52,7 +52,7 @@ class Job:
 
 
 def watched(job: Job) -> tuple[Job, set[str]]:
-    """Return a copy of a job, and a set that collects the names of the attributes that are read from it."""
+    """Return a stand-in for a job, and a set that collects the names of the attributes that are read from it."""
     read: set[str] = set()
 
     class Watched(Job):
@@ -60,7 +60,7 @@ def watched(job: Job) -> tuple[Job, set[str]]:
             read.add(name)
             return getattr(job, name)
 
-    return Watched(**{member.name: getattr(job, member.name) for member in fields(job)}), read
+    return object.__new__(Watched), read
 
 
 def warn_of_unread_share() -> None:

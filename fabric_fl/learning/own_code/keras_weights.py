@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import logging
 import sys
+import warnings
 from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from copy import deepcopy
 from typing import Any
 
@@ -61,13 +64,27 @@ class KerasWeights(Weights):
         """Return a copy that Keras has saved and loaded, for which it must know the model's own classes."""
         classes = {type(layer).__name__: type(layer) for layer in self._layers}
         own = {name: kind for name, kind in classes.items() if kind.__module__.partition(".")[0] not in PACKAGES}
-        with self._keras.utils.custom_object_scope(own):
+        with self._keras.utils.custom_object_scope(own), _quiet():
             copied = deepcopy(self.model)
         if [(part.shape, part.role) for part in KerasWeights(copied).parts] != [
             (part.shape, part.role) for part in self.parts
         ]:
             raise ValueError("Keras gives the copy other weights")
         return copied
+
+
+@contextmanager
+def _quiet() -> Iterator[None]:
+    """Hide Keras's warning that an optimizer which has not trained yet has no state to copy."""
+    logger = logging.getLogger("absl")
+    level = logger.level
+    with warnings.catch_warnings():
+        warnings.filterwarnings("ignore", "Skipping variable loading")
+        logger.setLevel(logging.ERROR)
+        try:
+            yield
+        finally:
+            logger.setLevel(level)
 
 
 def _parts(model: Any, layers: Sequence[Any]) -> Iterator[Part]:

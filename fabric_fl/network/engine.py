@@ -12,8 +12,6 @@ from fabric_fl.network.devnet import DevnetEngine
 from fabric_fl.network.directory import Home
 from fabric_fl.network.docker.client import Docker
 from fabric_fl.network.errors import EngineError
-from fabric_fl.network.fabric.engine import FabricEngine
-from fabric_fl.network.fabric.install import installed
 from fabric_fl.network.plan import Plan
 from fabric_fl.network.program import Program
 from fabric_fl.network.runner import Runner
@@ -78,6 +76,8 @@ def choose_engine(
     if runtime == "docker":
         Docker.find(environ)
     if not (missing := missing_programs(environ, home)):
+        from fabric_fl.network.fabric.engine import FabricEngine
+
         binaries = {each: path for each in _needed(environ) if (path := find_program(each, environ, home))}
         where = f"its programs from {binaries['peer'].parent}"
         if runtime == "docker":
@@ -112,6 +112,8 @@ def find_program(name: str, environ: Mapping[str, str], home: Home | None = None
     The order is: each folder of FABRIC_BIN or its `bin`, PATH, the folders that `home` remembers, and the last
     `network install`.
     """
+    from fabric_fl.network.fabric.install import installed
+
     named = _folders(environ.get("FABRIC_BIN", ""))
     folders = [
         *(each for folder in named for each in (folder, folder / "bin")),

@@ -97,28 +97,36 @@ def relative(values: Mapping[str, float]) -> dict[str, float]:
     return {msp_id: value * len(values) / total if total else 1.0 for msp_id, value in values.items()}
 
 
-def creation_notices(task: Task) -> Iterator[str]:
-    """Yield what the creator of a task should know about its scores and payments."""
-    yield from _rule_notices(task)
+def creation_notices(task: Task, *, in_form: bool = False) -> Iterator[str]:
+    """Yield what the creator of a task should know about its scores and payments.
+
+    Args:
+        task: It need not be on the ledger yet.
+        in_form: Whether remedies name the fields of the web interface's form instead of those of a task file.
+    """
+    yield from _rule_notices(task, in_form)
     if task.budget and task.scoring.rule != "none":
-        yield from _turn_notices(task)
+        yield from _turn_notices(task, in_form)
         yield from _krum_notices(task)
-        yield from _checking_notices(task)
+        yield from _checking_notices(task, in_form)
 
 
-def _turn_notices(task: Task) -> Iterator[str]:
+def _turn_notices(task: Task, in_form: bool) -> Iterator[str]:
     count = len(task.trainers)
     if task.k >= count:
         return
     chosen = "They take turns" if task.scoring.is_cumulative else "They are drawn by lot"
+    field = "“Trainers selected for a round”" if in_form else "`k`"
+    everybody = f"{field} to {count}" if in_form else f"`k: {count}`"
     yield (
         f"Only {task.k} of the {count} trainers {'is' if task.k == 1 else 'are'} selected for each round, and paid for "
-        f"training in it. {chosen}. To have all train in every round, set `k: {count}`."
+        f"training in it. {chosen}. To have all train in every round, set {everybody}."
     )
     if task.k == 1 and task.scoring.is_cumulative:
         yield (
-            "With `k: 1`, harmful updates are paid in full: scores compare the updates of one round, so a single "
-            "update always counts as average. To pay by contribution, set `k` to 2 or more."
+            f"With {'one trainer in each round' if in_form else '`k: 1`'}, harmful updates are paid in full: scores "
+            "compare the updates of one round, so a single update always counts as average. To pay by contribution, "
+            f"raise {field} to 2 or more."
         )
 
 
@@ -134,30 +142,38 @@ def _krum_notices(task: Task) -> Iterator[str]:
         )
 
 
-def _checking_notices(task: Task) -> Iterator[str]:
+def _checking_notices(task: Task, in_form: bool) -> Iterator[str]:
     scoring, others = task.scoring, [trainer for trainer in task.trainers if trainer not in task.validators]
     if not others or not scoring.is_cumulative or not scoring.checking_percent:
         return
     who = all_of(others) if len(others) <= _NAMED else f"{len(others)} trainers"
+    drawn = f"Without `validators`, {in_words(DRAWN)} are drawn by lot. " if len(task.validators) == DRAWN else ""
+    in_file = f"list them in `validators`, or set `scoring: {{rule: {scoring.rule}, checking_percent: 0}}`."
     yield (
         f"Only validators earn the {scoring.checking_percent}% of the reward budget that pays for checking, and "
         + who
         + (" is not a validator. " if len(others) == 1 else " are not validators. ")
-        + (f"Without `validators`, {in_words(DRAWN)} are drawn by lot. " if len(task.validators) == DRAWN else "")
-        + "To give all trainers the same chance, list them in `validators`, or set "
-        + f"`scoring: {{rule: {scoring.rule}, checking_percent: 0}}`."
+        + ("" if in_form else drawn)
+        + "To give all trainers the same chance, "
+        + ("tick them under “They check and score”." if in_form else in_file)
     )
 
 
-def _rule_notices(task: Task) -> Iterator[str]:
+def _rule_notices(task: Task, in_form: bool) -> Iterator[str]:
     if task.scoring.rule == "leave-one-out":
+        remedy = "choose merit under “How it trains”" if in_form else "use `scoring: {rule: merit}`"
         yield (
             "The rule leave-one-out pays for what the model loses without an update. Equal members look redundant to "
-            "it, so chance decides their payments. To pay by contribution, use `scoring: {rule: merit}`."
+            f"it, so chance decides their payments. To pay by contribution, {remedy}."
         )
     elif task.budget and task.scoring.is_cumulative and not graded_together(task) and _trains(task):
         if task.privacy is not None:
             remedy = "A task with noise must be masked in this way."
+        elif in_form:
+            remedy = (
+                "For contribution scores, choose “Pay by contribution”. "
+                f"With {2 * LEAST} or more trainers, you can also choose “Hide the updates, and score groups”."
+            )
         else:
             remedy = (
                 "For contribution scores, remove `masking`; validators can then read each update. "

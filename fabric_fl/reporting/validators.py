@@ -27,14 +27,15 @@ def together(quorum: int, count: int, what: str = "model") -> str:
     return f"{who} together can commit a wrong {what}"
 
 
-def traffic_warning(task: Task) -> str:
+def traffic_warning(task: Task, *, in_form: bool = False) -> str:
     """Return in a sentence what many validators cost; "" where they are few."""
     count = len(task.validators)
     if count <= _MANY:
         return ""
+    remedy = f"{DRAWN} validators are usually enough" if in_form else f"a task file without `validators` has {DRAWN}"
     return (
         f"each of {count} validators reads the updates of {task.k} trainers, which moves about "
-        f"{_size(count * task.k * task.model.size)} in each round; a task file without `validators` has {DRAWN}"
+        f"{_size(count * task.k * task.model.size)} in each round; {remedy}"
     )
 
 

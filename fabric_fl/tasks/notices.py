@@ -1,10 +1,13 @@
 """What the creator of a task should know: the one source for Python, commands and the web interface's forms.
 
 Add a notice that follows from the task itself to `task_notices`. One that needs the ledger belongs in
-`create.checked_draft`, which all three also call.
+`create.checked_draft`, which all three also call. With `in_form`, remedies name the form's fields.
 """
 
 from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
 
 from fabric_fl.reporting.contributions import creation_notices
 from fabric_fl.reporting.masking_notice import opened_exactly
@@ -12,6 +15,20 @@ from fabric_fl.reporting.validators import traffic_warning
 from fl_chaincode.records import Task
 
 
-def task_notices(task: Task) -> tuple[str, ...]:
+def task_notices(task: Task, *, in_form: bool = False) -> tuple[str, ...]:
     """Return the notices about a task's scores, payments, privacy and traffic. It need not be on the ledger yet."""
-    return tuple(filter(None, (*creation_notices(task), opened_exactly(task), traffic_warning(task))))
+    notices = (*creation_notices(task, in_form=in_form), opened_exactly(task), traffic_warning(task, in_form=in_form))
+    return tuple(filter(None, notices))
+
+
+def unmasked_notices(spec: Mapping[str, Any], *, in_form: bool = False) -> Iterator[str]:
+    """Yield a notice if validators can read each update. Commands say this in their summary of the new task.
+
+    It takes the draft's fields, because a program must say it before the organisations count their records.
+    """
+    if not spec.get("masking"):
+        remedy = "choose “Hide the updates”" if in_form else 'add masking={"groups": 1}'
+        yield (
+            f"{spec['id']} is not masked: its validators can read each organisation's update. "
+            f"To hide the updates, {remedy}."
+        )

@@ -24,7 +24,7 @@ from fabric_fl.ledger.coin_selection import entries_covering
 from fabric_fl.ledger.mirror import MirrorContract, Snapshot, mirrored_ledger
 from fabric_fl.reporting.budgets import noise_told
 from fabric_fl.tasks.create import checked_draft
-from fabric_fl.tasks.notices import task_notices
+from fabric_fl.tasks.notices import task_notices, unmasked_notices
 from fabric_fl.tasks.taskfields import FIELDS, HEAVIEST, RECOMMENDED_SCORING
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode import canonical
@@ -179,8 +179,8 @@ def judge(reading: Snapshot, caller: Caller, spec: Mapping[str, Any]) -> Verdict
         return Verdict(False, False, error.code, error.message, error.remedy)
     except (FLError, TypeError, ValueError) as error:
         return Verdict(False, False, "FL-JSON-INVALID", str(error), "Write text, whole numbers, lists and objects.")
-    notices = filter(None, (*notes, *task_notices(task), noise_told(ledger, task)))
-    return Verdict(True, existing is not None, notices=tuple(notices))
+    notes += (*task_notices(task, in_form=True), *unmasked_notices(spec, in_form=True), noise_told(ledger, task))
+    return Verdict(True, existing is not None, notices=tuple(filter(None, notes)))
 
 
 def packed(draft: TaskDraft) -> bytes:

@@ -141,7 +141,12 @@ def test_one_choice_decides_between_masks_and_scores_and_the_form_has_the_notice
         create_task(pages.acting.connected.ledger, pages.store, ORG1, draft, notices.append)
 
     assert notices
-    assert all(notice.partition("`")[0] in masked for notice in notices)
+    for notice in notices:
+        assert re.sub(r" \(Org.MSP\)", "", notice.partition(". ")[0]) in masked  # Pages omit MSP IDs.
+    assert "choose “Pay by contribution”" in masked
+    assert "tick them under “They check and score”" in masked
+    assert "is not masked: its validators can read" in scored
+    assert "masking" not in masked + scored
     assert "All trainers will be paid equally" in masked
     assert ignored == masked
     assert "FL-TASK-MASKING" in grouped  # Two groups need six trainers.

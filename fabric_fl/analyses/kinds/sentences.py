@@ -15,6 +15,8 @@ from fabric_fl.data.schema import Column, Number, YesNo
 COUNTED_TWICE = "A person who is in the records of two organisations is counted twice."
 _BASES = (100, 1_000, 10_000, 100_000)
 _MOST_DECIMALS = 8
+_INTERVENTIONS = "anaesthesia analgesia diet dressing gargle regimen surgery therapy treatment vaccine"
+"""Names of columns whose level stands before them, as in "spinal anaesthesia"."""
 
 
 def no_cause(outcome: str) -> str:
@@ -33,10 +35,16 @@ def p_text(p: float) -> str:
 
 
 def with_level(column: Column, level: str) -> str:
-    """Return who has a level, such as "without therapy" or "with stage 2"."""
+    """Return who has a level, such as "without therapy", "with stage 2" or "with licorice gargle"."""
     name = spoken(column.name)
     if isinstance(column, YesNo) and level in ("yes", "no"):
         return f"with {name}" if level == "yes" else f"without {name}"
+    if name in _INTERVENTIONS.split():
+        kind = level.removesuffix(f" {name}")
+        if kind.lower() in ("no", "none"):
+            return f"without {name}"
+        if kind.isalpha() and len(kind) > 2 and not kind.isupper() and kind.lower() not in ("yes", "both"):
+            return f"with {spoken(kind)} {name}"
     return f"with {name} {level}"
 
 

@@ -21,6 +21,7 @@ from fabric_fl.analyses.findings import (
     Subgroups,
     Time,
 )
+from fabric_fl.analyses.kinds.sentences import with_level
 from fabric_fl.analyses.presentation import Context
 from fabric_fl.analyses.registry import analysis_of
 from fabric_fl.analyses.report import Report
@@ -347,3 +348,21 @@ def test_the_difference_is_always_that_of_the_risks_shown_and_its_interval_never
     gap, _, _, near, far = (int(number.replace(",", "")) for number in re.findall(r"\d[\d,]*\d|\d", answer.people))
     assert gap == abs(one - other)
     assert 0 < near <= gap <= far
+
+
+@pytest.mark.parametrize(
+    ("name", "level", "expected"),
+    [
+        ("Gargle", "licorice", "with licorice gargle"),
+        ("therapy", "Standard", "with standard therapy"),
+        ("therapy", "new therapy", "with new therapy"),
+        ("treatment", "none", "without treatment"),
+        ("treatment", "B", "with treatment B"),
+        ("stage", "III", "with stage III"),
+    ],
+)
+def test_the_kind_of_an_intervention_stands_before_its_name(name, level, expected):
+    columns = f"[{{name: {name}, kind: category, levels: ['{level}', other]}}, {{name: y, kind: yes-no}}]"
+    column = schema(f"{{columns: {columns}, target: y}}").column(name)
+
+    assert with_level(column, level) == expected

@@ -35,7 +35,7 @@ def next_task(  # noqa: D417 - the rest says itself
         FabricFLError: Too few trainers remain for a masked task (FL-TASK-FEW), or nobody to validate; or models of this
             kind do not go on (FL-MODEL-KIND).
     """
-    if kind_of(task.model.kind).results and task.adds_up and task.crossing is None:
+    if kind_of(task.model.kind).again and task.adds_up and task.crossing is None:
         return _repeated(task, name, without, including)
     if not kind_of(task.model.kind).continues:
         raise FabricFLError(

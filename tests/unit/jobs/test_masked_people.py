@@ -134,6 +134,17 @@ def test_the_task_after_a_member_has_left_starts_from_the_newest_model(joined: C
     assert "differ by Org3MSP only" in difference(status.task, created)
 
 
+def test_a_task_that_measures_a_benefit_has_no_next_task(joined: Consortium) -> None:
+    status = joined.ledgers["Org1MSP"].status(TASK)
+    benefit = dataclasses.replace(
+        status.task, model=dataclasses.replace(status.task.model, kind="worth"), max_examples=1
+    )
+    assert benefit.adds_up
+
+    with pytest.raises(FabricFLError, match="FL-MODEL-KIND"):
+        next_task(benefit, status.head, b"the newest model", "next")
+
+
 def with_a_fourth_one(joined: Consortium) -> dict[str, Any]:
     """A task of the same three trainers and another one."""
     changes = {"id": "larger", "trainers": [*ORGANISATIONS, "Org4MSP"], "k": 4, "min_updates": 4}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import unicodedata
 
+from fl_device.totals import TOTALS
 from fl_device.words import folded, heading, minus_first, without_zeros, word_of
 
 __all__ = [
@@ -13,6 +14,7 @@ __all__ = [
     "NO",
     "NOTHING",
     "PERSONAL",
+    "TOTALS",
     "YES",
     "folded",
     "heading",

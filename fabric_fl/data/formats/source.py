@@ -13,6 +13,7 @@ from functools import cached_property
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Protocol, TextIO
 
+from fabric_fl.data.sources import is_cursor, is_frame
 from fl_device.textfile import OR_WINDOWS
 
 if TYPE_CHECKING:
@@ -115,10 +116,10 @@ class Layout:
 
 def frame_layout(data: Any) -> Layout | None:
     """Return the table that a DataFrame (of pandas or polars) or a cursor is; None where it is neither."""
-    if hasattr(data, "columns") and (hasattr(data, "itertuples") or hasattr(data, "iter_rows")):
+    if is_frame(data):
         header: Row = [str(name) for name in data.columns]
         return _layout("a DataFrame", header, data)
-    if hasattr(data, "fetchmany") and getattr(data, "description", None):
+    if is_cursor(data):
         return _layout("a query", [str(column[0]) for column in data.description], data)
     return None
 

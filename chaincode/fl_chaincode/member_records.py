@@ -120,8 +120,8 @@ class Budget(Record):
     """``privacy/<msp>/<purpose>``: how much noisy training for a purpose may tell of a single record.
 
     ``{"participant","purpose","epsilon":"3","delta":"0.00001","spent":[int],"recalled":[int]}``: `spent` are billionths
-    by the orders of privacy_cost.py. `recalled` is the part of it that the participant has told the ledger, which had
-    forgotten it when it was restored from a backup; absent where there is none.
+    by the orders of privacy_accountant.py. `recalled` is the part of it that the participant has told the ledger,
+    which had forgotten it when it was restored from a backup; absent where there is none.
     """
 
     PREFIX = "privacy"

@@ -403,7 +403,7 @@ class Standing(Record):
     """``standing/<task>/<msp>``: what an organisation's work has been worth so far, in a task that pays by standing.
 
     ``{"task","participant","credit","mean","doubt"}``, in millionths: the sum of its marks, the sum of the average
-    marks beside them, and how far those who gave them differed. See standings.py.
+    marks beside them, and how far those who gave them differed. See standing_rule.py.
     """
 
     PREFIX = "standing"
@@ -425,7 +425,7 @@ class Account(Value):
     """``{"own","typical","doubt","disagreement"}``: sums over an organisation's rounds, in millionths of the loss.
 
     They are its own scores, the typical update's scores, the doubt about its own, and the typical disagreement among
-    scorers. See merit.py.
+    scorers. See merit_rule.py.
     """
 
     own: int

@@ -341,10 +341,10 @@ class Task(Record):
     privacy: PrivacySpec | None = None  # noise in training, which the trainers' budgets for the purpose pay
     crossing: CrossingSpec | None = None  # each trainer brings columns of its own, or none
     worth: str | None = None  # "none": its models are not judged in a task of their own at the end; no rule reads it
-    series: str | None = None  # the first study of a living one, of which this is a repetition: see series.py
+    series: str | None = None  # the first analysis, which this one repeats: see repeated_analyses.py
     seed: int | None = None  # replaces the id in the selection of trainers and in the order of their examples
     own: tuple[str, ...] | None = None  # patterns of the weights that stay with each trainer; no rule reads them
-    sending: str | None = None  # "sealed": an update takes one transaction, as a masked one does: see publishing.py
+    sending: str | None = None  # "sealed": an update takes one transaction: see single_step_updates.py
 
     @property
     def lot(self) -> str:
@@ -363,7 +363,7 @@ class Task(Record):
 
     @property
     def cost(self) -> tuple[int, ...]:
-        """What an update costs a privacy budget, by the orders of privacy_cost.py; nothing without noise."""
+        """What an update costs a privacy budget, by the orders of privacy_accountant.py; nothing without noise."""
         if self.privacy is None:
             return (0,) * len(privacy_accountant.ORDERS)
         steps = self.training.epochs * self.privacy.batches

@@ -82,8 +82,8 @@ class Masking(Record):
     """``masking/<task>/<msp>``: a trainer has joined a masked task.
 
     ``{"task","participant","public","num_examples","table","approval"}``: its X25519 key for this task, 64 hex digits,
-    and its weight in all rounds. `table` numbers its tables, see series.py; it is absent for the first one. `approval`
-    is that of `Join`.
+    and its weight in all rounds. `table` numbers its tables, see repeated_analyses.py; it is absent for the
+    first one. `approval` is that of `Join`.
     """
 
     PREFIX = "masking"

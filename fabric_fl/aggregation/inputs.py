@@ -53,7 +53,7 @@ class RoundInputs:
         server: The task's server step.
         rule: How the task combines updates.
         groups: In a masked round, the weight of each member by group; a group is summed whole or not at all.
-        pieces: In a cross-industry round, how many numbers each participant's update has, by name; see pieces.py.
+        pieces: In a linked analysis, how many numbers each update has, by name; see secret_shares.py.
         is_salted: Whether each update has a salt, as with `sending: sealed`.
     """
 

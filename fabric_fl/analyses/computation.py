@@ -47,8 +47,8 @@ class Study(ABC):
         fields: The options as the task's record is to have them, without those that say nothing.
         width: Digits of each total.
         rounds: How many it takes at most.
-        can_count_flow: Whether the class has room for the counts of `flow.py`, which new analyses then add.
-        has_flow: Whether each model ends with the counts of `flow.py`. The option `flow` says so.
+        can_count_flow: Whether the class has room for the counts of `participant_flow.py`, which new analyses then add.
+        has_flow: Whether each model ends with the counts of `participant_flow.py`. The option `flow` says so.
         impossible: By column, the codes of the levels in which the plan calls the outcome impossible.
 
     Raises:

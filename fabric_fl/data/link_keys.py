@@ -62,7 +62,7 @@ def people_of(
 
 
 def patient_numbers(data: Any, table: Table, options: ReadingOptions | None = None) -> tuple[int, Integers] | None:
-    """Return the kind (see `groups.rank`) and the distinct fingerprints of a table's patient numbers, if it has any.
+    """Return the kind (see `subject_ids.rank`) and distinct fingerprints of a table's patient numbers, if any.
 
     They come from the schema's `group`, or else from a column of the file whose header says so.
 

@@ -14,8 +14,8 @@ Layout, below the organisation's private folder::
     <task>/<round, eight digits>/model.safetensors    what this organisation computed, until it is committed
     <task>/<round, eight digits>/state.safetensors    and the server step's state
 
-Beside them lie <task>/job.lock and job.json, see job.py, and <task>/horizon.json: which rounds have no folder here any
-more, where the organisation keeps none past the task's horizon; see horizon.py.
+Beside them lie <task>/job.lock and job.json, see lock.py, and <task>/horizon.json: which rounds have no folder here any
+more, where the organisation keeps none past the task's horizon; see retention.py.
 """
 
 from __future__ import annotations

@@ -67,7 +67,7 @@ class LockOwner:
 def only_job(private: Path, task: str, waits: Callable[[str], None] | None = None) -> Iterator[None]:
     """Keep every other process from taking part in the task from this private folder, until the block ends.
 
-    A thread that has the task already goes on. How the block ends is recorded: see `lastword.said`.
+    A thread that has the task already goes on. How the block ends is recorded: see `exit_status.read_exit_status`.
 
     Args:
         private: The organisation's private folder.

@@ -3,7 +3,7 @@
 Each masked task shows the sums of its groups, in which each member weighs as many examples as it joined with. Where
 the same members take part with the same data, sums of several tasks can be added and subtracted, until the update of a
 single member is left, or that of two, of which each then reads the other's. So whoever creates or joins a masked task
-first asks whom it would show. Which tasks can be put together at all, `maskedtasks.py` says.
+first asks whom it would show. Which tasks can be put together at all, `masked_weights.py` says.
 """
 
 from __future__ import annotations

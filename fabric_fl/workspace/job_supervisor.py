@@ -1,6 +1,6 @@
 """Participations that an organisation's page looks after: what shall run, and what does.
 
-A wish is a file in `desk/parts`; the truth is the lock that a job holds on its task (`jobs/job.py`). A keeper compares
+A wish is a file in `desk/parts`; the truth is the lock that a job holds on its task (`jobs/lock.py`). A keeper compares
 them and starts what is missing, as a process that outlives the page. Whoever has the lock is left alone: so two pages
 of one house do not disturb each other, nor somebody who takes part at the command line.
 """

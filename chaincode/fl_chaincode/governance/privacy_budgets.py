@@ -64,7 +64,7 @@ def declare(state: Writer, caller: Caller, claim: BudgetClaim) -> Budget:
 
 @dataclass(frozen=True)
 class SpentClaim:
-    """The argument of privacy:Recall: ``{"purpose","spent":[int]}``, by the orders of privacy_cost.py."""
+    """The argument of privacy:Recall: ``{"purpose","spent":[int]}``, by the orders of privacy_accountant.py."""
 
     purpose: str
     spent: tuple[int, ...]

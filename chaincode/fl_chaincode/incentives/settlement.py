@@ -1,7 +1,7 @@
 """Settlement: opened scores become payments from the task's escrow, once a round.
 
 By the rule ``leave-one-out`` the medians of a round's scores divide its share. By ``merit`` and ``standing`` they add
-up over the task (merit.py, standings.py), and rounds are settled in their order.
+up over the task (merit_rule.py, standing_rule.py), and rounds are settled in their order.
 """
 
 from collections.abc import Mapping, Sequence

@@ -1,6 +1,7 @@
 """Masked tasks: trainers join with a key, and publish updates that only the sum of a whole group gives away.
 
-groups.py decides the groups of a round, and publishing.py takes the updates. No function unmasks anything.
+mask_groups.py decides the groups of a round, and single_step_updates.py takes the updates. No function unmasks
+anything.
 """
 
 from dataclasses import dataclass, replace

@@ -1,6 +1,6 @@
 """Votes that others have begun and that an organisation has not given yet.
 
-Choices are actions like those of duties.py, but nothing waits for them and nobody is to agree: their *when* is
+Choices are actions like those of pending_actions.py, but nothing waits for them and nobody is to agree: their *when* is
 ``"choice"``, and the other fields are what the function is to be called with; `absent` says whom a task waits for.
 """
 

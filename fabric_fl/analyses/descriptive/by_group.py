@@ -30,7 +30,7 @@ from fabric_fl.data.table import Table
 from fabric_fl.data.values import Mask
 
 OF_PATIENTS = 3
-"""The version that counts patients instead of records, and whose cells lie where people are (`cells.py`)."""
+"""The version that counts patients instead of records, and whose cells lie where people are (`quantile_bins.py`)."""
 
 COUNTING, ADDING, RANKING = range(3)
 """What a round opens."""

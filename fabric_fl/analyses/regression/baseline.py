@@ -19,7 +19,7 @@ _UNTOLD = "too few to be shown"
 def characteristics(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, str]]:
     """Yield each column's name and what is usual among those who take part.
 
-    Only of columns that the sums have: what these tell apart has enough people, see `apart.py`.
+    Only of columns that the sums have: what these tell apart has enough people, see `min_cell_size.py`.
     """
     records = round(fit.course.records)
     if study.kind in (LOGISTIC, COX):

@@ -36,9 +36,9 @@ class Fit:
         why: By row, why there is no number.
         rank: How many columns have a coefficient.
         log_likelihood: At the coefficients.
-        level: The intercept for people of any organisation, beside columns as `Rounds.predictors` has them; see
-            `prediction.py`. In earlier versions and linear regressions it is the mean intercept of the records, and in
-            a Cox model that with which the average patient has the ratio 1.
+        level: The intercept for people of any organisation, beside the columns of `FederatedRegression.predictors`;
+            see `prediction.py`. In earlier versions and linear regressions it is the mean intercept of the records,
+            and in a Cox model that with which the average patient has the ratio 1.
         checks: What the last round opened.
         slopes: Of the columns of numbers, in units of `Predictors.matrix`.
         inverse: A⁻¹, of divided columns.

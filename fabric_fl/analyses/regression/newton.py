@@ -49,7 +49,7 @@ class NewtonState:
         null: The log-likelihood without any column.
         halved: How often the step was halved.
         moved: By how many standard errors the last whole step moves the coefficients.
-        why: What became of each column of numbers; see `design.py`.
+        why: What became of each column of numbers; see `column_selection.py`.
         about: More of that.
         sizes: How many people have it, in threes.
         apart: Whether all who have it answer alike, or all who do not.

@@ -1,6 +1,6 @@
 """What all organisations compute alike of a regression's committed models: no record is needed for it.
 
-Everybody writes the course alike (`course.py`). What a round opens are counts first, then the sums of Newton's method,
+Everybody writes the course alike (`newton.py`). What a round opens are counts first, then the sums of Newton's method,
 and checks at last.
 """
 

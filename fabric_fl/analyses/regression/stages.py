@@ -1,7 +1,7 @@
 """Totals that are added in stages, one stage a round, because each depends on those before it.
 
-Every later model repeats the totals of earlier stages in the part that all organisations write alike (`alike.py`). So
-the newest model holds all of them.
+Every later model repeats the totals of earlier stages in the part that all organisations write alike
+(`multiround.py`). So the newest model holds all of them.
 """
 
 from __future__ import annotations

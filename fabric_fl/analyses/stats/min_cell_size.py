@@ -4,7 +4,7 @@ The rule: whatever a column tells apart has 20 patients in all (twice the schema
 organisations or 10 at each of two. An organisation where a column is the same for all counts nobody for it, because
 its sums hold nothing of that column.
 
-People are counted, and not their records, and each organisation tells its counts in threes (`data/threes.py`).
+People are counted, and not their records, and each organisation tells its counts in threes (`data/random_rounding.py`).
 """
 
 from __future__ import annotations

@@ -7,7 +7,8 @@ Breslow's baseline of the group, so that the groups' hazards need not be proport
 
 An organisation's weight is at most three times its smallest group, and it rounds n·(1 - S) to multiples of three. At
 the time horizon, that would move a small analysis's result by half a standard error. So it rounds these risks and their
-variances to whole numbers, as it does for a yes-or-no outcome (`risks.py`). It adds no variances for other times.
+variances to whole numbers, as it does for a yes-or-no outcome (`standardisation.py`). It adds no variances for other
+times.
 
 References:
     Zhang, Loberiza, Klein and Zhang 2007, direct adjusted survival curves from a stratified Cox model.

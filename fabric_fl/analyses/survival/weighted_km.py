@@ -1,7 +1,7 @@
 """The newest version of survival curves: each organisation's Kaplan-Meier curves, weighted alike for all groups.
 
 The rounds count the groups, then how long they were observed, then their events, and at last add the curves
-(`samemix.py`) and the log-rank test, in which each organisation is a stratum.
+(`standardised_curves.py`) and the log-rank test, in which each organisation is a stratum.
 """
 
 from __future__ import annotations

@@ -31,7 +31,7 @@ def headline(task: Task, report: Report | None, context: Context | None = None) 
     Args:
         task: Its record.
         report: Its results.
-        context: What other tasks add; see `explain.context`.
+        context: What other tasks add; see `related_tasks.py`.
     """
     analysis = analysis_in(task)
     if analysis is None or report is None or not (report.records or report.findings):
@@ -45,7 +45,7 @@ def prediction_headline(terms: DataSpec, outcome: Outcome, benefit: Report | Non
     Args:
         terms: The task's terms.
         outcome: What validators measured on held-out records.
-        benefit: The totals of all organisations' held-out records after the last model; see `learning.worth`.
+        benefit: The totals of all organisations' held-out records after the last model; see `tabular.benefit.task`.
     """
     return _judged(terms, outcome, benefit) if benefit is not None and benefit.records else _predicted(terms, outcome)
 

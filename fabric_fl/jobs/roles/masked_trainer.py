@@ -207,7 +207,7 @@ class MaskedRole:
     def _weight(self, round_: Round) -> int:
         """Return how much this organisation weighs in all rounds: its examples, within what is allowed.
 
-        It keeps the weight of its first task with the same data: `maskedtasks.py` says why.
+        It keeps the weight of its first task with the same data: `masked_weights.py` says why.
         """
         part = self._part
         count = abilities(part.trainer).num_examples

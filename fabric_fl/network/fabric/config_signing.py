@@ -168,7 +168,7 @@ def _valid(text: str, change: bytes) -> configtx_pb2.ConfigSignature | None:
 
 
 def part_of_newcomer(newcomer: Organisation, root: str) -> dict[str, Any]:
-    """Return what `exchange.keep` takes of an organisation without orderers."""
+    """Return what `bootstrap_bundle.keep` takes of an organisation without orderers."""
     return {"organisation": newcomer.name, "msp_id": newcomer.msp_id, "root": root, "orderers": {}}
 
 

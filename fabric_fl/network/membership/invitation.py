@@ -48,7 +48,7 @@ class Invitation:
         ends: The last day on which it is good.
         engine: fabric or devnet.
         consortium: The text of a consortium.yaml with all members.
-        parts: What they share of themselves, see `fabric.exchange`; empty on devnet.
+        parts: What they share of themselves, see `fabric.bootstrap_bundle`; empty on devnet.
         genesis: The channel's first block, in base64; "" on devnet.
         home: The directory of a devnet, which lies on this machine; "" otherwise.
         model: A model to try, in base64: the content of a `SavedModel`; "" where there is none.

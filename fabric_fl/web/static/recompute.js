@@ -39,7 +39,7 @@ const recompute = (() => {
     return { take, triangle, one: () => numbers[at++], rows: (count) => range(count).map(() => take(count)) };
   }
 
-  // what all organisations have written alike, and what they have added up (alike.py)
+  // what all organisations have written alike, and what they have added up (multiround.py)
   function parts(model, it) {
     const border = 8 * it.length, bytes = new Uint8Array(border);
     for (let i = 0; i < border; i++) bytes[i] = Math.round(model[i] * it.organisations) / it.organisations;
@@ -224,12 +224,12 @@ const recompute = (() => {
     facts.nagelkerke_r_squared = Math.expm1((2 * (nothing - best)) / records) / Math.expm1((2 * nothing) / records);
   }
 
-  // ---- regressions in rounds (agreed.py, course.py, fitted.py, ratios.py)
+  // ---- regressions in rounds (shared.py, newton.py, fit.py, coefficient_table.py)
 
   const SCALARS = ["phase", "matrices", "records", "answers", "squares", "several", "best", "null", "halved", "moved"];
   const ARRAYS = ["why", "about", "sizes", "apart", "held", "yes", "no", "mean", "deviation", "good", "step"];
 
-  // crude.py: the value of each row without any other column, and its error
+  // univariable.py: the value of each row without any other column, and its error
   function crude(numbers, it, course, spreads) {
     numbers.take(2 * it.read + 2);
     const [best, halved, moved] = [0, 1, 2].map(() => numbers.take(it.alone.length)), found = it.rows.map(() => null);
@@ -249,7 +249,7 @@ const recompute = (() => {
     return found;
   }
 
-  // holds.py: whether ratios of hazards change with time, and the area under the ROC curve
+  // diagnostics.py: whether ratios of hazards change with time, and the area under the ROC curve
   function overTime(facts, read, it, inverse) {
     const time = read.take(it.columns), first = read.triangle(it.columns), second = read.triangle(it.columns);
     for (const [name, places] of it.tested) {
@@ -308,7 +308,7 @@ const recompute = (() => {
     Object.assign(facts, { auc, auc_low: Math.max(0, auc - reach), auc_high: Math.min(1, auc + reach) });
   }
 
-  // compared.py: the value in each group, and the difference of two with its interval
+  // group_contrasts.py: the value in each group, and the difference of two with its interval
   function comparison(facts, names, values, error, reach) {
     names.forEach((name, i) => (facts[name] = values[i]));
     const difference = values[1] - values[0];
@@ -320,7 +320,7 @@ const recompute = (() => {
     comparison(facts, names, sums.map((x) => x / weight), Math.sqrt(variance) / weight, reachOf(null));
   }
 
-  // risks.py
+  // standardisation.py
   function risks(facts, known, it, course, inverse) {
     const { names, sets } = it.compared, cells = sets * names.length, kept = range(it.columns).filter((i) => course.why[i] === 0);
     let squares = known["risk squares"] && reader(known["risk squares"]).triangle(cells);
@@ -332,7 +332,7 @@ const recompute = (() => {
     fromTotals(facts, names, known.risks, (known["risk people"][0] * course.squares) / course.records, squares, it.organisations / 12);
   }
 
-  // samemix.py
+  // standardised_curves.py
   function atHorizon(facts, known, it) {
     const { names, ends, horizon, grid, squares } = it.compared, at = ends.indexOf(horizon);
     const sums = names.map((_, i) => known.curves[i * ends.length + at]);
@@ -533,7 +533,7 @@ const recompute = (() => {
     return { rows, facts };
   }
 
-  // ---- curves with the same mix of organisations (weighted.py)
+  // ---- curves with the same mix of organisations (weighted_km.py)
 
   function weighted(model, it) {
     const known = staged(...parts(model, it), it.stages), { groups, grid, ends } = it, [weight] = known.weight;
@@ -552,7 +552,7 @@ const recompute = (() => {
     return { rows, facts: { records: known.groups[0], events: known.outcomes[0], log_rank: value, degrees_of_freedom: freedom, log_rank_p: chiSquared(value, freedom) } };
   }
 
-  // ---- means, deviations and correlations (summary.py, described.py)
+  // ---- means, deviations and correlations (summary.py, summary_table.py)
 
   function summary(model, it) {
     let alike = [], numbers;
@@ -687,7 +687,7 @@ if (typeof document !== "undefined") {
     return state.map((x) => (x >>> 0).toString(16).padStart(8, "0")).join("");
   };
 
-  // all that a part of the page says and draws; `seal` in pages/closing.py reads it alike
+  // all that a part of the page says and draws; `seal` in views/final_report.py reads it alike
   const said = (element) => {
     const walker = document.createTreeWalker(element, NodeFilter.SHOW_ELEMENT | NodeFilter.SHOW_TEXT), texts = [];
     while (walker.nextNode()) {

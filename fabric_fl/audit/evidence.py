@@ -14,6 +14,7 @@ from fabric_protos.peer.lifecycle import lifecycle_pb2
 from hlf import protoutil
 from hlf.gateway import EvaluateError, Network
 from hlf.gateway.peer import ask
+from hlf.gateway.retry import PersistentContract
 from hlf.identity import Identity
 from hlf.profile import ConnectionProfile
 
@@ -33,10 +34,10 @@ def records(network: Network, chaincode: str, profile: ConnectionProfile, task: 
     Raises:
         EvaluateError: The gateway does not answer, or there is no such task.
     """
-    contract = network.contract(chaincode)
+    contract = PersistentContract(network.contract(chaincode), patience=0)
 
     def query(function: str, *args: str) -> Any:
-        return json.loads(contract.evaluate_locally(function, *args))
+        return json.loads(contract.evaluate(function, *args))
 
     read: Query = query
     rounds = _rounds(read, task)

@@ -6,6 +6,7 @@ again, the same status is asked for again. Only what certainly changed nothing i
 
 from __future__ import annotations
 
+import logging
 import random
 import re
 import time
@@ -24,6 +25,8 @@ from hlf.gateway.errors import (
     SubmitError,
 )
 from hlf.gateway.transaction import Transaction
+
+_log = logging.getLogger(__name__)
 
 CONFLICTS = frozenset({"MVCC_READ_CONFLICT", "PHANTOM_READ_CONFLICT"})
 # Those who endorsed were enough when they did. While a member is admitted or dismissed, or the contract gets another
@@ -47,6 +50,7 @@ _LASTING = frozenset(
 )
 # A chaincode's answer, or a peer's own: the gateway passes both on as text, in this form.
 _RESPONSE = re.compile(r"chaincode response (\d+), (.*)", re.DOTALL)
+_NOBODY = "no peers available to evaluate"
 _DENIED = ("access denied", "creator org unknown")
 _PEERS_OWN = ("error in simulation", "make sure the chaincode", "endorsing with plugin failed")
 _BUSY = frozenset({429, 503})  # HTTP's numbers, which chaincodes use; ours are busy or shutting down
@@ -123,11 +127,43 @@ class PersistentContract:
     def __init__(self, contract: Contract, patience: float) -> None:
         self._contract = contract
         self._patience = patience
+        self._runs_locally = self._has_warned = False
         self.height = 0
 
     def evaluate(self, name: str, /, *args: str) -> bytes:
-        """Return the answer of a peer of the caller's own organisation."""
-        return self._contract.evaluate_locally(name, *args)
+        """Return the answer of a peer of the gateway's organisation, even if that means failing while it is down.
+
+        An organisation that has not installed the chaincode has to rely on the others, and is warned once. That never
+        happens after one of its own peers has answered.
+        """
+        try:
+            answer = self._contract.evaluate_locally(name, *args)
+        except EvaluateError as error:
+            if self._runs_locally or not error.lacks_local_chaincode:
+                raise
+            return self._evaluate_elsewhere(error, name, *args)
+        self._runs_locally = True
+        return answer
+
+    def _evaluate_elsewhere(self, local_error: EvaluateError, name: str, *args: str) -> bytes:
+        try:
+            answer = self._contract.evaluate(name, *args)
+        except EvaluateError as error:
+            if _NOBODY in error.message:
+                raise local_error from None
+            self._warn()  # A refusal is an answer too.
+            raise
+        self._warn()
+        return answer
+
+    def _warn(self) -> None:
+        if not self._has_warned:
+            self._has_warned = True
+            _log.warning(
+                "No peer of your organisation has the chaincode %s, so other organisations answer your reads, and "
+                "you cannot verify them. To read your own ledger, install and approve the committed definition.",
+                self._contract.chaincode_name,
+            )
 
     def submit(self, name: str, /, *args: str) -> bytes:
         """Have the function executed once, ordered and committed, and return its result.

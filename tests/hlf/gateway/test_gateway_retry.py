@@ -13,11 +13,13 @@ from hlf.gateway.errors import (
     EvaluateError,
     SubmitError,
 )
-from hlf.gateway.retry import Backoff, PersistentContract, is_doubtful, is_passing, pursue
+from hlf.gateway.retry import Backoff, PersistentContract, is_doubtful, is_outage, is_passing, pursue
 
 LOST = Failure(grpc.StatusCode.UNAVAILABLE, "connection lost")
 CANCELLED = Failure(grpc.StatusCode.CANCELLED, "CANCELLED")
 LATE = Failure(grpc.StatusCode.DEADLINE_EXCEEDED, "too late")
+NOBODY = Failure(grpc.StatusCode.FAILED_PRECONDITION, "no peers available to evaluate chaincode kv in channel fl")
+NOT_INSTALLED = Failure(NOBODY.code, f"no endorsers found in the gateway's organization; retry: {NOBODY.text}")
 
 
 class Clock:
@@ -111,6 +113,33 @@ def test_a_persistent_contract_executes_each_call_once(contract, server):
     assert persistent.submit("Put", "k", "v") == b"result of Put k v"
     assert persistent.evaluate("Get", "k") == b"result of Get k"
     assert len(server.requests["Endorse"]) == 1
+
+
+def test_an_organisation_without_the_chaincode_reads_at_the_others_and_is_warned_once(contract, server, caplog):
+    persistent = PersistentContract(contract, patience=0)
+    for _ in range(2):
+        server.script["Evaluate"].append(NOT_INSTALLED)
+        assert persistent.evaluate("Get", "k") == b"result of Get k"
+    assert caplog.text.count("other organisations answer your reads") == 1
+
+
+@pytest.mark.parametrize("failure", [LOST, NOT_INSTALLED], ids=["process down", "upgrade not installed"])
+def test_an_organisation_that_runs_the_chaincode_waits_for_its_own_peer(contract, server, failure):
+    persistent = PersistentContract(contract, patience=0)
+    persistent.evaluate("Get", "k")
+    server.script["Evaluate"].append(failure)
+    with pytest.raises(EvaluateError) as caught:
+        persistent.evaluate("Get", "k")
+    assert is_outage(caught.value)
+    assert len(server.requests["Evaluate"]) == 2
+
+
+def test_a_chaincode_that_nobody_has_is_named_without_a_warning(contract, server, caplog):
+    server.script["Evaluate"].extend([NOT_INSTALLED, NOBODY])
+    with pytest.raises(EvaluateError) as caught:
+        PersistentContract(contract, patience=0).evaluate("Get", "k")
+    assert caught.value.remedy.startswith("No peer of your organisation runs this chaincode")
+    assert "other organisations" not in caplog.text
 
 
 def test_waits_grow_to_a_limit_are_never_equal_and_end_with_patience():

@@ -9,6 +9,7 @@ from specifications import specification
 
 from fabric_fl.blobs import BlobStore
 from fabric_fl.cli import participant
+from fabric_fl.data import DataSpec
 from fabric_fl.learning import NumpyTrainer
 from fabric_fl.participant import Participant
 
@@ -78,3 +79,26 @@ def test_everybody_reads_in_the_terms_whose_records_belong_together(call, client
 
     assert shown[-1].split()[:2] == ["patient", "group"]
     assert "keeps each person's records together; never sent" in shown[-1]
+
+
+def test_a_run_reads_the_table_with_its_confirmed_match(call, clients, tmp_path, monkeypatch):
+    table, ledger, ages = tmp_path / "ours.csv", clients["Org1MSP"], []
+    table.write_text("c1,sick\n" + "".join(f"{age},{('yes', 'no')[age % 2]}\n" for age in range(20, 80)))
+    columns = [{"name": "age", "kind": "number", "low": "0", "high": "120", "decimals": 0}]
+    data = json.dumps({"columns": [*columns, {"name": "sick", "kind": "yes-no"}], "target": "sick"})
+    ledger.create_task(specification(id="ill", model__kind="numpy-mlp", data=data))
+    opened = {"msp_id": "Org1MSP", "ledger": ledger, "private": tmp_path / "org1" / "private", "others": {}}
+    opened |= {"store": BlobStore(tmp_path / "org1" / "blobs")}
+    monkeypatch.setattr("fabric_fl.participant.open_organisation", lambda *_: opened)
+
+    def read_and_stop(me, *_arguments, **_options):
+        records, _ = me.table.records(DataSpec.from_text(data).schema)
+        ages.extend(records.values["age"].tolist())
+        raise SystemExit
+
+    monkeypatch.setattr(Participant, "run", read_and_stop)
+
+    assert "no column for age" in call("participant", "run", "ill", "--data", table).stderr
+    call("data", "match", table, "--task", "ill", "--column", "c1=age")
+    assert "confirmed in `data match`" in call("participant", "run", "ill", "--data", table).stderr
+    assert ages == list(range(20, 80))

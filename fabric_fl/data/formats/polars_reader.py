@@ -99,6 +99,13 @@ class _Column:
 
     def __init__(self, series: pl.Series) -> None:
         self.series = series
+        self._equal: dict[object, Mask] = {}
+
+    def equals(self, text: object) -> Mask:
+        """Return which cells are this text. `is_in` would plan a query for each call, which costs far more."""
+        if text not in self._equal:
+            self._equal[text] = (self.series == text).to_numpy()
+        return self._equal[text]
 
     @cached_property
     def with_point(self) -> Floats:
@@ -167,7 +174,10 @@ class _Cells(TypedCells):
         return [cells[0]] if (cells == cells[0]).all() else cells.unique().to_list()
 
     def are_in(self, texts: Sequence[object]) -> Mask:
-        return self._column.series[self._rows].is_in(texts).to_numpy()
+        matches = np.zeros(len(self), np.bool_)
+        for text in texts:
+            matches |= self._column.equals(text)[self._rows]
+        return matches
 
 
 class _Block(Stretch):

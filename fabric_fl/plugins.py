@@ -28,7 +28,7 @@ class KindOptionError(FabricFLError):
     """A kind of model cannot be made with the options that a task gives it."""
 
     code = "FL-KIND-OPTION"
-    remedy = "Correct the task's `model`; `fabric-fl task fields KIND` lists the fields of a kind."
+    remedy = "Correct the task's `model`; `fabric-fl task fields logistic`, for example, lists the fields of a kind."
 
 
 class AddedKind(NamedTuple):

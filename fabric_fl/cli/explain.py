@@ -29,8 +29,8 @@ def explain(code: str | None, out: Output) -> None:
     known = codes()
     wanted = "FL-" + (code or "").strip(" :").upper().replace("_", "-").removeprefix("FL-")
     if wanted in known:
-        found = explanation(wanted)
-        out.text(_text(found), dataclasses.asdict(found))
+        explained = explanation(wanted)
+        out.text(_text(explained), dataclasses.asdict(explained))
     elif listed := [each for each in known if each.startswith(wanted)]:
         out.text("\n".join(listed), listed)
     else:

@@ -37,13 +37,13 @@ def require_same_steps(what: str, names: Sequence[str], start: Sequence[Array], 
     Raises:
         ModelError: It names the weights that differ (FL-MODEL-OPTION).
     """
-    expected, found = own(start), rebuilt(start)
+    expected, actual = own(start), rebuilt(start)
     with np.errstate(all="ignore"):  # Enlarged weights may overflow; what is not finite is not compared.
         moves = [_largest(abs(after - before)) for after, before in zip(expected, start, strict=True)]
         # A gradient that is 0 in theory is rounding noise, which is small only beside the other gradients.
         differing = [
             name
-            for name, before, mine, theirs, move in zip(names, start, expected, found, moves, strict=True)
+            for name, before, mine, theirs, move in zip(names, start, expected, actual, moves, strict=True)
             if _largest(abs(mine - theirs) - _ROUNDING * abs(before)) > 1e-3 * move + 1e-5 * max(moves)
         ]
     if differing:

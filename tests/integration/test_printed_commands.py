@@ -47,7 +47,7 @@ NOT_RUN = {
 """Commands that are not run here, by how they begin, with the reason."""
 
 STANDS_FOR = {
-    **dict.fromkeys(("cancer", "heart", "sugar", "task-1", "TASK", "OLD", "X"), "sick"),
+    **dict.fromkeys(("cancer", "digits", "heart", "sugar", "task-1", "TASK", "OLD", "X"), "sick"),
     **dict.fromkeys(("examples/task.yaml", "task.yaml"), "sick.yaml"),
     "hospital": ".network/org1",
     "ORG": "Org3MSP",

@@ -120,15 +120,15 @@ class RowAccount:
         wide, short = self._shape.odd_widths(counts)
         if wide:
             usual = max(counts.keys() - {*wide, *short}, key=counts.__getitem__)
-            found = " and ".join(f"{width} in {widths[width]}" for width in wide[:_NAMED])
+            where = " and ".join(f"{width} in {widths[width]}" for width in wide[:_NAMED])
             text = (
-                f"Most rows have {usual} cells, but there are {found}. A separator within a number or a text moves the "
+                f"Most rows have {usual} cells, but there are {where}. A separator within a number or a text moves the "
                 "later values into other columns: correct such rows in your file. Are all values in their columns?"
             )
             findings.ask(Question.of(UNEVEN_ROWS, text, assumed="correct"))
         if short:
-            found = " and ".join(str(widths[width]) for width in short[:_NAMED])
+            where = " and ".join(str(widths[width]) for width in short[:_NAMED])
             findings.doubts.append(
-                f"there are fewer cells than the header has in {found}: the last ones count as empty, which is wrong "
+                f"there are fewer cells than the header has in {where}: the last ones count as empty, which is wrong "
                 "if a separator is missing"
             )

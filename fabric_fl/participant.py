@@ -48,10 +48,11 @@ from fabric_fl.sdk.creation import Creator
 from fabric_fl.sdk.errors import UnknownNameError
 from fabric_fl.sdk.native_model import module_builder
 from fabric_fl.sdk.result import Result
+from fabric_fl.sdk.train_checks import require_same_columns, require_stop_signal
 from fabric_fl.tasks.resolve import msp_id_of
 from fabric_fl.tasks.taskfile import TaskFileError
 from fabric_fl.tasks.taskgroup import Question
-from fl_chaincode.records import Offer, Order, Task, Transfer
+from fl_chaincode.records import Declaration, Offer, Order, Task, Transfer
 from hlf.gateway import GatewayError
 from hlf.profile import ConnectionProfile, ProfileError
 
@@ -59,6 +60,7 @@ if TYPE_CHECKING:
     import pandas as pd
     from matplotlib.axes import Axes
 
+    from fabric_fl.data import ReadingOptions
     from fabric_fl.learning.own_code.site import Site
     from fabric_fl.sdk.rounds import OnRound, RoundCaller
     from fabric_fl.tabular.benefit.comparison import Comparison
@@ -283,6 +285,8 @@ class Participant:
         Raises:
             FabricFLError: As `run`; or the data do not fit the task.
         """
+        require_stop_signal(stop)
+        require_same_columns({"your data": data, "your holdout": holdout})
         rounds = None if on_round is None else self._round_caller(task, on_round)
         look = None if rounds is None else rounds.look
         member, choices = self._member, RunOptions(stop, accept, without_noise, progress, approval, on_status=look)
@@ -290,6 +294,8 @@ class Participant:
         member.logged = {}
         has_trainer = data is None and holdout is None and not options
         table = None
+        if not has_trainer and record.id == task:
+            self._warn_if_ended(task, stop)
         if has_trainer:
             self._use_given()
         if record.id != task:  # The kind of model is not known until the records are counted.
@@ -307,6 +313,34 @@ class Participant:
         if rounds is not None and not choices.is_stopped and result.committed.task.id == task:
             rounds.report(result.history)  # An organisation that does not validate ends before the last settlement.
         return result
+
+    def declare(
+        self,
+        purpose: str,
+        data: Any,
+        *,
+        epsilon: float | None = None,
+        delta: float | None = None,
+        reading: ReadingOptions | None = None,
+    ) -> Declaration:
+        """Declare this organisation's data for a purpose, and set its privacy budget. Repeating it changes nothing.
+
+        The ledger gets the number of examples and a keyed digest, never the data. Tasks name the `purpose`.
+
+        Args:
+            purpose: Small letters, digits and hyphens.
+            data: A pair (features, labels) of arrays, a DataFrame, or a file.
+            epsilon: The privacy budget of all tasks for this purpose together. An organisation that has a privacy
+                budget joins only training with noise, unless it passes `without_noise`.
+            delta: The budget's delta; 1e-5 for a new budget.
+            reading: How to read a file that is a table.
+
+        Raises:
+            FabricFLError: The data cannot be read, or the organisation trains without noise in a running task.
+        """
+        from fabric_fl.sdk.declaring import declare
+
+        return declare(self._member, purpose, data, epsilon, delta, reading)
 
     def result(self, task: str) -> Result:
         """Return a task's last committed model, scores and history, without taking part.
@@ -560,6 +594,13 @@ class Participant:
         self._given = self._member.trainer if self._given is None else self._given
         self._made_for = task
         self._member.use(trainer)
+
+    def _warn_if_ended(self, task: str, stop: threading.Event | None) -> None:
+        if self._member.outage.call_with_retry(partial(self.ledger.status, task), stop).finished:
+            self._member.notify(
+                f"{task} had already ended, so this call trains nothing: the model and its history come from the data "
+                "and options of the earlier call. To train with other ones, create a task with another ID."
+            )
 
     def _use_given(self) -> None:
         """Return to the trainer that was given to `connect`: data that were passed to `train` are for that call."""

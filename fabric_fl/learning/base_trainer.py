@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import logging
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from numbers import Real
 from typing import TYPE_CHECKING, Any
 
 from fabric_fl.data import ReadingOptions
 from fabric_fl.data.sources import is_table
 from fabric_fl.data.values import Mask
+from fabric_fl.learning.datasets.examples import checked_class_weight
 from fabric_fl.learning.datasets.holdout import Share
 from fabric_fl.learning.datasets.packed import opened
 from fabric_fl.learning.disclosure.example_filter import Held, Parts
@@ -37,10 +38,12 @@ class BaseTrainer(ABC):
 
     _data: Any
     _holdout: Any = None
+    _class_weight: Mapping[int, float] | None = None  # A subclass sets it before it calls `__init__`.
     _terms: str | None = None  # in which the table was read
     _selected: tuple[Held, Held] | None = None  # all examples, and those that train
 
     def __init__(self, data: Any, holdout: Any, reading: ReadingOptions | None) -> None:
+        self._class_weight = checked_class_weight(self._class_weight)
         data, holdout = opened(data), opened(holdout)
         share = Share(float(holdout)) if isinstance(holdout, Real) else None
         self.table: OwnTable | None = None
@@ -49,6 +52,8 @@ class BaseTrainer(ABC):
 
             self.table = local_table.OwnTable(data, holdout if share is None else share.value, reading)
             return
+        if reading is not None and reading != ReadingOptions():
+            logger.warning("`reading` has no effect, because the data are not a table")
         if share is None:
             self._hold(data, holdout)
             return

@@ -16,7 +16,7 @@ import numpy.typing as npt
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.data import ReadingOptions
 from fabric_fl.learning.base_trainer import BaseTrainer
-from fabric_fl.learning.datasets.examples import Examples, require_number
+from fabric_fl.learning.datasets.examples import Examples, require_number, require_weighted_classes
 from fabric_fl.learning.errors import DataError, ModelError, TrainingError
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.models.description import ModelDescription
@@ -85,6 +85,7 @@ class NumpyTrainer(BaseTrainer):
         for examples in (self._data, self._holdout):
             if examples is not None:
                 _fit(task, model, examples)
+        require_weighted_classes(self._class_weight, task.loss, model.tensors.shapes[-1][0])
         require_sgd(task)
 
     def num_examples(self, _task: TrainingTask) -> int:

@@ -51,6 +51,19 @@ def with_own_layers(task: Task, model: ModelBlob, private: Path) -> ModelBlob:
     return model if task.own is None else _replaced(model, task.own, _state(task, private).newest())
 
 
+def tasks_with_own_layers(private: Path) -> list[str]:
+    """Return the IDs of the tasks in which an organisation has own layers."""
+    return sorted({path.parents[1].name for path in private.glob("*/own/*.safetensors")})
+
+
+def inherit_own_layers(task: Task, initial: ModelBlob, earlier: Task, number: int, private: Path) -> None:
+    """Let a task begin with the own layers that belong to an earlier task's model, or else with its newest ones."""
+    state = _state(earlier, private)
+    start = _replaced(initial, earlier.own or (), state.newest(before=number + 1) or state.newest())
+    own = own_names(initial.tensors.names, task.own or ())
+    _state(task, private).save(0, Tensors.in_order((name, start.tensors[name]) for name in own))
+
+
 class OwnLayers:
     """A trainer that keeps some layers in the private folder, and otherwise does what another trainer does.
 

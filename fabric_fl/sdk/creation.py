@@ -17,10 +17,13 @@ from fabric_fl.learning.way_out import offering_own_code
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.tasks.arguments import draft_of
 from fabric_fl.tasks.create import checked_draft, create_task
+from fabric_fl.tasks.resolve import repeats
 from fabric_fl.tasks.taskfile import TaskDraft
 from fabric_fl.tasks.taskgroup import Question
 from fabric_fl.tasks.warm_start import fetch_model
 from fl_chaincode.records import ACTIVE, Task
+
+_UNDECLARED = ("FL-DECLARATION-UNKNOWN", "FL-PRIVACY-UNKNOWN")
 
 
 class Creator:
@@ -48,12 +51,18 @@ class Creator:
     def create(self, task: str, model: Any, fields: Mapping[str, Any], *, accept: Accept) -> Task:
         """Create a task, as `Participant.create_task` describes it."""
         existing = self._ledger.find_task(task)
-        trainers = self._registered() if existing is None else existing.trainers
+        trainers = self._default_trainers(model) if existing is None else existing.trainers
         given = {**fields, "id": task, "trainers": fields.get("trainers") or trainers}
         with offering_own_code() if _could_be_own_code(model, fields) else nullcontext():
             draft = draft_of(model, given, partial(fetch_model, self._ledger, self._reader))
         draft, notes = checked_draft(self._ledger, self._msp_id, draft, accept=accept)
-        created = self._create(draft)
+        if existing is not None and not isinstance(model, Mapping) and self._differs_only_in_weights(draft, existing):
+            self._notify(
+                f"{task} exists already, and keeps its initial weights. To start from these, choose another ID."
+            )
+            created: Task | None = existing
+        else:
+            created = self._create(draft)
         if is_from(model, "torch"):
             self.modules[task] = deepcopy(model)
         elif isinstance(model, Mapping) and model.get("from") in self.modules:
@@ -78,6 +87,19 @@ class Creator:
         if task in self._uncounted and self._create(self._uncounted[task]) is not None:
             del self._uncounted[task]
 
+    def _default_trainers(self, model: Any) -> tuple[str, ...]:
+        """Return all organisations that can train; in a task that continues another, those of that task."""
+        able, source = self._registered(), model.get("from") if isinstance(model, Mapping) else None
+        earlier = next((task for task in self._ledger.tasks() if task.id == source), None) if source else None
+        return tuple(msp_id for msp_id in (earlier.trainers if earlier else ()) if msp_id in able) or able
+
+    def _differs_only_in_weights(self, draft: TaskDraft, existing: Task) -> bool:
+        """Return whether a program repeats its call with a model that has drawn new random weights."""
+        model = draft.spec["model"]
+        same = draft.spec | {"model": model | {"initial": existing.model.initial}}
+        is_own = existing.sponsor == self._msp_id
+        return is_own and model["initial"] != existing.model.initial and repeats(same, existing)
+
     def _registered(self) -> tuple[str, ...]:
         """Return the MSP IDs of the organisations that can train."""
         members = self._ledger.participants()
@@ -101,13 +123,25 @@ class Creator:
             return None if ready is None else create_task(self._ledger, self._store, self._msp_id, ready, self._notify)
         except LedgerRefused as error:
             name = draft.spec["id"]
+            if "privacy" in draft.spec and (error.code in _UNDECLARED or "purpose" not in draft.spec):
+                purpose = draft.spec.get("purpose", "research")
+                remedy = (
+                    f"First, each organisation that trains calls `me.declare({purpose!r}, data, epsilon=3)`, or "
+                    f"you call `network.declare` for all. Then create the task with `purpose={purpose!r}`."
+                )
+                raise LedgerRefused(error.code, error.message, remedy=remedy) from None
             if error.code != "FL-CONFLICT" or self._ledger.find_task(name) is None:
                 raise
+            if self._ledger.status(name).finished:
+                further = (
+                    f"It has ended. To train further, call `create_task('{name}-2', {{'from': {name!r}}}, rounds=…)`."
+                )
+            else:
+                further = f"To continue it, call `train({name!r}, …)` without `create_task`."
             raise LedgerRefused(
                 error.code,
                 f"the task {name} exists with other fields, layer names or initial weights, and a task never changes",
-                remedy=f"To continue it, call `train({name!r}, …)` without `create_task`. To start again, choose "
-                "another ID.",
+                remedy=f"{further} To start again, choose another ID.",
             ) from None
 
 

@@ -36,6 +36,7 @@ from fabric_fl.sdk.by_organisation import options_by_organisation
 from fabric_fl.sdk.errors import UnknownNameError
 from fabric_fl.sdk.result import Result
 from fabric_fl.sdk.rounds import CallerThread
+from fabric_fl.sdk.train_checks import require_same_columns, require_stop_signal
 from fabric_fl.tasks.taskgroup import Question
 from fl_chaincode.records import Task
 
@@ -92,13 +93,16 @@ def local_network(
         _register(members, names)
         for me in members[: len(members) // 2 + 1] if tokens else ():
             me.ledger.issue(f"local-{tokens}", members[0].msp_id, tokens)
-        return LocalNetwork(dict(zip(names, members, strict=True)), resources.pop_all())
+        return LocalNetwork(dict(zip(names, members, strict=True)), resources.pop_all(), notify)
 
 
 class LocalNetwork(Mapping[str, Participant]):
     """A running network, which `local_network` returns. It maps each organisation's name to its `Participant`."""
 
-    def __init__(self, members: Mapping[str, Participant], resources: ExitStack) -> None:
+    def __init__(
+        self, members: Mapping[str, Participant], resources: ExitStack, notices: _Notices | None = None
+    ) -> None:
+        self._notices = notices or _Notices()
         self._members = dict(members)
         self._resources = resources
         modules: dict[str, Any] = {}
@@ -150,6 +154,9 @@ class LocalNetwork(Mapping[str, Participant]):
                 code="FL-DATA-EMPTY",
                 remedy="Add them to `data`, or name the organisations that train with `create_task(…, trainers=[…])`.",
             )
+        require_stop_signal(options.get("stop"))
+        require_same_columns({f"{name}'s data": own for name, own in given.items()})
+        self._notices.forget()
         shown = options.pop("progress", None)
         stop = options.pop("stop", None) or threading.Event()
         training = [name for name in trainers if name in given or record.crossing is None]
@@ -172,6 +179,11 @@ class LocalNetwork(Mapping[str, Participant]):
         if self[trainers[0]].msp_id in record.validators or stop.is_set():
             return result
         return self[trainers[0]].result(result.committed.task.id)  # The validators may have settled later.
+
+    def declare(self, purpose: str, data: Any, *, epsilon: float | None = None, delta: float | None = None) -> None:
+        """Call `Participant.declare` for each organisation in `data`, which maps their names to their data."""
+        for name, own in self._named(data, "data").items():
+            self[name].declare(purpose, own, epsilon=epsilon, delta=delta)
 
     def close(self) -> None:
         """End the network and every organisation's connection."""
@@ -218,7 +230,7 @@ class LocalNetwork(Mapping[str, Participant]):
                 caller.close()
                 raise
 
-    def _by_name(self, data: Any, what: str, task: Task) -> dict[str, Any]:
+    def _named(self, data: Any, what: str) -> dict[str, Any]:
         if is_client_data(data):
             data = {name: data.create_tf_dataset_for_client(name) for name in data.client_ids}
         if not isinstance(data, Mapping):
@@ -227,7 +239,10 @@ class LocalNetwork(Mapping[str, Participant]):
                 code="FL-DATA-TYPE",
                 remedy=f"Map the names to the data, such as {{{next(iter(self))!r}: (x, y), …}}.",
             )
-        named = {self._name_of(name): item for name, item in data.items()}
+        return {self._name_of(name): item for name, item in data.items()}
+
+    def _by_name(self, data: Any, what: str, task: Task) -> dict[str, Any]:
+        named = self._named(data, what)
         if idle := [name for name in named if self[name].msp_id not in (*task.trainers, *task.validators)]:
             raise DataError(
                 f"{what} names {listed(idle)}, but the task does not",
@@ -249,6 +264,11 @@ class _Notices:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._seen: set[str] = set()
+
+    def forget(self) -> None:
+        """Let the next call report what an earlier one has reported."""
+        with self._lock:
+            self._seen.clear()
 
     def __call__(self, notice: str) -> None:
         with self._lock:

@@ -21,6 +21,7 @@ from fabric_fl.data.subject_ids import HIGHEST
 from fabric_fl.data.values import Integers, Mask, missing_in
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import Examples
+from fabric_fl.learning.datasets.holdout import Share
 from fabric_fl.learning.datasets.lazy_array import Rows
 from fabric_fl.learning.disclosure.rules import OwnRules
 from fabric_fl.learning.errors import DataError
@@ -290,13 +291,18 @@ def _chosen(table: Table, share: float) -> Mask:
 
 def _chosen_alone(table: Table, share: float) -> Mask:
     """Choose records by a hash of what they say."""
-    limit = int(share * 2**64)
-    hashes = (
-        int.from_bytes(hashlib.sha256(row.tobytes()).digest()[:8], "big")
-        for stretch in table.stretches()
-        for row in _comparable(stretch)
+    is_target = np.array([column.name == table.schema.target for column in table.schema.columns])
+    rows = (_comparable(stretch) for stretch in table.stretches())
+    hashes = np.fromiter(
+        (hash_ for part in rows for hash_ in zip(_hashes(part), _hashes(part[:, ~is_target]), strict=True)),
+        np.dtype((np.uint64, 2)),
+        len(table),
     )
-    return np.fromiter((hash_ < limit for hash_ in hashes), np.bool_, len(table))
+    return Share(share).by_hashes(hashes[:, 0], hashes[:, 1])
+
+
+def _hashes(rows: Array) -> list[int]:
+    return [int.from_bytes(hashlib.sha256(row.tobytes()).digest()[:8], "big") for row in rows]
 
 
 def _comparable(table: Table) -> Array:

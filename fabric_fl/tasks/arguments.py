@@ -19,8 +19,8 @@ from fabric_fl.learning.framework_names import loss_name, metric_names, optimize
 from fabric_fl.learning.metrics import is_known
 from fabric_fl.learning.tff.model import describe_keras_model
 from fabric_fl.learning.tff.unwrap import Unwrapped, is_from, require_no_process, unwrapped
-from fabric_fl.tasks.taskfields import FIELDS, RECOMMENDED_SCORING
-from fabric_fl.tasks.taskfile import TaskDraft, TaskFileError, read_task
+from fabric_fl.tasks.taskfields import FIELDS, PARTS, RECOMMENDED_SCORING
+from fabric_fl.tasks.taskfile import OPTIONAL_FEATURES, TaskDraft, TaskFileError, read_task
 from fabric_fl.tasks.warm_start import Fetch
 from fl_chaincode.specification import TrainingSpec
 from hlf.osutil.strictyaml import loads_json
@@ -30,6 +30,8 @@ _REMEDY = "Correct that argument. `fabric-fl task fields` describes every field.
 _DIRECT = ("loss", "client_optimizer", "server_optimizer")
 _OF_TORCH = ("input", "trained", "lora", "classes")
 _INSIDE = dict.fromkeys(TrainingSpec.__annotations__, "training")
+_ELSEWHERE = {"lr": "learning_rate", "local_epochs": "epochs", "num_rounds": "rounds"}
+"""What other libraries call a field."""
 
 
 def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = None) -> TaskDraft:
@@ -48,6 +50,16 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
     for name, value in fields.items():
         require_no_process(value, name)
         _require_known(name)
+    if fields.get("masking") is True:
+        fields["masking"] = {}
+    turned_off = {name: "none" for name in OPTIONAL_FEATURES if fields.get(name) is False}
+    fields = {name: value for name, value in fields.items() if name not in turned_off}
+    for name in PARTS.keys() & fields.keys():
+        if not isinstance(fields[name], Mapping):
+            setting = next(iter(PARTS[name]({})), "rule")
+            raise _error(f'{name} is {fields[name]!r}, not a dict such as {{"{setting}": …}}')
+    if "budget" in fields and not isinstance(fields["budget"], int | np.integer):
+        raise _error(f"budget is {fields['budget']!r}, not a whole number of tokens")
     described, notes, compare = None, list[str](), None
     optimizer = fields.get("client_optimizer")
     if callable(optimizer):
@@ -66,8 +78,10 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
                 fields["training"] = optimizer_fields(optimizer) | training
         compare = partial(_require_same_training, brought.model, loss, optimizer, described)
     _take_optimizers(fields)
-    if "masking" not in fields:
+    continues = isinstance(model, Mapping) and "from" in model
+    if "masking" not in fields and (not continues or "masking" in turned_off):
         fields.setdefault("sending", "sealed")
+    fields |= turned_off
     if unused := [name for name in _OF_TORCH if name in fields]:
         raise _error(f"{unused[0]} is for a model that is a torch.nn.Module")
     written = json.dumps({name: _plain(name, value) for name, value in fields.items() if value is not None})
@@ -84,10 +98,10 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
 
 def _require_known(name: str) -> None:
     known = (*FIELDS, *_DIRECT, *_OF_TORCH)
-    if name in _INSIDE:
-        raise _error(f'{name} belongs in {_INSIDE[name]}={{"{name}": …}}')
+    if (setting := _ELSEWHERE.get(name, name)) in _INSIDE:
+        raise _error(f'{name} belongs in {_INSIDE[setting]}={{"{setting}": …}}')
     if name not in known:
-        similar = get_close_matches(name, known, 1)
+        similar = [_ELSEWHERE[name]] if name in _ELSEWHERE else get_close_matches(name, known, 1, cutoff=0.7)
         raise _error(f"there is no field {name}" + (f"; did you mean {similar[0]}?" if similar else ""))
 
 
@@ -187,8 +201,6 @@ def _take_optimizers(fields: dict[str, Any]) -> None:
 
 def _add(fields: dict[str, Any], part: str, settings: Mapping[str, Any], source: str) -> None:
     given = fields.get(part, {})
-    if not isinstance(given, Mapping):
-        raise _error(f"{part}: expected a mapping of field names to values")
     if twice := [name for name in settings if name in given and given[name] != settings[name]]:
         raise _error(f"{source} and {part} give different values for {twice[0]}; leave out one of them")
     fields[part] = {**settings, **given}

@@ -6,12 +6,14 @@ import hashlib
 import hmac
 import os
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 
 from fabric_fl.data import ReadingOptions
 from fabric_fl.data.packed import open_arrays
 from fabric_fl.learning import DataError
+from fabric_fl.learning.datasets.examples import Examples
 from fabric_fl.learning.privacy.keys import declaring_key
 from fabric_fl.ledger import FLLedger
 from fl_chaincode.records import Declaration
@@ -56,10 +58,39 @@ def declare_data(
     key = declaring_key(private or _of_user(msp_id))
     digest, plain = _digests(data, key)
     num_examples = count_examples(data, reading) if num_examples is None else num_examples
-    declared = ledger.declarations(msp_id)
-    if any(declaration.digest == plain for declaration in declared):  # it is known already, for whatever purpose
+    if any(declaration.digest == plain for declaration in ledger.declarations(msp_id)):  # known for any purpose
         digest = plain
-    newest = [declaration for declaration in declared if declaration.purpose == purpose][-1:]
+    return _declared(ledger, msp_id, purpose, digest, num_examples, last_round)
+
+
+def declare_examples(ledger: FLLedger, msp_id: str, purpose: str, data: Any, private: Path) -> Declaration:
+    """Declare arrays (features, labels), or a DataFrame, as `declare_data` declares a file.
+
+    Raises:
+        DataError: The data are in another form.
+    """
+    keyed = hmac.new(declaring_key(private), digestmod="sha256")
+    if hasattr(data, "to_csv") or hasattr(data, "write_csv"):  # pandas, polars
+        keyed.update((data.to_csv(index=False) if hasattr(data, "to_csv") else data.write_csv()).encode())
+    elif isinstance(data, tuple | list):
+        data = Examples.of(data)
+        for x, y in data.parts():
+            for features, label in zip(x, y, strict=True):
+                keyed.update(features.tobytes() + label.tobytes())
+    else:
+        raise DataError(
+            f"a {type(data).__name__} cannot be declared, because it may give other examples each time",
+            code="FL-DATA-TYPE",
+            remedy="Declare the arrays (features, labels), the DataFrame or the file from which it is made.",
+        )
+    return _declared(ledger, msp_id, purpose, keyed.hexdigest(), len(data), None)
+
+
+def _declared(
+    ledger: FLLedger, msp_id: str, purpose: str, digest: str, num_examples: int, last_round: int | None
+) -> Declaration:
+    """Return the newest declaration for a purpose if it says the same, and otherwise a new one."""
+    newest = [declaration for declaration in ledger.declarations(msp_id) if declaration.purpose == purpose][-1:]
     for declaration in newest:
         said = declaration.num_examples, declaration.last_round, declaration.revoked
         if declaration.digest == digest and said == (num_examples, last_round, False):

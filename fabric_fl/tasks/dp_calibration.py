@@ -11,6 +11,7 @@ from fabric_fl.ledger import FLLedger
 from fabric_fl.tasks.taskgroup import COUNTS
 from fl_chaincode.governance import privacy_accountant
 from fl_chaincode.records import RUNNING, Head
+from fl_chaincode.specification import PrivacySpec
 from hlf.osutil.strictyaml import Field
 
 DELTA = "0.00001"
@@ -19,12 +20,16 @@ DELTA = "0.00001"
 _MOST = 10**9  # thousandths of noise, beyond which nothing can be learnt
 
 
-def read_privacy(given: Field, spec: Mapping[str, Any]) -> dict[str, Any]:
-    """Read `privacy` of a task file; with an epsilon the noise follows from the task's rounds and epochs."""
+def read_privacy(given: Field, spec: Mapping[str, Any], earlier: PrivacySpec | None = None) -> dict[str, Any]:
+    """Read `privacy` of a task file; with an epsilon the noise follows from the task's rounds and epochs.
+
+    `earlier` is that of the task which this one continues, and gives the defaults of `batches` and `clip`.
+    """
+    batches, clip = (1, "1") if earlier is None else (earlier.batches, earlier.clip)
     fields = given.mapping((), ("epsilon", "delta", "noise", "clip", "batches"))
     privacy: dict[str, Any] = {
-        "batches": fields["batches"].integer(1, 1_000_000) if "batches" in fields else 1,
-        "clip": f"{fields['clip'].number():f}" if "clip" in fields else "1",
+        "batches": fields["batches"].integer(1, 1_000_000) if "batches" in fields else batches,
+        "clip": f"{fields['clip'].number():f}" if "clip" in fields else clip,
     }
     if "noise" in fields:
         if "epsilon" in fields or "delta" in fields:
@@ -65,6 +70,17 @@ def least_noise(epsilon: str, delta: str, batches: int, epochs: int, rounds: int
         middle = (low + high) // 2
         low, high = (low, middle) if fits(middle) else (middle, high)
     return _decimal(high)
+
+
+def set_privacy_budget(ledger: FLLedger, msp_id: str, purpose: str, epsilon: str, delta: str | None) -> None:
+    """Set an organisation's privacy budget for a purpose. Without `delta`, it keeps its own or gets `DELTA`.
+
+    Raises:
+        FabricFLError: As `require_noise_alone`, or the contract rejects the numbers.
+    """
+    require_noise_alone(ledger, msp_id)
+    deltas = {budget.purpose: budget.delta for budget in ledger.budgets(msp_id)}
+    ledger.declare_budget(purpose, epsilon, delta or deltas.get(purpose, DELTA))
 
 
 def require_noise_alone(ledger: FLLedger, msp_id: str) -> None:

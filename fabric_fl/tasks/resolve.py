@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
 from fabric_fl.data import DataSpec
 from fabric_fl.data.words import folded
+from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.client import with_newest_versions
 from fabric_fl.tasks.taskfile import TaskDraft, TaskFileError
@@ -37,6 +39,12 @@ def resolve(ledger: FLLedger, draft: TaskDraft, existing: Task | None = None) ->
     Raises:
         TaskFileError: Nobody, or more than one, has registered under a name.
     """
+    if draft.uninherited is not None and (made := existing or ledger.find_task(str(draft.spec["id"]))):
+        with suppress(FabricFLError):  # An earlier version may have created it, without inheriting anything.
+            plain = draft.uninherited()
+            plain = resolve(ledger, replace(plain, defaults=plain.defaults | {"sending"}), made)
+            if repeats(plain.spec, made):
+                return plain
     spec = dict(draft.spec)
     if _has_names(spec):
         participants = ledger.participants()
@@ -67,11 +75,24 @@ def with_msp_ids(ledger: FLLedger, draft: TaskDraft) -> TaskDraft:
     return resolve(ledger, draft) if any(folded(member.name) in others for member in participants) else draft
 
 
+def repeats(spec: Mapping[str, Any], existing: Task) -> bool:
+    """Return whether a specification is that of an existing task."""
+    wanted = _as_record(spec, existing)
+    return wanted is not None and wanted | {"sponsor": existing.sponsor} == existing.to_json()
+
+
+def _as_record(spec: Mapping[str, Any], existing: Task) -> dict[str, Any] | None:
+    """Return a specification as the ledger would store it; None if the contract would reject it."""
+    try:
+        return specification("task", canonical.encode(dict(with_newest_versions(spec, existing))).decode()).to_json()
+    except FLError:
+        return None
+
+
 def _as_created(spec: dict[str, Any], existing: Task, defaults: frozenset[str]) -> dict[str, Any]:
     """Return the specification with the existing task's values for these fields, where the file says what it said."""
-    try:
-        wanted = specification("task", canonical.encode(dict(with_newest_versions(spec, existing))).decode()).to_json()
-    except FLError:  # the contract says what is wrong with it
+    wanted = _as_record(spec, existing)
+    if wanted is None:  # the contract says what is wrong with it
         return spec
     record = existing.to_json()
     others = wanted.keys() - defaults - {"id", "sponsor", "model", "data"}

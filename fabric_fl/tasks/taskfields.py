@@ -237,7 +237,8 @@ def _fewest(spec: Mapping[str, Any]) -> int:
     groups, liars, k = _inner(spec, "masking", "groups"), _inner(spec, "aggregation", "byzantine"), spec["k"]
     group = len(spec["trainers"]) // groups if isinstance(groups, int) and groups > 0 else 0
     honest = 2 * liars + 1 if isinstance(liars, int) else 0
-    return max(k // 2 + 1 if isinstance(k, int) else 1, group, honest)
+    # A `k` below the size of a group is rejected, and the message must blame it, not this default.
+    return max(k // 2 + 1, min(group, k), honest) if isinstance(k, int) else max(1, group, honest)
 
 
 def _inner(spec: Mapping[str, Any], part: str, name: str) -> Any:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -47,6 +48,8 @@ _MODEL = "{kind: numpy-mlp}"
 """What reads everybody's table where the file does not name a model: it needs no TensorFlow."""
 _CROSSED = "{kind: logistic}"
 _FILES = ("architecture", "loss", "initial")
+OPTIONAL_FEATURES = ("masking", "privacy", "stop", "metrics", "worst", "seed", "own")
+"""Fields that `none` turns off, as a task needs that would otherwise inherit them."""
 _START = {"joined": "joined", "at once": None}
 _DECIMALS = {
     name: fields_of(part, Decimal, Fraction)
@@ -74,6 +77,7 @@ class TaskDraft:
         notes: What the file may mean otherwise than its author.
         request: What the file says of its model; None where it names the model's files.
         defaults: Fields of `spec` of which the file says nothing.
+        uninherited: Of a task that continues another, the draft as earlier versions made it, which inherited nothing.
     """
 
     spec: dict[str, Any]
@@ -81,6 +85,7 @@ class TaskDraft:
     notes: tuple[str, ...] = ()
     request: ModelRequest | None = field(default=None, repr=False, compare=False)
     defaults: frozenset[str] = field(default=frozenset(), repr=False, compare=False)
+    uninherited: Callable[[], TaskDraft] | None = field(default=None, repr=False, compare=False)
 
     def with_terms(self, terms: DataSpec) -> TaskDraft:
         """Return the draft after its data were counted. Its model is made again, because it may follow from the totals.
@@ -141,6 +146,8 @@ def read_task(
     described: ModelDescription | None = None,
     scoring: Mapping[str, Any] | None = None,
     fetch: Fetch | None = None,
+    *,
+    inherits: bool = True,
 ) -> TaskDraft:
     """Check the fields of a task, as `read_task_file` describes them.
 
@@ -150,11 +157,14 @@ def read_task(
         described: The model, if a program brings it in place of the field `model`.
         scoring: The default for `scoring`, if it is not that of task files.
         fetch: Fetches the model of an earlier task.
+        inherits: Whether a task that continues another takes over its settings.
 
     Raises:
         TaskFileError: It names the field.
     """
     fields = root.mapping(_REQUIRED, _OPTIONAL)
+    turned_off = [name for name in OPTIONAL_FEATURES if name in fields and fields[name].is_text("none")]
+    fields = {name: field for name, field in fields.items() if name not in turned_off}
     if fields["trainers"].is_text(UNANSWERED):
         raise fields["trainers"].error("still to be answered: list the trainers, by their registered names")
     if "policy" in fields and "data" in fields:
@@ -169,6 +179,8 @@ def read_task(
     for name, part in Task.NESTED.items():
         if name not in ("model", "privacy") and isinstance(given.get(name), dict):  # files have other fields there
             fields[name].mapping((), tuple(part.__annotations__))
+    if not isinstance(given.get("training", {}), dict):
+        raise fields["training"].error("expected settings such as {learning_rate: 0.1}")
     for name, decimals in _DECIMALS.items():
         _write_decimals(given.get(name), fields.get(name), decimals)
     notes = tuple(_write_millionths(given["stop"], fields["stop"])) if "stop" in fields else ()
@@ -185,10 +197,17 @@ def read_task(
         terms = DataSpec(policy.schema, policy=policy)
         if not {"stop", "budget"} & set(fields):
             given.setdefault("scoring", {"rule": "none"})  # a loss does not say how good a rule is
+    earlier, taken, uninherited = None, set[str](), None
     if names_earlier_model(fields.get("model")):
         if terms is not None:
             raise fields.get("data", fields["model"]).error("leave out `data` and `policy`: the earlier task has them")
-        described, terms = earlier_model(fields["model"], fetch)
+        described, terms, task = earlier_model(fields["model"], fetch)
+        if inherits:
+            from fabric_fl.tasks.inheritance import inherited
+
+            earlier, uninherited = task, partial(read_task, root, path, None, scoring, fetch, inherits=False)
+            completed = inherited(earlier, given, turned_off)
+            given, taken = completed, completed.keys() - given.keys()
     usual = _MODEL if terms is None or terms.crossing is None else _CROSSED
     asked = fields.get("model") or loads(usual, str(path), TaskFileError)
     if "plan" in fields:
@@ -227,7 +246,7 @@ def read_task(
                 "nobody can vouch for the noise of an organisation's own code. For noise, let the task describe the "
                 "training: pass the model itself and a `loss`, instead of `weights_of(model)`"
             )
-        spec["privacy"] = read_privacy(fields["privacy"], spec)
+        spec["privacy"] = read_privacy(fields["privacy"], spec, earlier and earlier.privacy)
         if terms is not None and terms.counts is None and terms.schema.unscaled:
             exact = "the initial counts are exact, and the privacy budget does not cover them"
             usual = "there are none if the schema says what is `usual` for each number"
@@ -237,16 +256,19 @@ def read_task(
         require_training(spec)
     if "own" in fields:
         spec["own"] = [pattern.string(r"\S{1,200}", "a pattern such as head.*") for pattern in fields["own"].sequence()]
-        with _told_at(fields["own"]):
+    if "own" in spec:
+        with _told_at(fields.get("own", root)):
             require_own_layers(spec, initial)
-    if isinstance(given.get("stop"), dict) and kind_of(model["kind"]).metrics:
+    if "stop" in fields and kind_of(model["kind"]).metrics:
         with _told_at(fields["stop"]):
-            require_measured(model["loss"], str(spec["stop"]["metric"]))
+            notes = (*notes, *map(fields["stop"].remark, require_measured(model["loss"], str(spec["stop"]["metric"]))))
     if "metrics" in fields and kind_of(model["kind"]).metrics:
         names = [name.string(r".+", "the name of a metric") for name in fields["metrics"].sequence()]
         with _told_at(fields["metrics"]):
             check_metrics(model["loss"], names)
-    return TaskDraft(spec, initial, notes, request, frozenset(spec.keys() - fields.keys() - {"model"}))
+    return TaskDraft(
+        spec, initial, notes, request, frozenset(spec.keys() - fields.keys() - taken - {"model"}), uninherited
+    )
 
 
 @contextmanager

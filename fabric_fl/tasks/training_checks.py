@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -44,17 +45,23 @@ def require_own_layers(spec: Mapping[str, Any], initial: bytes) -> None:
     own_names(decode_model(initial).tensors.names, spec["own"])
 
 
-def require_measured(loss: str, metric: str) -> None:
-    """Reject a stop rule by a metric that belongs to another loss. Other names are left to trainers of one's own.
+def require_measured(loss: str, metric: str) -> list[str]:
+    """Reject a stop rule by a metric that belongs to another loss. Return a warning about any other unknown name.
 
     Raises:
         ModelError: No validator would measure it.
     """
+    plain = re.sub(r"^(val|valid|validation|eval|test)_", "", metric)
+    if plain != metric and is_known(loss, plain):
+        raise _error(f"no validator measures {metric}", f"Write {plain}: all metrics are of held-out records.")
     is_of_a_loss = any(is_known(other, metric) for other in ("binary_crossentropy", "mean_squared_error"))
     if is_of_a_loss and (metric != "loss" if loss == "own" else not is_known(loss, metric)):
         raise _error(
             f"no validator measures {metric} of a model with the loss {loss}", "Stop by the loss, or leave out `stop`."
         )
+    if is_of_a_loss:
+        return []
+    return [f"no built-in trainer measures {metric}, so the task ends early unless the validators' own trainers do"]
 
 
 def _takes_the_mean(spec: Mapping[str, Any]) -> bool:

@@ -15,6 +15,7 @@ from hlf.osutil.strictyaml import Field
 if TYPE_CHECKING:
     from fabric_fl.blobs import BlobReader
     from fabric_fl.ledger import FLLedger
+    from fl_chaincode.records import Task
 
 Fetch = Callable[[str, int | None], CommittedModel]
 """Returns a task's committed model by its number, or the newest for None."""
@@ -37,8 +38,8 @@ def names_earlier_model(model: Field | None) -> bool:
     return model is not None and model.is_mapping and "from" in dict(model.named(r".+", "the name of a field"))
 
 
-def earlier_model(model: Field, fetch: Fetch | None) -> tuple[ModelDescription, DataSpec | None]:
-    """Return the model that the field names, and its task's terms: the model reads columns as they were scaled there.
+def earlier_model(model: Field, fetch: Fetch | None) -> tuple[ModelDescription, DataSpec | None, Task]:
+    """Return the model that the field names, the terms in which it reads columns, and its task.
 
     Raises:
         Exception: As reading the field raises it.
@@ -64,4 +65,4 @@ def earlier_model(model: Field, fetch: Fetch | None) -> tuple[ModelDescription, 
         has_statistics = bool(Architecture.from_text(spec.architecture).statistics)
     fixed = {"server": task.server.to_json()} if has_statistics else {}
     described = ModelDescription(spec.kind, spec.architecture, spec.loss, committed.weights, fixed)
-    return described, None if task.data is None else DataSpec.from_text(task.data)
+    return described, None if task.data is None else DataSpec.from_text(task.data), task

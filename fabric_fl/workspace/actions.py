@@ -411,12 +411,10 @@ def set_budget(own: Connected, purpose: str, epsilon: str, delta: str | None = N
     Raises:
         FabricFLError: The organisation trains without noise in a running task (FL-PRIVACY-NOISE).
     """
-    from fabric_fl.tasks.dp_calibration import DELTA, require_noise_alone
+    from fabric_fl.tasks.dp_calibration import set_privacy_budget
 
     ledger, msp_id = own.ledger, own.msp_id
-    require_noise_alone(ledger, msp_id)
-    deltas = {budget.purpose: budget.delta for budget in ledger.budgets(msp_id)}
-    ledger.declare_budget(purpose, epsilon, delta or deltas.get(purpose, DELTA))
+    set_privacy_budget(ledger, msp_id, purpose, epsilon, delta)
     own.spending.recall()  # the ledger may be older than the first budget
     budget = ledger.budget(msp_id, purpose)
     return Done(f"{budget.purpose}: {spent_of(budget)} of {budget.epsilon} spent. {meaning(budget)}.", budget)

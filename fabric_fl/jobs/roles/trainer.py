@@ -18,6 +18,7 @@ from fabric_fl.jobs.roles.publisher import ModelPublisher
 from fabric_fl.jobs.roles.update_file import hand_over, own_update
 from fabric_fl.learning import DataError, ModelError, TrainResult, make_update, training_seed
 from fabric_fl.learning.disclosure.example_filter import Selection
+from fabric_fl.learning.personalisation import inherit_own_layers, tasks_with_own_layers
 from fabric_fl.learning.privacy.noise_trial import BaselineComparison, rehearse_noise, worth_of
 from fabric_fl.learning.registry import imported, kind_of
 from fabric_fl.learning.trainer import abilities
@@ -68,6 +69,7 @@ class TrainerRole:
         self._worths: list[BaselineComparison | None] | None = None
         self._awaited: tuple[int, ModelBlob] | None = None
         self._selection = _selection(participation)
+        _inherit_own_layers(participation)
         self._scaffold = _scaffold(participation)
         self._masked = MaskedRole(participation, publisher, self._trained, self._scaffold)
         role = kind_of(participation.task.model.kind).role
@@ -383,6 +385,18 @@ def _scaffold(part: JobContext) -> Scaffold | None:
     from fabric_fl.jobs.scaffold import Scaffold
 
     return Scaffold(part)
+
+
+def _inherit_own_layers(part: JobContext) -> None:
+    """Take over the organisation's own layers from the task whose committed model this one continues."""
+    known = [] if part.task.own is None else tasks_with_own_layers(part.private)
+    for name in () if part.task.id in known else known:
+        earlier = part.ledger.find_task(name)
+        models = () if earlier is None else part.ledger.models(name)
+        numbers = [model.j for model in models if model.j and model.digest == part.task.model.initial]
+        if earlier is not None and numbers:
+            inherit_own_layers(part.task, part.models.read(0), earlier, numbers[-1], part.private)
+            return
 
 
 def _selection(part: JobContext) -> Selection | None:

@@ -199,6 +199,41 @@ def _not_finite(part: Array) -> int:
     return 0 if finite.all() else int(np.count_nonzero(~finite.reshape(len(part), -1).all(axis=1)))
 
 
+def checked_class_weight(given: Any) -> dict[int, float] | None:
+    """Return the option `class_weight` by the numbers of classes, which JSON gives as text; None if it is empty.
+
+    Raises:
+        DataError: It is not a mapping of such numbers to weights of 0 or more.
+    """
+    remedy = "Give each class's number a weight of 0 or more, as in class_weight={0: 1, 1: 5}."
+    if given is not None and not isinstance(given, Mapping):
+        raise DataError(f"class_weight is {given!r}, not a dict", code="FL-DATA-WEIGHTS", remedy=remedy)
+    weights = {}
+    for key, value in (given or {}).items():
+        try:
+            number, weight = float(key), float(value)
+        except (TypeError, ValueError):
+            number = weight = np.nan
+        if not (number.is_integer() and number >= 0 and 0 <= weight < np.inf):
+            raise DataError(f"class_weight has {key!r}: {value!r}", code="FL-DATA-WEIGHTS", remedy=remedy)
+        weights[int(number)] = weight
+    return weights or None
+
+
+def require_weighted_classes(class_weight: Mapping[int, float] | None, loss: str, outputs: int | None) -> None:
+    """Reject a weight for a class that a model with this loss and so many outputs does not have.
+
+    Raises:
+        DataError: There is one.
+    """
+    if class_weight and outputs and "crossentropy" in loss and max(class_weight) >= (classes := max(2, outputs)):
+        raise DataError(
+            f"class_weight names the class {max(class_weight)}, and the model's classes are 0 to {classes - 1}",
+            code="FL-DATA-WEIGHTS",
+            remedy="Number the classes from 0, as the labels do.",
+        )
+
+
 def class_weights(labels: Array, classes: Mapping[int, float]) -> Array:
     """Return the weight of each example's class, given class numbers or one-hot labels; 1 for a class not named."""
     rows = labels.reshape(len(labels), -1)

@@ -17,6 +17,7 @@ from fabric_fl.aggregation import Layout, ModelBlob, Tensors
 from fabric_fl.data import ReadingOptions
 from fabric_fl.learning.base_trainer import BaseTrainer
 from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.datasets.examples import require_weighted_classes
 from fabric_fl.learning.errors import DataError, ModelError, TrainingError
 from fabric_fl.learning.keras.dp_sgd import PrivateSteps, require_noise
 from fabric_fl.learning.keras.fingerprint import require_same_answers
@@ -167,6 +168,7 @@ class KerasTrainer(BaseTrainer):
             self._model = build_keras_3_model(task.architecture, model)
             require_same_answers(task.architecture, self._model)
             self._interface = Interface.of(self._model, task.loss)
+            require_weighted_classes(self._class_weight, task.loss, self._interface.classes)
             self._key = task.setup, model.layout
         self._model.set_weights(model.tensors.arrays())
         return self._model

@@ -15,7 +15,7 @@ from fabric_fl.aggregation import Layout, ModelBlob, Tensors
 from fabric_fl.data import ReadingOptions
 from fabric_fl.learning.base_trainer import BaseTrainer
 from fabric_fl.learning.datasets.convert import Array
-from fabric_fl.learning.datasets.examples import Examples
+from fabric_fl.learning.datasets.examples import Examples, require_weighted_classes
 from fabric_fl.learning.errors import DataError, TrainingError
 from fabric_fl.learning.keras.fingerprint import require_same_answers
 from fabric_fl.learning.metrics import measure
@@ -200,6 +200,7 @@ class TFFTrainer(BaseTrainer):
         keras_model = build_keras_model(task.architecture, model)
         require_same_answers(task.architecture, keras_model)
         interface = Interface.of(keras_model, task.loss)
+        require_weighted_classes(self._class_weight, task.loss, interface.classes)
         stateless = without_state(task.architecture)
         if stateless is not None:
             require_batch_size(task, keras_model)

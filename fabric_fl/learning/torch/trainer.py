@@ -17,7 +17,7 @@ from fabric_fl.aggregation import Layout, ModelBlob, Tensors
 from fabric_fl.data import ReadingOptions
 from fabric_fl.learning.base_trainer import BaseTrainer
 from fabric_fl.learning.datasets.convert import Array
-from fabric_fl.learning.datasets.examples import class_weights, require_number
+from fabric_fl.learning.datasets.examples import class_weights, require_number, require_weighted_classes
 from fabric_fl.learning.errors import DataError, ModelError, OptionError, TrainingError
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.optimizers import settings_of
@@ -145,6 +145,7 @@ class TorchTrainer(BaseTrainer):
                 if not loss.isfinite():
                     raise _not_finite(data, "the loss of the first examples is not finite")
                 if task.loss.startswith("sparse_"):
+                    require_weighted_classes(self._class_weight, task.loss, outputs.shape[1])
                     _compare_classes(Recipe.from_text(task.architecture).classes, data.classes, outputs.shape[1])
                 data.read_all(task.batch_size)
         if self._fit is None and task.loss != OWN:

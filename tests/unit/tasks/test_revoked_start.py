@@ -14,6 +14,7 @@ def test_creating_a_task_from_a_model_with_revoked_data_warns(consortium):
     with consortium.participant("Org1MSP", on_wait=told.append) as me:
         me.create_task("before", {"from": TASK})
         consortium.ledgers["Org2MSP"].revoke("credit", 1)
+        consortium.ledgers["Org2MSP"].declare("credit", 2, digest="cd" * 32, num_examples=1000)
         me.create_task("initial", {"from": TASK, "number": 0})
         me.create_task("after", {"from": TASK})
 

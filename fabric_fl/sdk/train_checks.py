@@ -1,0 +1,48 @@
+"""Checks of the arguments of both `train` calls."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping
+from typing import Any
+
+from fabric_fl.learning import DataError
+from fabric_fl.learning.errors import OptionError
+
+logger = logging.getLogger(__name__)
+
+
+def require_stop_signal(stop: object) -> None:
+    """Reject a `stop` that is no event, such as the stop rule that `create_task` takes under this name."""
+    if stop is not None and not hasattr(stop, "is_set"):
+        raise OptionError(
+            f"`stop` of train is a threading.Event that interrupts the job, not a {type(stop).__name__}",
+            remedy='A rule that ends the task belongs to the task: create_task(…, stop={"patience": 2}).',
+        )
+
+
+def require_same_columns(data: Mapping[str, Any]) -> None:
+    """Reject DataFrames that have a column in different positions, and warn of columns with different names.
+
+    Args:
+        data: Pairs (features, labels), by a phrase that names them. Other forms of data are not compared.
+
+    Raises:
+        DataError: A column is in different positions (FL-DATA-SHAPE).
+    """
+    pairs = {name: pair for name, pair in data.items() if isinstance(pair, tuple | list) and len(pair) in (2, 3)}
+    for side in (0, 1):
+        headers = [(name, list(pair[side].columns)) for name, pair in pairs.items() if hasattr(pair[side], "columns")]
+        for name, own in headers[1:]:
+            first, usual = headers[0]
+            differing = [(mine, other) for mine, other in zip(own, usual, strict=False) if mine != other]
+            if moved := [mine for mine, _ in differing if mine in usual]:
+                raise DataError(
+                    f"{moved[0]!r} is column {own.index(moved[0]) + 1} of {name}, and column "
+                    f"{usual.index(moved[0]) + 1} of {first}, but a model takes columns by position",
+                    code="FL-DATA-SHAPE",
+                    remedy="Select the columns in the same order everywhere, as in table[columns].",
+                )
+            if differing:
+                text = "Columns are matched by position, so %r of %s is taken as %r of %s."
+                logger.warning(text, differing[0][0], name, differing[0][1], first)

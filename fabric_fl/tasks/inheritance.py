@@ -1,0 +1,67 @@
+"""The settings that a task takes over from the task whose model it continues: all but the reward budget."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import Any
+
+from fabric_fl.tasks.validator_draw import drawn_validators
+from fl_chaincode.records import Task
+from fl_chaincode.specification import SETTINGS
+
+_ALWAYS = (
+    *("rounds", "patience_s", "max_examples", "purpose", "privacy", "metrics", "worst", "worth", "seed", "own"),
+    *("training", "server", "aggregation", "quantisation", "scoring", "stop", "masking"),
+)
+_CHOICES = {"server": "step", "aggregation": "rule", "scoring": "rule", "stop": "metric"}
+"""The setting of a field on which its other settings depend."""
+_OF_TRAINING = {"optimizer": ("learning_rate", *SETTINGS), "algorithm": ("mu",)}
+
+
+def inherited(earlier: Task, given: Mapping[str, Any], turned_off: Collection[str]) -> dict[str, Any]:
+    """Return the given fields of a task, completed by those of the earlier one.
+
+    What depends on a field that changes is left to its default, such as the learning rate of another optimizer.
+
+    Args:
+        earlier: The task that is continued.
+        given: The new task's fields, as the ledger has them.
+        turned_off: Fields that the new task must not have.
+    """
+    record = earlier.to_json()
+    changed = {*given, *turned_off}
+    names = [*_ALWAYS]
+    if "privacy" in given and earlier.privacy is None:  # The usual bound on updates does not allow for noise.
+        names.remove("aggregation")
+    if "masking" not in changed:
+        names.append("sending")
+    if "rounds" not in given or earlier.horizon_rounds != earlier.rounds:
+        names.append("horizon_rounds")
+    are_same = set(given["trainers"]) == set(earlier.trainers)
+    usual = drawn_validators(earlier.id, list(earlier.trainers), earlier.trainers)
+    if "validators" not in given and (are_same or set(earlier.validators) != set(usual)):
+        names += ["validators", "q"]
+    if len(given["trainers"]) == len(earlier.trainers) and not changed & {"masking", "aggregation", "k"}:
+        names += ["k", "min_updates"]
+    fields = {name: record[name] for name in names if record.get(name) is not None and name not in turned_off}
+    if not changed & {"masking", "privacy", "scoring"}:
+        fields["start"] = earlier.start
+    parts = {
+        name: _completed(name, part, given.get(name, {}))
+        for name, part in fields.items()
+        if isinstance(part, dict) and name != "privacy" and isinstance(given.get(name, {}), dict)
+    }
+    return fields | dict(given) | parts
+
+
+def _completed(name: str, earlier: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
+    def is_changed(setting: str) -> bool:
+        return setting in given and given[setting] != earlier.get(setting)
+
+    if name in _CHOICES and is_changed(_CHOICES[name]):
+        return dict(given)
+    dropped = ["v"]  # A new task gets the newest version of masks and SCAFFOLD.
+    if name == "training":
+        dropped += [setting for choice, own in _OF_TRAINING.items() if is_changed(choice) for setting in own]
+    kept = {setting: value for setting, value in earlier.items() if setting not in dropped and value is not None}
+    return kept | dict(given)

@@ -1,0 +1,190 @@
+"""What the Python calls do with equal records, repeated calls, earlier tasks, noise, and arguments without effect."""
+
+import numpy as np
+import pandas as pd
+import pytest
+from network_in_memory import NAMES, network_in_memory
+
+from fabric_fl import FabricFLError
+from fabric_fl.learning import describe_mlp
+from fabric_fl.learning.datasets.holdout import Share, hashes_of
+from fabric_fl.tasks.arguments import draft_of
+from fabric_fl.tasks.create import create_task
+from fabric_fl.tasks.warm_start import fetch_model
+
+MODEL = describe_mlp([2, 1])
+X = np.random.default_rng(0).normal(size=(450, 2))
+Y = (X[:, 0] + 0.7 > 0).astype(int)
+DATA = {name: (X[n::3], Y[n::3]) for n, name in enumerate(NAMES)}
+NOTICES = []
+
+
+@pytest.fixture(scope="module")
+def network(tmp_path_factory):
+    with network_in_memory(tmp_path_factory.mktemp("arguments"), NOTICES) as started:
+        yield started
+
+
+@pytest.mark.parametrize("columns", [2, 7])
+def test_a_share_of_flags_holds_out_that_share_of_each_outcome_and_never_takes_a_record_back(columns, caplog):
+    random = np.random.default_rng(columns)
+    x, y = random.integers(0, 2, (4000, columns)), random.integers(0, 2, 4000)
+    held = Share(0.2).chosen([(x, y)])
+    kinds = x @ 2 ** np.arange(1, columns + 1) + y
+
+    assert [held[y == label].mean() for label in (0, 1)] == pytest.approx([0.2, 0.2], abs=0.03)
+    assert set(kinds[~held]) == set(kinds)
+    assert (Share(0.2).chosen([(x[:3000], y[:3000])]) == held[:3000]).all()
+    assert (np.bincount(kinds[::-1], Share(0.2).chosen([(x[::-1], y[::-1])])) == np.bincount(kinds, held)).all()
+    assert "Few of the records differ" in caplog.text
+
+
+def test_a_share_keeps_copies_together_as_before_if_many_records_differ(caplog):
+    x, y = np.tile(X, (12, 1)), np.tile(Y, 12)
+
+    assert Share(0.2).chosen([(x, y)]).tolist() == [hash_ < 0.2 * 2**64 for hash_ in hashes_of([(x, y)])]
+    assert not caplog.text
+
+
+def test_train_says_each_time_that_an_ended_task_trains_nothing(network):
+    north = network["North"]
+    north.create_task("ended", MODEL, rounds=1)
+    for has_ended in (False, True, True):
+        NOTICES.clear()
+        network.train("ended", DATA)
+        assert any("trains nothing" in notice for notice in NOTICES) == has_ended
+
+    with pytest.raises(FabricFLError) as error:
+        north.create_task("ended", MODEL, rounds=2)
+    assert "{'from': 'ended'}" in error.value.remedy
+
+
+def test_a_repeated_call_with_new_random_weights_returns_the_task_and_says_so(network):
+    north = network["North"]
+    task = north.create_task("random", describe_mlp([2, 3, 1], seed=1), rounds=1)
+
+    assert north.create_task("random", describe_mlp([2, 3, 1], seed=2), rounds=1) == task
+    assert "keeps its initial weights" in NOTICES[-1]
+    for model, rounds in ((describe_mlp([2, 3, 1], seed=2), 2), (describe_mlp([2, 4, 1]), 1)):
+        with pytest.raises(FabricFLError, match="exists with other"):
+            north.create_task("random", model, rounds=rounds)
+
+
+@pytest.fixture(scope="module")
+def first(network):
+    training = {"learning_rate": 0.01, "epochs": 3, "algorithm": "fedprox", "mu": 0.5}
+    fields = {"server": {"step": "fedavgm", "momentum": 0.5}, "metrics": ["auc"], "stop": {"patience": 4}, "seed": 3}
+    return network["North"].create_task("first", MODEL, rounds=2, training=training, masking=True, budget=30, **fields)
+
+
+def test_a_continued_task_inherits_all_but_the_reward_budget(network, first):
+    more = network["South"].create_task("more", {"from": "first"}, accept=True)
+
+    assert first.masking.groups == 1
+    assert more.to_json() == first.to_json() | {"id": "more", "budget": 0, "sponsor": "Org2MSP"}
+    assert network["South"].create_task("more", {"from": "first"}, accept=True) == more
+
+
+def test_what_is_given_replaces_what_is_inherited_and_what_depends_on_it(network, first):
+    fields = {"training": {"algorithm": "scaffold"}, "server": {"step": "fedavg"}, "masking": False, "stop": False}
+    other = network["North"].create_task("other", {"from": "first"}, k=2, rounds=5, **fields)
+
+    assert (other.training.mu, other.training.epochs, other.server.to_json().get("momentum")) == (None, 3, None)
+    assert (other.masking, other.stop, other.metrics, other.sending) == (None, None, first.metrics, "sealed")
+    assert (other.k, other.min_updates, other.horizon_rounds) == (2, 2, 5)
+
+
+@pytest.mark.usefixtures("first")
+def test_repeating_the_call_returns_a_task_that_was_stored_without_inheriting(network):
+    north, fields = network["North"], {"rounds": 1, "training": {"epochs": 2}}
+    member = north._member
+    given = {"id": "stored", "trainers": NAMES, "sending": "sealed", **fields}
+    draft = draft_of({"from": "first"}, given, lambda *which: fetch_model(north.ledger, member.reader, *which))
+    stored = create_task(north.ledger, member.store, north.msp_id, draft.uninherited())
+
+    assert (stored.masking, stored.training.learning_rate) == (None, "0.1")
+    assert north.create_task("stored", {"from": "first"}, **fields) == stored
+
+
+def test_own_layers_continue_as_if_the_task_had_been_longer(network):
+    north, fields = network["North"], {"own": ["*bias*"], "training": {"batch_size": 150}}
+    north.create_task("whole", MODEL, rounds=3, **fields)
+    north.create_task("begun", MODEL, rounds=2, **fields)
+    for task in ("whole", "begun"):
+        network.train(task, DATA)
+    north.create_task("continued", {"from": "begun"}, rounds=1)
+    network.train("continued", DATA)
+
+    for me in network.values():
+        expected, found = (me.result(task).model.predict(X[:5]) for task in ("whole", "continued"))
+        np.testing.assert_allclose(found, expected, atol=1e-6)
+
+
+def test_noise_is_turned_on_with_arrays_and_stays_on(tmp_path):
+    with network_in_memory(tmp_path, []) as network:
+        north, fields = network["North"], {"rounds": 1, "privacy": {"epsilon": 2, "clip": 0.5}}
+        for purpose in ({}, {"purpose": "care"}):
+            with pytest.raises(FabricFLError) as error:
+                north.create_task("noisy", MODEL, **fields, **purpose)
+            assert "me.declare(" in error.value.remedy
+        network.declare("care", DATA, epsilon=3.5, delta=1e-6)
+        assert north.declare("care", DATA["North"]).number == 1
+        task = north.create_task("noisy", MODEL, purpose="care", **fields)
+
+        assert network.train("noisy", DATA).number == 1
+        budget = north.ledger.budget(north.msp_id, "care")
+        assert (budget.epsilon, budget.delta, budget.used > 0) == ("3.5", "0.000001", True)
+        assert north.create_task("more", {"from": "noisy"}).privacy == task.privacy
+        assert north.declare("care", (X[:100], Y[:100])).number == 2
+
+
+def test_class_weight_from_json_counts(network):
+    digests = []
+    for number, weights in enumerate(({0: 1, 1: 5}, {"0": 1, "1": 5}, None)):
+        network["North"].create_task(f"weighted-{number}", MODEL, rounds=1, seed=1, trainers=["North"])
+        digests.append(network["North"].train(f"weighted-{number}", DATA["North"], class_weight=weights).digest)
+
+    assert digests[0] == digests[1] != digests[2]
+
+
+FRAME = pd.DataFrame(X, columns=["income", "debt"])
+FRAMES = dict.fromkeys(NAMES, (FRAME, Y))
+SWAPPED = (FRAME[["debt", "income"]], Y)
+
+
+@pytest.mark.parametrize(
+    ("data", "options", "says"),
+    [
+        (FRAMES | {"East": SWAPPED}, {}, "'debt' is column 1 of East's data, and column 2 of North's"),
+        (FRAMES, {"holdout": dict.fromkeys(NAMES, SWAPPED)}, "column 1 of your holdout"),
+        (DATA, {"class_weight": "balanced"}, "'balanced', not a dict"),
+        (DATA, {"class_weight": {"sick": 5}}, "class_weight has 'sick'"),
+        (DATA, {"class_weight": {1: 1, 2: 5}}, "classes are 0 to 1"),
+        (DATA, {"stop": {"patience": 2}}, "threading.Event"),
+    ],
+)
+def test_train_rejects_what_would_be_ignored_or_misread(network, data, options, says):
+    network["North"].create_task("unused", MODEL)
+    with pytest.raises(FabricFLError, match=says):
+        network.train("unused", data, **options)
+
+
+@pytest.mark.parametrize(
+    ("fields", "says"),
+    [
+        ({"training": 0.1}, "training is 0.1, not a dict"),
+        ({"budget": 9.5}, "whole number of tokens"),
+        ({"lr": 0.1}, 'training={"learning_rate"'),
+        ({"masking": True, "k": 2}, "k must be the number of trainers"),
+        ({"stop": {"metric": "val_loss", "patience": 2}}, "Write loss"),
+    ],
+)
+def test_create_task_names_the_argument_that_is_wrong(network, fields, says):
+    with pytest.raises(FabricFLError, match=says):
+        network["North"].create_task("wrong", MODEL, **fields)
+
+
+def test_a_stop_metric_that_no_built_in_trainer_measures_gets_a_warning():
+    draft = draft_of(MODEL, {"id": "task", "trainers": NAMES, "stop": {"metric": "dice", "patience": 2}})
+
+    assert "no built-in trainer measures dice" in draft.notes[0]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import sys
 import threading
 import warnings
@@ -52,15 +53,24 @@ def in_cell() -> bool:
     return kernel and threading.current_thread() is threading.main_thread()
 
 
+def is_watched() -> bool:
+    """Return whether a person is likely to see a progress bar: in a notebook, or in a terminal's main thread."""
+    is_terminal = sys.stderr is not None and sys.stderr.isatty()
+    return in_cell() or (is_terminal and threading.current_thread() is threading.main_thread())
+
+
 class TaskBar:
     """A progress bar for a task, which also says whom the task waits for.
 
     Args:
-        shown: Whether the bar is shown.
+        shown: Whether the bar is shown. Warnings then appear above it, unless the program has configured logging.
+        once: Whether such a warning appears only once, as when several organisations report the same.
     """
 
-    def __init__(self, *, shown: bool) -> None:
-        self._shown = shown
+    def __init__(self, *, shown: bool, once: bool = False) -> None:
+        self._shown, self._once = shown, once
+        self._seen: set[str] = set()
+        self._usual = logging.lastResort
         self._bar: Any = None
 
     def look(self, status: TaskStatus, logged: Mapping[str, float] | None = None) -> None:
@@ -75,12 +85,27 @@ class TaskBar:
             ", ".join([*does, *(f"{name}={value:.4g}" for name, value in (logged or {}).items())])
         )
 
+    def write(self, line: str) -> None:
+        """Write a line above the bar."""
+        if self._once and line in self._seen:
+            return
+        self._seen.add(line)
+        if self._bar is None:
+            sys.stderr.write(line)
+        else:
+            self._bar.write(line, file=sys.stderr, end="")
+
     def __enter__(self) -> Self:
+        if (self._shown or self._once) and self._usual is not None:
+            logging.lastResort = logging.StreamHandler(self)
+            logging.lastResort.setLevel(self._usual.level)
         return self
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
+        if self._shown or self._once:
+            logging.lastResort = self._usual
         if self._bar is not None:
             self._bar.close()
 

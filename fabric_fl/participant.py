@@ -275,7 +275,7 @@ class Participant:
             stop: See `run`.
             accept: See `run`.
             without_noise: See `run`.
-            progress: See `run`.
+            progress: Show a progress bar; by default, in a terminal and in a notebook.
             approval: See `run`.
             on_round: Called once for each committed model, in order, with its `number`, `metrics` and `model`. An
                 exception stops the job. A call that continues a task begins with model 1 again.
@@ -287,6 +287,7 @@ class Participant:
         """
         require_stop_signal(stop)
         require_same_columns({"your data": data, "your holdout": holdout})
+        progress = notebook.is_watched() if progress is None else progress
         rounds = None if on_round is None else self._round_caller(task, on_round)
         look = None if rounds is None else rounds.look
         member, choices = self._member, RunOptions(stop, accept, without_noise, progress, approval, on_status=look)

@@ -30,7 +30,7 @@ from fabric_fl.ledger.display_names import listed
 from fabric_fl.network import Consortium, NetworkError
 from fabric_fl.network.directory import Home
 from fabric_fl.network.plan import load_asked
-from fabric_fl.notebook import TaskBar, in_cell
+from fabric_fl.notebook import TaskBar, is_watched
 from fabric_fl.participant import Participant
 from fabric_fl.sdk.by_organisation import options_by_organisation
 from fabric_fl.sdk.errors import UnknownNameError
@@ -174,7 +174,7 @@ class LocalNetwork(Mapping[str, Participant]):
                 jobs[name] = partial(me.train, task, given.get(name), stop=stop, progress=False, **own)
             elif me.msp_id == record.sponsor and record.id != task:
                 jobs[name] = partial(me.await_task, task, record, stop)
-        is_shown = (in_cell() or sys.stderr.isatty()) if shown is None else shown
+        is_shown = is_watched() if shown is None else shown
         result: Result = self._run(task, jobs, stop, caller, shown=is_shown)[trainers[0]]
         if self[trainers[0]].msp_id in record.validators or stop.is_set():
             return result
@@ -211,7 +211,7 @@ class LocalNetwork(Mapping[str, Participant]):
     ) -> dict[str, Any]:
         """Run each organisation's job in a thread, and return the results by name."""
         ledger = next(iter(self.values())).ledger
-        with TaskBar(shown=shown) as bar, ThreadPoolExecutor(len(jobs), "organisation") as pool:
+        with TaskBar(shown=shown, once=True) as bar, ThreadPoolExecutor(len(jobs), "organisation") as pool:
             try:
                 futures = {name: pool.submit(job) for name, job in jobs.items()}
                 for future in futures.values():

@@ -7,12 +7,16 @@ and is known to one thread alone: that which imported TFF.
 from __future__ import annotations
 
 import atexit
+import os
 import socket
 import subprocess
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
+from importlib import import_module
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import grpc
@@ -30,6 +34,7 @@ _OPTIONS = [
 ]
 
 _lock = threading.Lock()
+_compiling = threading.Lock()
 _worker: subprocess.Popen[bytes] | None = None
 _stub: Any = None
 _context: Any = None
@@ -46,7 +51,7 @@ def execution() -> Iterator[None]:
             atexit.register(_end)
             _context = framework.SyncExecutionContext(
                 framework.ResourceManagingExecutorFactory(_executor),
-                federated("core.backends.native").desugar_and_transform_to_native,
+                _compiled_quietly,
                 transform_args=environment.transform_args,
                 transform_result=environment.transform_result,
             )
@@ -65,6 +70,25 @@ def end() -> None:
         if not _running:
             _end()
             end_workers()
+
+
+def _compiled_quietly(computation: Any) -> Any:
+    """Compile a computation as TFF does, but name the processor to its graph optimizer.
+
+    Otherwise the optimizer looks for devices each time, and reports that on standard error.
+    """
+    caller = federated("core.environments.tensorflow_backend.graph_optimizations")
+    device = import_module("tensorflow.core.protobuf.device_properties_pb2").NamedDevice(
+        name="/job:localhost/replica:0/task:0/device:CPU:0", properties={"type": "CPU", "num_cores": os.cpu_count()}
+    )
+    cluster = import_module("tensorflow.python.grappler.cluster").Cluster(devices=[device])
+    with _compiling:
+        usual = caller.tf_optimizer
+        caller.tf_optimizer = SimpleNamespace(OptimizeGraph=partial(usual.OptimizeGraph, cluster=cluster))
+        try:
+            return federated("core.backends.native").desugar_and_transform_to_native(computation)
+        finally:
+            caller.tf_optimizer = usual
 
 
 def _executor(cardinalities: Any) -> Any:

@@ -6,6 +6,7 @@ import atexit
 import gc
 import importlib
 import importlib.util
+import logging
 import os
 import platform
 import signal
@@ -49,7 +50,25 @@ def libraries() -> Libraries:
             import tensorflow_federated as tff
     except ImportError as error:
         raise _not_installed(str(error)) from error
+    _keep_logging_unconfigured()
     return Libraries(tf, tff)
+
+
+def _keep_logging_unconfigured() -> None:
+    """Stop TFF's messages from configuring the program's logging, as absl does even for those that it then drops.
+
+    Every later warning would begin with `WARNING:` and a logger's name, and the program's own `basicConfig` would fail.
+    """
+    absl = importlib.import_module("absl.logging")
+    log = absl.log
+
+    def unobtrusive(level: int, message: object, *arguments: object, **options: Any) -> None:
+        if logging.root.handlers:
+            log(level, message, *arguments, **options)
+        else:
+            absl.get_absl_logger().log(absl.converter.absl_to_standard(level), message, *arguments, **options)
+
+    vars(absl)["log"] = unobtrusive
 
 
 def federated(part: str) -> Any:

@@ -293,7 +293,7 @@ def _chosen_alone(table: Table, share: float) -> Mask:
     """Choose records by a hash of what they say."""
     is_target = np.array([column.name == table.schema.target for column in table.schema.columns])
     rows = (_comparable(stretch) for stretch in table.stretches())
-    hashes = np.fromiter(
+    hashes: Array = np.fromiter(
         (hash_ for part in rows for hash_ in zip(_hashes(part), _hashes(part[:, ~is_target]), strict=True)),
         np.dtype((np.uint64, 2)),
         len(table),

@@ -246,7 +246,7 @@ def read_task(
                 "nobody can vouch for the noise of an organisation's own code. For noise, let the task describe the "
                 "training: pass the model itself and a `loss`, instead of `weights_of(model)`"
             )
-        spec["privacy"] = read_privacy(fields["privacy"], spec, earlier and earlier.privacy)
+        spec["privacy"] = read_privacy(fields["privacy"], spec, earlier.privacy if earlier else None)
         if terms is not None and terms.counts is None and terms.schema.unscaled:
             exact = "the initial counts are exact, and the privacy budget does not cover them"
             usual = "there are none if the schema says what is `usual` for each number"

@@ -12,7 +12,7 @@ SIDE_BY_SIDE := @tests/side_by_side
 KEEP_BYTECODE := env -u PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help python demo demo-plain demo-masked check check-changed test test-rest test-all test-fabric chaos soak bench bench-scores lint network-up network-down network-status clean quick-tests tff-platform
+.PHONY: help python demo demo-plain demo-masked check check-changed test test-rest test-all test-fabric chaos soak bench bench-scores docs lint network-up network-down network-status clean quick-tests tff-platform
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' Makefile
@@ -60,6 +60,10 @@ bench: $(STAMP) ## measure speed and memory into bench/results.json
 
 bench-scores: $(STAMP) ## simulate the scoring rules, and write the tables of bench/pay/README.md (19 minutes of processor time; PART=shapley: 4)
 	@$(BIN)/python -m bench.pay $(PART)
+
+docs: $(STAMP) ## build the manual, with search and the reference, into build/site; any warning is an error
+	@$(KEEP_BYTECODE) NO_MKDOCS_2_WARNING=1 $(BIN)/python -m mkdocs build
+	@echo "To read it, run $(BIN)/python -m http.server --bind 127.0.0.1 --directory build/site"
 
 lint: $(STAMP) ## ruff and mypy
 	@$(BIN)/ruff check .

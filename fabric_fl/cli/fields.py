@@ -23,7 +23,7 @@ def fields(kind: str | None, out: Output) -> None:
 
     kinds = ", ".join(name for name, each in KINDS.items() if each.describe)
     if kind is None:
-        texts = {name: f"{field.meaning}. {_default(field)}." for name, field in FIELDS.items()}
+        texts = {name: f"{field.meaning}. {default_text(field)}." for name, field in FIELDS.items()}
         more = (
             f"\n\n`fabric-fl task fields logistic` lists the fields under `model` for that kind. The kinds are {kinds}."
         )
@@ -36,7 +36,8 @@ def fields(kind: str | None, out: Output) -> None:
     out.text(formatter.getvalue().rstrip() + more, texts)
 
 
-def _default(field: TaskField) -> str:
+def default_text(field: TaskField) -> str:
+    """Return what holds if a file leaves the field out."""
     if field.required:
         return "Required"
     with_noise = "" if field.private is None else f"; with `privacy`, {_in_yaml(field.private)}"

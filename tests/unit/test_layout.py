@@ -19,7 +19,7 @@ ROOT = Path(__file__).parents[2]
 # make tells its children that it is their parent, and they print more then; these tests may run under `make test`
 BY_HAND = {name: value for name, value in os.environ.items() if not name.startswith(("MAKE", "MFLAGS"))}
 PACKAGES = ("fabric_fl", "fl_chaincode", "hlf", "fabric_ccaas", "fl_device")
-OURS = ("fabric_fl", "hlf", "chaincode", "device", "network", "examples", "demo", "bench", "docs", "tests")
+OURS = ("fabric_fl", "hlf", "chaincode", "device", "network", "examples", "demo", "bench", "docs", "manual", "tests")
 
 
 def project(path: str = "pyproject.toml") -> dict:
@@ -70,6 +70,7 @@ def test_continuous_integration_runs_what_a_developer_runs():
     commands = (ROOT / ".ci" / "run").read_text().splitlines()
 
     assert [line.strip() for line in commands if line.strip().startswith("make ")] == [
+        "make docs",
         "make test",
         "make test-rest",
         "make check PYTHON=python3.13 VENV=.venv313",

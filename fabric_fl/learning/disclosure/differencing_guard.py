@@ -133,7 +133,7 @@ class DifferencingGuard(Notes):
             if not (is_repeated or patients.shares_properties(read, earlier)):
                 continue
             apart = Difference.of(read, earlier.read)
-            if is_repeated or apart.names or patients.verdict(read, earlier) == Verdict.SAME:
+            if is_repeated or apart.names or patients.verdict(read, earlier) in (Verdict.SAME, Verdict.SAME_NUMBERS):
                 for name in new:
                     new[name] &= (apart.pairs < 0) | apart.changed.get(name, np.False_)
                 if any(len(np.unique(read.patients[records])) < least for records in new.values()):

@@ -4,6 +4,7 @@ import json
 from dataclasses import replace
 
 import numpy as np
+import pandas as pd
 import pytest
 from hospitals import made_up, schema_for
 from ownstudies import Organisation
@@ -183,3 +184,14 @@ def test_a_plan_names_its_population_by_name_or_with_an_id():
     assert DataSpec.from_text(terms.to_text()) == by_name == terms
     assert Population.named("Heart failure", taken=["heart-failure"]).id == "heart-failure-2"
     assert "population" not in replace(terms, plan=Plan("?")).to_text()
+
+
+def test_earlier_tables_put_together_are_no_new_table(hospital):
+    """Each is too small a part of the whole for the columns to show it. Only the patient numbers do."""
+    later = [with_numbers(made_up(200, seed, "stay", "age", "pulse", "weight"), 1000 * seed) for seed in (4, 5)]
+    together = pd.concat([with_numbers(HEARTS), *later], ignore_index=True).drop(columns="weight")
+
+    for table in (*later, together):
+        hospital.analysed(table, "Heart failure")
+
+    assert list(hospital.numbers.values()) == [1, 2, 3, 3]

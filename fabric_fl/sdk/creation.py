@@ -17,6 +17,7 @@ from fabric_fl.learning.way_out import offering_own_code
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.tasks.arguments import draft_of
 from fabric_fl.tasks.create import checked_draft, create_task
+from fabric_fl.tasks.notices import unmasked_notices
 from fabric_fl.tasks.resolve import repeats
 from fabric_fl.tasks.taskfile import TaskDraft
 from fabric_fl.tasks.taskgroup import Question
@@ -73,12 +74,7 @@ class Creator:
                 f"First, each organisation counts its records for {task}. Your call of `train` then creates the task; "
                 "so does this call, if you repeat it."
             )
-        if "masking" not in draft.spec:
-            notes.append(
-                f"{task} is not masked: its validators can read each organisation's update. "
-                'To hide the updates, add masking={"groups": 1}.'
-            )
-        for note in (*draft.notes, *notes) if existing is None else ():
+        for note in (*draft.notes, *notes, *unmasked_notices(draft.spec)) if existing is None else ():
             self._notify(note)
         return created or Question(self._ledger, task).current
 

@@ -54,6 +54,13 @@ def test_the_first_program_runs_on_the_core_alone():
     assert int(modules) <= 280
 
 
+def test_starting_networks_loads_neither_fabrics_engine_nor_the_doctors_checks():
+    program = "import sys, fabric_fl.network.lifecycle; print(*sys.modules)"
+    loaded = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout.split()
+
+    assert {"fabric_fl.network.fabric.engine", "fabric_fl.network.doctor.run_checks"}.isdisjoint(loaded)
+
+
 @pytest.fixture(scope="module")
 def network():
     with fl.local_network(NAMES) as started:

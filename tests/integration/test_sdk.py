@@ -80,7 +80,7 @@ def test_a_task_is_trained_scored_and_paid(network, caplog):
     np.testing.assert_array_equal(fetched.model.predict(x), network["East"].predict(result.committed, x))
     with pytest.raises(LedgerRefused, match="first exists with other fields") as error:
         network["North"].create_task("first", MODEL, rounds=4, budget=900)
-    assert "train('first'" in error.value.remedy
+    assert "create_task('first-2', {'from': 'first'}" in error.value.remedy
 
 
 def test_a_seed_gives_the_same_digests_under_any_name(network):

@@ -49,6 +49,7 @@ from fabric_fl.sdk.errors import UnknownNameError
 from fabric_fl.sdk.native_model import module_builder
 from fabric_fl.sdk.result import Result
 from fabric_fl.sdk.train_checks import require_same_columns, require_stop_signal
+from fabric_fl.tasks.keywords import with_task_fields
 from fabric_fl.tasks.resolve import msp_id_of
 from fabric_fl.tasks.taskfile import TaskFileError
 from fabric_fl.tasks.taskgroup import Question
@@ -219,6 +220,7 @@ class Participant:
         """Register this organisation on the ledger; repeating it changes nothing."""
         self.ledger.register(name, description)
 
+    @with_task_fields
     def create_task(self, id: str, model: Any = None, *, accept: Accept = False, **fields: Any) -> Task:  # noqa: A002
         """Create a task, and lock its reward budget. Repeating the call changes nothing.
 
@@ -232,8 +234,7 @@ class Participant:
                 `{"kind": "logistic"}`.
             accept: The check to waive, or a list of them; True waives both. `revealed-update`: with other tasks, it
                 reveals an organisation's update. `site-column`: a column of an analysis identifies the organisations.
-            fields: Those of a task file, with the same checks; see docs/tasks.md. Also `loss`, `client_optimizer` and
-                `server_optimizer`, as names or objects. A compiled model or a `model_fn` has its own.
+            fields: Each field of a task file is a keyword, with the same checks; `fabric-fl task fields` lists them.
 
         Returns:
             The task. If `data` names a schema whose records must be counted first, the task that counts them: this
@@ -280,7 +281,8 @@ class Participant:
             on_round: Called once for each committed model, in order, with its `number`, `metrics` and `model`. An
                 exception stops the job. A call that continues a task begins with model 1 again.
             options: For a task from `weights_of`: `model`, `fit`, `evaluate` and `examples`, or `client`; see
-                docs/own-code.md. Otherwise for the trainer, such as `class_weight`, `reading`, or a PyTorch `model`.
+                `fabric-fl docs own-code`. Otherwise for the trainer, such as `class_weight`, `reading`, or a PyTorch
+                `model`.
 
         Raises:
             FabricFLError: As `run`; or the data do not fit the task.
@@ -362,7 +364,7 @@ class Participant:
     def order(
         self, provider: str, service: str, quantity: int, *, job: str | None = None, request_id: str | None = None
     ) -> Order:
-        """Order units of a provider's service at its listed price, and lock the tokens; see docs/market.md.
+        """Order units of a provider's service at its listed price, and lock the tokens; see `fabric-fl docs market`.
 
         Args:
             provider: Its name or MSP ID.
@@ -376,7 +378,7 @@ class Participant:
     def offer(
         self, tokens: int, price: int, currency: str = "EUR", *, terms: str = "", request_id: str | None = None
     ) -> Offer:
-        """Offer tokens for money, and lock them; see docs/market.md.
+        """Offer tokens for money, and lock them; see `fabric-fl docs market`.
 
         Args:
             tokens: How many are for sale.

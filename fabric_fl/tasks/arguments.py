@@ -19,7 +19,7 @@ from fabric_fl.learning.framework_names import loss_name, metric_names, optimize
 from fabric_fl.learning.metrics import is_known
 from fabric_fl.learning.tff.model import describe_keras_model
 from fabric_fl.learning.tff.unwrap import Unwrapped, is_from, require_no_process, unwrapped
-from fabric_fl.tasks.taskfields import FIELDS, PARTS, RECOMMENDED_SCORING
+from fabric_fl.tasks.taskfields import ARGUMENTS, FIELDS, LEDGER_NAMES, PARTS, RECOMMENDED_SCORING
 from fabric_fl.tasks.taskfile import OPTIONAL_FEATURES, TaskDraft, TaskFileError, read_task
 from fabric_fl.tasks.warm_start import Fetch
 from fl_chaincode.specification import TrainingSpec
@@ -27,7 +27,6 @@ from hlf.osutil.strictyaml import loads_json
 
 _CALL = "create_task"
 _REMEDY = "Correct that argument. `fabric-fl task fields` describes every field."
-_DIRECT = ("loss", "client_optimizer", "server_optimizer")
 _OF_TORCH = ("input", "trained", "lora", "classes")
 _INSIDE = dict.fromkeys(TrainingSpec.__annotations__, "training")
 _ELSEWHERE = {"lr": "learning_rate", "local_epochs": "epochs", "num_rounds": "rounds"}
@@ -97,7 +96,7 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
 
 
 def _require_known(name: str) -> None:
-    known = (*FIELDS, *_DIRECT, *_OF_TORCH)
+    known = (*FIELDS, *ARGUMENTS, *LEDGER_NAMES.values())
     if (setting := _ELSEWHERE.get(name, name)) in _INSIDE:
         raise _error(f'{name} belongs in {_INSIDE[setting]}={{"{setting}": …}}')
     if name not in known:

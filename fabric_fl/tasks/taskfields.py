@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Mapping
 from copy import deepcopy
 from dataclasses import dataclass
@@ -22,6 +23,8 @@ HEAVIEST = 3
 USUAL_RULE: Mapping[str, Any] = {"rule": "norm-bound", "norm": "4", "heaviest": HEAVIEST}
 """No honest update was longer: networks for tables of 50 to 10,000 records with 5 and 20 columns, no or 16 hidden
 units, and 1 or 5 epochs at the usual learning rate sent up to 3.97 in the first round, and below 1 after six."""
+NO_RULE: Mapping[str, Any] = {"rule": "none", "heaviest": HEAVIEST}
+"""For models whose usual updates nobody has measured."""
 
 
 @dataclass(frozen=True)
@@ -41,6 +44,18 @@ class TaskField:
     otherwise: str = ""
     required: bool = False
     private: Any = None
+
+    def description(self, default: str = "") -> str:
+        """Return the meaning and the default, or `default` in its place."""
+        if self.required and not default:
+            return f"{self.meaning}. Required."
+        with_noise = "" if self.private is None else f"; with `privacy`, {in_yaml(self.private)}"
+        return f"{self.meaning}. Default: {default or self.otherwise or in_yaml(self.default)}{with_noise}."
+
+
+def in_yaml(value: Any) -> str:
+    """Return a default as a task file has it."""
+    return json.dumps(value).replace('"', "")
 
 
 RECOMMENDED_SCORING = {"rule": "merit"}
@@ -69,8 +84,8 @@ FIELDS: Mapping[str, TaskField] = {
     "plan": TaskField(
         "what the other organisations are asked: the `question`, the `population` such as Heart failure, `about` which "
         "column, whether it was a `trial`, `until` when they can join, a `message`, and the `curves` that follow a cox "
-        "model automatically, such as {time: days, by: therapy}. docs/results.md explains `design`, `impossible`, "
-        "`predicts` and `looks`",
+        "model automatically, such as {time: days, by: therapy}. `fabric-fl docs results` explains `design`, "
+        "`impossible`, `predicts` and `looks`",
         otherwise="no plan",
     ),
     "purpose": TaskField("trainers must have declared data for this purpose", otherwise="any data"),
@@ -118,7 +133,12 @@ FIELDS: Mapping[str, TaskField] = {
         otherwise="all weights are shared",
     ),
     "server": TaskField("how the mean update changes the model", {"step": "fedavg", "learning_rate": "1"}),
-    "aggregation": TaskField("the rule against bad updates", USUAL_RULE),
+    "aggregation": TaskField(
+        "the rule against bad updates",
+        USUAL_RULE,
+        otherwise=f"{in_yaml(USUAL_RULE)} for the built-in networks; {in_yaml(NO_RULE)}, which bounds no update, for "
+        "your own Keras or PyTorch model, every other kind, and tasks with `policy` or `privacy`",
+    ),
     "quantisation": TaskField(
         "weights change in steps of 2^-`f`, by at most `bound` steps in a round", {"f": 24, "bound": 1 << 30}
     ),
@@ -127,7 +147,7 @@ FIELDS: Mapping[str, TaskField] = {
     "worst": TaskField(
         "a model is rejected if its loss is more than so many times that of the previous one", otherwise="no limit"
     ),
-    "worth": TaskField(
+    "benefit": TaskField(
         "`false` skips the round that computes the benefit for all organisations",
         otherwise="it runs with `masking` and `data`, unless there is `privacy`",
     ),
@@ -142,6 +162,20 @@ FIELDS: Mapping[str, TaskField] = {
         otherwise="`rounds`, if that takes less than 1 GB; otherwise 20",
     ),
 }
+
+ARGUMENTS: Mapping[str, str] = {
+    "loss": "the loss, as a name or an object. A compiled model or a `model_fn` has its own.",
+    "client_optimizer": "the trainers' optimizer, as a name or an object. A compiled model has its own.",
+    "server_optimizer": "the server's optimizer, as a name or an object, in place of `server`.",
+    "input": "for a PyTorch module, the shape of one example.",
+    "trained": "for a PyTorch module, patterns of the weights that are trained. Default: those that need gradients.",
+    "lora": "for a PyTorch module, the low-rank adapters that are trained in place of its weights.",
+    "classes": "for a PyTorch module, the names of its classes.",
+}
+"""What `create_task` takes besides the fields."""
+
+LEDGER_NAMES: Mapping[str, str] = {"benefit": "worth"}
+"""The fields that the ledger knows by an earlier name. Files and calls can use either."""
 
 
 _OF_STEPS = {

@@ -34,7 +34,7 @@ from fabric_fl.learning.registry import (
 )
 from fabric_fl.plugins import KindOptionError
 from fabric_fl.tasks.dp_calibration import read_privacy
-from fabric_fl.tasks.taskfields import FIELDS, HEAVIEST, RECOMMENDED_SCORING, with_defaults
+from fabric_fl.tasks.taskfields import FIELDS, LEDGER_NAMES, NO_RULE, RECOMMENDED_SCORING, with_defaults
 from fabric_fl.tasks.taskgroup import CURVES
 from fabric_fl.tasks.training_checks import require_measured, require_own_layers, require_training
 from fabric_fl.tasks.warm_start import Fetch, earlier_model, names_earlier_model
@@ -62,8 +62,8 @@ class TaskFileError(FabricFLError):
 
     code = "FL-TASK-FILE"
     remedy = (
-        "Correct the file or its name. docs/tasks.md describes every field, and examples/task.yaml is a complete "
-        "example."
+        "Correct the file or its name. `fabric-fl task fields` describes every field, and `fabric-fl docs tasks` has "
+        "examples."
     )
 
 
@@ -162,7 +162,11 @@ def read_task(
     Raises:
         TaskFileError: It names the field.
     """
-    fields = root.mapping(_REQUIRED, _OPTIONAL)
+    fields = root.mapping(_REQUIRED, (*_OPTIONAL, *LEDGER_NAMES.values()))
+    for name, earlier in LEDGER_NAMES.items():
+        if name in fields and earlier in fields:
+            raise fields[earlier].error(f"leave it out: it is the earlier name of `{name}`")
+    fields = {LEDGER_NAMES.get(name, name): field for name, field in fields.items()}
     turned_off = [name for name in OPTIONAL_FEATURES if name in fields and fields[name].is_text("none")]
     fields = {name: field for name, field in fields.items() if name not in turned_off}
     if fields["trainers"].is_text(UNANSWERED):
@@ -231,7 +235,7 @@ def read_task(
             raise fields[name].error(f"a model of the kind {model['kind']} needs {value} here; leave this field out")
     known = model["kind"] == "numpy-mlp" or (model["kind"] == "keras" and request is not None)
     if not known or "privacy" in fields or (terms is not None and terms.policy is not None):
-        given.setdefault("aggregation", {"rule": "none", "heaviest": HEAVIEST})  # nobody has measured their updates
+        given.setdefault("aggregation", dict(NO_RULE))
     if scoring is not None and isinstance(given.setdefault("scoring", {}), dict):
         given["scoring"] = {**scoring, **given["scoring"]}
     spec = with_defaults(given | fixed | {"model": model})
@@ -239,7 +243,7 @@ def read_task(
         if kind_of(model["kind"]).results:
             raise fields["privacy"].error(
                 f"leave it out: a task of the kind {model['kind']} publishes totals, to which no noise is added. "
-                "docs/privacy.md says what they reveal"
+                "`fabric-fl docs privacy` says what they reveal"
             )
         if kind_of(model["kind"]).own_code:
             raise fields["privacy"].error(

@@ -209,7 +209,7 @@ def withdraw_question(ledger: FLLedger, task: str, reason: str) -> Done[Cancella
         raise FabricFLError(
             "the contract on this channel is too old to record that a result is withdrawn",
             code=error.code,
-            remedy="Ask the members to upgrade it: see docs/operations.md.",
+            remedy="Ask the members to upgrade it: see `fabric-fl docs operations`.",
         ) from error
     for part in question.tasks:
         if part.sponsor == current.sponsor and ledger.head(part.id).status == RUNNING:

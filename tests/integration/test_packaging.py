@@ -1,6 +1,8 @@
 """What pip installs outside the repository, and what runs there."""
 
+import ast
 import contextlib
+import inspect
 import json
 import os
 import re
@@ -139,6 +141,16 @@ def test_an_installation_has_the_manual(base, tmp_path):
     printed = run(base / "fabric-fl", "docs", "glossary", cwd=tmp_path)
 
     assert printed == next((ROOT / "docs").rglob("glossary.md")).read_text()
+
+
+def test_an_editor_finds_the_keywords_of_create_task_in_the_wheel(wheels):
+    from fabric_fl import Participant
+
+    stub = ast.parse(zipfile.ZipFile(wheels[0]).read("fabric_fl/tasks/keywords.pyi"))
+    call = next(node for node in ast.walk(stub) if isinstance(node, ast.FunctionDef) and node.name == "__call__")
+
+    names = [argument.arg for argument in (*call.args.args, *call.args.kwonlyargs, call.args.kwarg)]
+    assert names == list(inspect.signature(Participant.create_task).parameters)
 
 
 def test_plain_pip_installs_a_base_that_imports_fast_and_without_tensorflow(base, tmp_path):

@@ -80,7 +80,7 @@ class Examples:
                 f"{message}, and not as a {type(data).__name__}",
                 code="FL-DATA-TYPE",
                 remedy="For data larger than the memory, give a packed folder or data sets of HDF5 instead of the "
-                "arrays: docs/data.md shows how. Keras models also take a tf.data.Dataset.",
+                "arrays: `fabric-fl docs data` shows how. Keras models also take a tf.data.Dataset.",
             )
         try:
             return cls(

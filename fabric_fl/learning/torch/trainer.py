@@ -456,7 +456,8 @@ def _device(given: Any) -> Any:
     except (RuntimeError, TypeError) as error:
         raise OptionError(
             f"{given!r} is not one device",
-            remedy='Name one, such as "cuda:0". For several GPUs, start the program with torchrun: see docs/models.md.',
+            remedy='Name one, such as "cuda:0". For several GPUs, start the program with torchrun: '
+            "see `fabric-fl docs models`.",
         ) from error
 
 

@@ -16,6 +16,7 @@ from fabric_fl.learning.trainer import TrainingTask
 from fabric_fl.tabular.benefit.creation import judging_task
 from fabric_fl.tabular.benefit.holdout_predictions import HoldoutPredictions
 from fabric_fl.tabular.benefit.task import differences_of
+from fabric_fl.tasks.taskfile import TaskFileError
 from fabric_fl.tasks.taskgroup import Question
 
 SCHEMA = """
@@ -93,6 +94,15 @@ def test_who_has_held_out_nothing_adds_nothing_and_learns_it_all_the_same(releas
     sentences = learnt(release)
     assert len(set(sentences)) == 1
     assert 30 < int(sentences[0].partition(" ")[0]) < 80  # of two organisations
+
+
+def test_benefit_is_the_field_that_the_ledger_calls_worth(release):
+    release.task_file.write_text(release.task_file.read_text() + "benefit: false\n")
+    assert release.create().worth == "none"
+
+    release.task_file.write_text(release.task_file.read_text() + "worth: true\n")
+    with pytest.raises(TaskFileError, match="earlier name of `benefit`"):
+        release.create()
 
 
 def test_a_task_says_that_nobody_asks_what_it_was_worth(release):

@@ -45,7 +45,7 @@ def test_the_command_lists_every_field_with_its_default():
 def test_every_field_of_the_ledger_can_stand_in_a_file():
     # the ledger keeps `policy` and `plan` in `data`; `series` is written by `task next`
     known = {"schema", "policy", "plan", "link", "numbers", *(field.name for field in dataclasses.fields(Task))}
-    assert set(FIELDS) == known - {"sponsor", "crossing", "series"}
+    assert set(FIELDS) == known - {"sponsor", "crossing", "series", "worth"} | {"benefit"}
 
 
 @pytest.mark.parametrize("kind", [name for name, kind in KINDS.items() if kind.describe])

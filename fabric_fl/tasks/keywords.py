@@ -1,0 +1,37 @@
+"""Show the fields of a task as keywords of `create_task`, in `help` and in completion.
+
+Editors that do not run Python read a stub of this module, which is generated for the wheel from the same tables.
+"""
+
+from __future__ import annotations
+
+import inspect
+import textwrap
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from fabric_fl.tasks.taskfields import ARGUMENTS, FIELDS, RECOMMENDED_SCORING, in_yaml
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+_REST = "    fields: "
+_WRAPPER = textwrap.TextWrapper(112, initial_indent=" " * 4, subsequent_indent=" " * 8, break_on_hyphens=False)
+_OF_THE_CALL = {
+    "trainers": "all registered organisations",
+    "sending": "`sealed`",
+    "scoring": in_yaml(RECOMMENDED_SCORING),
+}
+"""Defaults in which the call differs from a task file."""
+
+
+def with_task_fields(method: F) -> F:
+    """Add a keyword for each field to a method's signature, and describe each before `fields` in its docstring."""
+    signature = inspect.signature(method)
+    *own, rest = signature.parameters.values()
+    texts = {name: field.description(_OF_THE_CALL.get(name, "")) for name, field in FIELDS.items()} | dict(ARGUMENTS)
+    texts = {name: text for name, text in texts.items() if name not in signature.parameters}
+    added = [inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=None) for name in texts]
+    method.__signature__ = signature.replace(parameters=[*own, *added, rest])  # type: ignore[attr-defined]
+    lines = [_WRAPPER.fill(f"{name}: {text}") for name, text in texts.items()]
+    method.__doc__ = (inspect.getdoc(method) or "").replace(_REST, "\n".join([*lines, _REST]))
+    return method

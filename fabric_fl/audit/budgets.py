@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from fabric_fl.audit.finding import Finding
 from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.ledger.newer_tasks import require_understood
 from fl_chaincode.governance import privacy_accountant
 from fl_chaincode.records import Budget, Charge, Task, Update
 from hlf.gateway.errors import EvaluateError
@@ -21,6 +22,7 @@ def check_budgets(ledger: FLLedger, task: Task) -> Iterator[Finding]:
     costs: dict[str, tuple[int, ...]] = {}
     for noisy in ledger.tasks():
         if noisy.purpose == task.purpose and noisy.privacy is not None:
+            require_understood(noisy, f"the privacy budgets for {task.purpose} cannot be checked")
             for trainer, times in _charged(ledger, noisy).items():
                 costs[trainer] = privacy_accountant.added(costs.get(trainer, _NOTHING), noisy.cost, times)
     for trainer, budget in _budgets(ledger, task).items():

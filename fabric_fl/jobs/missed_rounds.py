@@ -39,12 +39,16 @@ class MissedRounds:
         """Return what the organisation has lost in a round; "" if nothing."""
         part, me = self._part, self._part.msp_id
         round_ = part.ledger.round(part.task.id, number)
-        if round_.status != COMMITTED or me not in round_.selected:
+        if round_.status != COMMITTED:
             return ""
-        model = part.models.record(round_.j)
-        if me in model.included or me in model.refused:
+        model, is_checking_paid = part.models.record(round_.j), part.task.budget and part.task.scoring.checking_percent
+        lost = f"{name_of(part.task)}: an outage has cost you round {number}. Model {model.j} lacks your"
+        if me in round_.selected and me not in (*model.included, *model.refused):
+            lost += " update"
+        elif is_checking_paid and me in round_.validators and me not in model.attested_by:
+            return f"{lost} check, so you are not paid for checking in that round."
+        else:
             return ""
-        lost = f"{name_of(part.task)}: an outage has cost you round {number}. Model {model.j} lacks your update"
         if not part.task.budget:
             return f"{lost}."
         if not is_settled:

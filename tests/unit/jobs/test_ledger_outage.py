@@ -111,9 +111,11 @@ def test_an_outage_does_not_use_up_the_patience(consortium, monkeypatch):
     assert len(consortium.ledgers["Org1MSP"].latest_model(TASK).included) == 3
 
 
-def test_a_member_is_told_what_its_outage_has_cost(consortium, monkeypatch):
+@pytest.mark.parametrize("last_step", ["journaled", "aggregated"])
+def test_a_member_is_told_what_its_outage_has_cost(consortium, monkeypatch, last_step):
     monkeypatch.setattr(transport, "_OUTAGE_S", 0.5)
-    consortium.create_task(k=3, min_updates=2, rounds=1, budget=900, scoring={"rule": "standing"})
+    is_late = last_step == "journaled"
+    consortium.create_task(k=3, min_updates=3 - is_late, rounds=1, budget=900, scoring={"rule": "standing"})
     contract, ledger, told = Switched(consortium, "Org3MSP"), consortium.ledgers["Org1MSP"], []
 
     def reconnect():
@@ -121,18 +123,27 @@ def test_a_member_is_told_what_its_outage_has_cost(consortium, monkeypatch):
         contract.is_down = False
 
     def disconnect(step, *_):
-        if step == "journaled":
+        if step == last_step and not contract.has_failed:
             contract.is_down = True
             threading.Thread(target=reconnect).start()
 
     cut_off = consortium.participant("Org3MSP", ledger=contract.ledger, on_step=disconnect, on_wait=told.append)
-    consortium.run([*map(consortium.participant, ("Org1MSP", "Org2MSP")), cut_off])
+
+    def await_outage(step, *_):
+        if step == "aggregated":
+            wait_for(lambda: contract.is_down, 120)
+
+    consortium.run([*(consortium.participant(name, on_step=await_outage) for name in ("Org1MSP", "Org2MSP")), cut_off])
 
     mean = sum(ledger.scores(TASK).rounds[0].settlement.payments.values()) // 2
     assert mean > 300
     assert [notice for notice in told if "cost" in notice] == [
-        "task-1: an outage has cost you round 1. Model 1 lacks your update. "
-        f"That round paid you 0 tokens, and those who trained {mean} on average."
+        "task-1: an outage has cost you round 1. Model 1 lacks your "
+        + (
+            f"update. That round paid you 0 tokens, and those who trained {mean} on average."
+            if is_late
+            else "check, so you are not paid for checking in that round."
+        )
     ]
 
 

@@ -12,12 +12,12 @@ import sys
 import tempfile
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor, wait
+from concurrent.futures import FIRST_EXCEPTION, Future, ThreadPoolExecutor, wait
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self
 
 from fabric_fl import network
 from fabric_fl.data.words import folded
@@ -32,13 +32,14 @@ from fabric_fl.network.directory import Home
 from fabric_fl.network.plan import load_asked
 from fabric_fl.notebook import TaskBar, is_watched
 from fabric_fl.participant import Participant
-from fabric_fl.sdk.by_organisation import options_by_organisation
 from fabric_fl.sdk.errors import UnknownNameError
 from fabric_fl.sdk.result import Result
-from fabric_fl.sdk.rounds import CallerThread
 from fabric_fl.sdk.train_checks import require_same_columns, require_stop_signal
 from fabric_fl.tasks.taskgroup import Question
 from fl_chaincode.records import Task
+
+if TYPE_CHECKING:
+    from fabric_fl.sdk.rounds import CallerThread
 
 __all__ = ["LocalNetwork", "local_network"]
 
@@ -159,18 +160,11 @@ class LocalNetwork(Mapping[str, Participant]):
         self._notices.forget()
         shown = options.pop("progress", None)
         stop = options.pop("stop", None) or threading.Event()
-        training = [name for name in trainers if name in given or record.crossing is None]
-        scoring = [name for name in dict.fromkeys((*given, *held_out)) if name not in trainers]
-        if not isinstance(options.get("on_round", {}), Mapping):
-            options["on_round"] = dict.fromkeys(training) | {trainers[0]: options["on_round"]}
-        chosen = self._by_name(options_by_organisation(options, training, scoring, self._name_of), "an option", record)
-        caller = CallerThread()
+        chosen, caller = self._chosen(options, record, given, held_out) if options else ({}, None)
         jobs: dict[str, Callable[[], Any]] = {}
         for name, me in self.items():
             if me.msp_id in (*record.trainers, *record.validators):
                 own = {"holdout": held_out.get(name), **chosen.get(name, {})}
-                if "on_round" in own:
-                    own["on_round"] = caller.relayed(own["on_round"])
                 jobs[name] = partial(me.train, task, given.get(name), stop=stop, progress=False, **own)
             elif me.msp_id == record.sponsor and record.id != task:
                 jobs[name] = partial(me.await_task, task, record, stop)
@@ -200,12 +194,30 @@ class LocalNetwork(Mapping[str, Participant]):
     def __repr__(self) -> str:
         return f"LocalNetwork({list(self._members)})"
 
+    def _chosen(
+        self, options: dict[str, Any], task: Task, data: Mapping[str, Any], held_out: Mapping[str, Any]
+    ) -> tuple[dict[str, dict[str, Any]], CallerThread | None]:
+        """Return each organisation's options, and what runs their `on_round` if any has one."""
+        from fabric_fl.sdk.by_organisation import options_by_organisation
+        from fabric_fl.sdk.rounds import CallerThread
+
+        trainers = [name for name, me in self.items() if me.msp_id in task.trainers]
+        training = [name for name in trainers if name in data or task.crossing is None]
+        scoring = [name for name in dict.fromkeys((*data, *held_out)) if name not in trainers]
+        if not isinstance(options.get("on_round", {}), Mapping):
+            options = options | {"on_round": dict.fromkeys(training) | {trainers[0]: options["on_round"]}}
+        chosen = self._by_name(options_by_organisation(options, training, scoring, self._name_of), "an option", task)
+        caller, calling = CallerThread(), [own for own in chosen.values() if "on_round" in own]
+        for own in calling:
+            own["on_round"] = caller.relayed(own["on_round"])
+        return chosen, caller if calling else None
+
     def _run(
         self,
         task: str,
         jobs: Mapping[str, Callable[[], Any]],
         stop: threading.Event,
-        caller: CallerThread,
+        caller: CallerThread | None,
         *,
         shown: bool,
     ) -> dict[str, Any]:
@@ -214,11 +226,10 @@ class LocalNetwork(Mapping[str, Participant]):
         with TaskBar(shown=shown, once=True) as bar, ThreadPoolExecutor(len(jobs), "organisation") as pool:
             try:
                 futures = {name: pool.submit(job) for name, job in jobs.items()}
-                for future in futures.values():
-                    future.add_done_callback(caller.wake)
                 while True:
-                    caller.serve(_LOOK_S)
-                    ended, running = wait(futures.values(), 0)
+                    if caller is not None:
+                        caller.serve(_LOOK_S)
+                    ended, running = wait(futures.values(), _LOOK_S if caller is None else 0, FIRST_EXCEPTION)
                     _raise_first_error({name: future for name, future in futures.items() if future in ended})
                     if shown:
                         with suppress(FabricFLError):  # The task may not exist until the records are counted.
@@ -227,7 +238,8 @@ class LocalNetwork(Mapping[str, Participant]):
                         return {name: future.result() for name, future in futures.items()}
             except BaseException:
                 stop.set()
-                caller.close()
+                if caller is not None:
+                    caller.close()
                 raise
 
     def _named(self, data: Any, what: str) -> dict[str, Any]:

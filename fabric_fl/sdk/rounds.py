@@ -84,7 +84,7 @@ class CallerThread:
     """
 
     def __init__(self) -> None:
-        self._calls: queue.SimpleQueue[tuple[OnRound, CommittedRound, threading.Event] | None] = queue.SimpleQueue()
+        self._calls: queue.SimpleQueue[tuple[OnRound, CommittedRound, threading.Event]] = queue.SimpleQueue()
         self._is_closed = False
 
     def relayed(self, on_round: OnRound) -> OnRound:
@@ -100,20 +100,14 @@ class CallerThread:
         return relay
 
     def serve(self, seconds: float) -> None:
-        """Wait for a call or for `wake`, and make the call. It raises whatever that raises."""
+        """Wait for a call, and make it. It raises whatever that raises."""
         try:
-            call = self._calls.get(timeout=seconds)
+            on_round, round_, done = self._calls.get(timeout=seconds)
         except queue.Empty:
             return
-        if call is not None:
-            on_round, round_, done = call
-            with TURN:  # It may use the random numbers on which another organisation's `fit` depends.
-                _call(on_round, round_)
-            done.set()
-
-    def wake(self, *_: object) -> None:
-        """End the waiting of `serve`. Thread-safe."""
-        self._calls.put(None)
+        with TURN:  # It may use the random numbers on which another organisation's `fit` depends.
+            _call(on_round, round_)
+        done.set()
 
     def close(self) -> None:
         """Let the jobs continue without their calls."""

@@ -40,16 +40,21 @@ def test_the_examples_run_as_they_are_printed(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     names = run_page("api.md")
 
-    assert names["model"].number == 2
-    line = names["trainer"].predict(names["model"], names["x"])
-    assert abs(line - names["z"]).max() < 0.05  # what it was made from
     assert [round_.identical for round_ in names["replayed"].rounds] == [True] * 3
     said = capsys.readouterr().out
     assert "FL-TASK-UNKNOWN there is no task 'nowhere'" in said
 
 
+def test_the_custom_trainer_of_the_reference_finds_its_line():
+    names = run_page("custom-trainers.md")
+
+    assert names["model"].number == 2
+    line = names["trainer"].predict(names["model"], names["x"])
+    assert abs(line - names["z"]).max() < 0.05  # what it was made from
+
+
 def test_the_help_to_which_the_page_points_describes_all_that_a_trainer_may_add():
-    assert "python -m pydoc fabric_fl.learning.trainer.OptionalMethods" in PAGE
+    assert "python -m pydoc fabric_fl.learning.trainer.OptionalMethods" in (DOCS / "custom-trainers.md").read_text()
     assert all(method.__doc__ for name, method in vars(OptionalMethods).items() if not name.startswith("_"))
     assert all(f"{name}: " in OptionalMethods.__doc__ for name in OptionalMethods.__annotations__)
 

@@ -9,7 +9,7 @@ COPY device device
 COPY docs docs
 COPY fabric_fl fabric_fl
 COPY hlf hlf
-COPY deploy/old_names.py deploy/old_names.py
+COPY deploy/wheel_files.py deploy/wheel_files.py
 # Every library is the one of uv.lock, by its hash. EXTRAS="--extra s3" leaves TensorFlow out, which is most of the image.
 ARG EXTRAS="--extra tff --extra web --extra s3"
 RUN UV_PROJECT_ENVIRONMENT=/opt/fabric-fl uv sync --frozen --no-dev --no-editable --compile-bytecode $EXTRAS

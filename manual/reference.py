@@ -11,7 +11,6 @@ from pathlib import Path
 import click
 
 from fabric_fl.cli import main
-from fabric_fl.cli.fields import default_text
 from fabric_fl.cli.support.error_codes import Explanation, explanations
 from fabric_fl.learning.registry import KINDS
 from fabric_fl.tasks.taskfields import FIELDS
@@ -96,7 +95,7 @@ def _command(context: click.Context, level: str) -> Iterator[str]:
 
 def _task_fields() -> Pages:
     rows = (
-        (f"`{name}`", field.meaning, default_text(field).removeprefix("Default: ")) for name, field in FIELDS.items()
+        (f"`{name}`", field.meaning, field.default_text().removeprefix("Default: ")) for name, field in FIELDS.items()
     )
     parts = [
         "# Task fields",

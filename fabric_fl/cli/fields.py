@@ -2,15 +2,9 @@
 
 from __future__ import annotations
 
-import json
-from typing import TYPE_CHECKING, Any
-
 import click
 
 from fabric_fl.cli.support.output import Output, with_output
-
-if TYPE_CHECKING:
-    from fabric_fl.tasks.taskfields import TaskField
 
 
 @click.command()
@@ -23,7 +17,7 @@ def fields(kind: str | None, out: Output) -> None:
 
     kinds = ", ".join(name for name, each in KINDS.items() if each.describe)
     if kind is None:
-        texts = {name: f"{field.meaning}. {default_text(field)}." for name, field in FIELDS.items()}
+        texts = {name: field.description() for name, field in FIELDS.items()}
         more = (
             f"\n\n`fabric-fl task fields logistic` lists the fields under `model` for that kind. The kinds are {kinds}."
         )
@@ -34,15 +28,3 @@ def fields(kind: str | None, out: Output) -> None:
     formatter = click.HelpFormatter(max_width=120)
     formatter.write_dl(list(texts.items()) or [(f"{kind} has no fields.", "")])
     out.text(formatter.getvalue().rstrip() + more, texts)
-
-
-def default_text(field: TaskField) -> str:
-    """Return what holds if a file leaves the field out."""
-    if field.required:
-        return "Required"
-    with_noise = "" if field.private is None else f"; with `privacy`, {_in_yaml(field.private)}"
-    return f"Default: {field.otherwise or _in_yaml(field.default)}{with_noise}"
-
-
-def _in_yaml(value: Any) -> str:
-    return json.dumps(value).replace('"', "")

@@ -47,10 +47,14 @@ class TaskField:
 
     def description(self, default: str = "") -> str:
         """Return the meaning and the default, or `default` in its place."""
+        return f"{self.meaning}. {self.default_text(default)}."
+
+    def default_text(self, default: str = "") -> str:
+        """Return what holds if the field is left out."""
         if self.required and not default:
-            return f"{self.meaning}. Required."
+            return "Required"
         with_noise = "" if self.private is None else f"; with `privacy`, {in_yaml(self.private)}"
-        return f"{self.meaning}. Default: {default or self.otherwise or in_yaml(self.default)}{with_noise}."
+        return f"Default: {default or self.otherwise or in_yaml(self.default)}{with_noise}"
 
 
 def in_yaml(value: Any) -> str:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from decimal import Decimal
 
 from fabric_fl.data.clarifications import LIMITS, SIGNS, UNITS, Question
 from fabric_fl.data.formats.source import Row, Stretch, TypedCells
-from fabric_fl.data.parsing.currencies import is_currency
+from fabric_fl.data.parsing.currencies import is_currency, split_currency
 from fabric_fl.data.parsing.header import VALUE, Header, distinct_names, unit_columns
 from fabric_fl.data.parsing.header_units import is_unit
 from fabric_fl.data.parsing.numbers import is_number
@@ -133,9 +134,9 @@ def without_limits(cells: Sequence[object], comparisons: Sequence[object]) -> li
 
 def _negative(cell: object) -> object:
     if isinstance(cell, str):
-        return (
-            f"-{cell.strip().removeprefix('+')}" if is_number(word := word_of(cell)) and word[0] not in "-(" else cell
-        )
+        amount = split_currency(word_of(cell).removeprefix("'"))[0]
+        is_positive = re.search("[1-9]", amount) and not amount.startswith(("-", "(")) and not amount.endswith("-")
+        return "-" + cell.strip().lstrip("'+") if is_positive else cell
     if isinstance(cell, Quantity):
         return cell._replace(number=_negative(cell.number))
     return -cell if isinstance(cell, int | float | Decimal) and cell > 0 else cell

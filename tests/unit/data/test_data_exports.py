@@ -91,6 +91,21 @@ def test_signs_and_currencies_in_two_columns_apply_together(table):
         assert column_of(path, schema, "amount", answers={"ccy:units": "convert", "side:signs": side}) == amounts
 
 
+@pytest.mark.parametrize(
+    ("cell", "unit", "value"),
+    [
+        ("4.5 kg", "kg", "-4.50"),
+        ("'4.5", "EUR", "-4.50"),
+        ("€-4.5", "EUR", "-4.50"),
+        ("4.5-", "EUR", "-4.50"),
+        ("€ -", "EUR", "0.00"),
+    ],
+)
+def test_a_column_of_signs_applies_to_every_form_of_a_number(table, cell, unit, value):
+    path, schema = table("amount|side", f"{cell}|debit", "7.5|credit"), money(f"unit: {unit}")
+    assert column_of(path, schema, "amount", answers={"side:signs": "debit"}) == [value, "7.50"]
+
+
 def test_units_apply_to_the_nearest_number_although_the_table_has_amounts(table):
     schema = schema_with(number("amount", "unit: EUR"), number("load", "unit: kg, units: {lb: '0.45'}"))
     path, convert = table("amount|load|measured in", "5|90|kg", "5|200|lbs"), {"measured in:units": "convert"}

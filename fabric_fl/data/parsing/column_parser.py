@@ -189,7 +189,7 @@ class ColumnPlan:
         if LIMITS in beside:
             cells = without_limits(cells, beside[LIMITS])
         if SIGNS in beside:
-            cells = with_signs(cells, beside[SIGNS], self._beside[SIGNS][1])
+            cells = with_signs(cells, beside[SIGNS], self._beside[SIGNS][1], numbers.is_missing)
         return numbers.with_units(cells, beside[UNITS]) if UNITS in beside else cells
 
     def at_fault(self, rows: Stretch, cells: Sequence[object], reading: str, block: Block) -> Sequence[object]:

@@ -150,6 +150,10 @@ class NumberCells:
             return None
         return numbers * float(factor / self._factor)
 
+    def is_missing(self, cell: object) -> bool:
+        """Return whether a cell is a word or code for no value."""
+        return word_of(cell) in self._missing
+
     def with_units(self, cells: Sequence[object], units: Sequence[object]) -> list[object]:
         """Return cells together with the units that another column gives them."""
         words = {unit: word_of(unit) for unit in set(units)}

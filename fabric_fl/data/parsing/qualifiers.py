@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from decimal import Decimal
 
@@ -120,10 +120,15 @@ class Qualifiers:
         return place.unit is None and place.unit_position is None
 
 
-def with_signs(cells: Sequence[object], signs: Sequence[object], answer: str) -> list[object]:
+def with_signs(
+    cells: Sequence[object], signs: Sequence[object], answer: str, is_missing: Callable[[object], bool]
+) -> list[object]:
     """Return the cells with a minus before each whose sign is on the side that the owner has called negative."""
     negative = {sign for sign in set(signs) if word_of(sign) in _NEGATIVE[answer]}
-    return [_negative(cell) if sign in negative else cell for cell, sign in zip(cells, signs, strict=True)]
+    return [
+        _negative(cell) if sign in negative and not is_missing(cell) else cell
+        for cell, sign in zip(cells, signs, strict=True)
+    ]
 
 
 def without_limits(cells: Sequence[object], comparisons: Sequence[object]) -> list[object]:

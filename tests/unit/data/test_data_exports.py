@@ -106,6 +106,13 @@ def test_a_column_of_signs_applies_to_every_form_of_a_number(table, cell, unit, 
     assert column_of(path, schema, "amount", answers={"side:signs": "debit"}) == [value, "7.50"]
 
 
+def test_a_code_for_no_value_gets_no_sign(table):
+    path = table("amount|side", "999|debit", "7|credit")
+    schema = schema_with("name: amount, kind: number, low: -5000, high: 500")
+    options = ReadingOptions(missing=("999",), answers={"side:signs": "debit"})
+    assert read_table(path, schema, options).given("amount").tolist() == [False, True]
+
+
 def test_units_apply_to_the_nearest_number_although_the_table_has_amounts(table):
     schema = schema_with(number("amount", "unit: EUR"), number("load", "unit: kg, units: {lb: '0.45'}"))
     path, convert = table("amount|load|measured in", "5|90|kg", "5|200|lbs"), {"measured in:units": "convert"}

@@ -121,8 +121,8 @@ class History(Printed, list[dict[str, Any]]):
     - `loss`, the other metrics and `examples`: the median of the validators, which decisions use.
     """
 
-    def __init__(self, rows: Iterable[dict[str, Any]] = (), task: Task | None = None) -> None:
-        super().__init__(rows)
+    def __init__(self, iterable: Iterable[dict[str, Any]] = (), /, task: Task | None = None) -> None:
+        super().__init__(iterable)
         self._task = task
 
     def plot(self, metric: str | None = None) -> Axes:

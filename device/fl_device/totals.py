@@ -133,8 +133,10 @@ class Totals:
         later: Callable[[], Iterable[Row]],
     ) -> set[int]:
         """Return the rows of totals among the sparse ones. `known` are those that were found already."""
-        found = ((index, self._label_of(words, rows, index)) for index, words in sparse.items() if index not in known)
-        labels = {index: label for index, label in found if label is not None}
+        candidates = (
+            (index, self._label_of(words, rows, index)) for index, words in sparse.items() if index not in known
+        )
+        labels = {index: label for index, label in candidates if label is not None}
         for position in {position for position, _ in {*labels.values()} - self._in_records}:
             cells = enumerate(rows.column(position))
             whole = [cell for index, cell in cells if index not in sparse and index not in known]

@@ -42,12 +42,12 @@ NOT_RUN = {
     r"fl-device|.* --devices |.* --url URL": "needs devices",
     r".*\b(scans|take_part)\b": "needs PyTorch",
     r".*(\.keras|--as (keras|tff|torch)|--tensorboard)": "needs TensorFlow or PyTorch",
-    r".*\b(ages|machines|boosted|default|results|trees|calculator|shock)\b": "needs another kind of model",
+    r".*\b(ages|digits|machines|boosted|default|results|trees|calculator|shock)\b": "needs another kind of model",
 }
 """Commands that are not run here, by how they begin, with the reason."""
 
 STANDS_FOR = {
-    **dict.fromkeys(("cancer", "digits", "heart", "sugar", "task-1", "TASK", "OLD", "X"), "sick"),
+    **dict.fromkeys(("cancer", "heart", "sugar", "task-1", "TASK", "OLD", "X"), "sick"),
     **dict.fromkeys(("examples/task.yaml", "task.yaml"), "sick.yaml"),
     "hospital": ".network/org1",
     "ORG": "Org3MSP",

@@ -41,11 +41,11 @@ def test_every_loaded_exception_is_named_with_its_summary(known):
 
 
 def test_a_narrowed_code_has_its_own_remedy_and_not_the_meaning_of_its_class(known):
-    found = known["FL-DATA-LABELS"]
+    explained = known["FL-DATA-LABELS"]
 
-    assert DataError("", code="FL-DATA-LABELS").remedy in found.remedies
-    assert found.meanings == []
-    assert "DataError" in found.exceptions
+    assert DataError("", code="FL-DATA-LABELS").remedy in explained.remedies
+    assert explained.meanings == []
+    assert "DataError" in explained.exceptions
 
 
 def test_a_message_keeps_its_remedy_and_has_gaps_for_what_is_computed(known):
@@ -63,10 +63,10 @@ def test_the_command_prints_cause_and_remedy(typed):
 
 
 def test_one_code_is_explained_as_in_the_whole_reference(known):
-    found = json.loads(explain("FL-DATA-SHAPE", "--format", "json").stdout)
+    explained = json.loads(explain("FL-DATA-SHAPE", "--format", "json").stdout)
 
-    assert [Case(**case) for case in found["cases"]] == known["FL-DATA-SHAPE"].cases
-    assert found["remedies"] == known["FL-DATA-SHAPE"].remedies
+    assert [Case(**case) for case in explained["cases"]] == known["FL-DATA-SHAPE"].cases
+    assert explained["remedies"] == known["FL-DATA-SHAPE"].remedies
 
 
 def test_the_beginning_of_a_code_lists_codes_and_a_misspelt_one_gets_a_suggestion():

@@ -39,10 +39,10 @@ def beside_useful(scores):
 
 
 def test_findings_count_the_rounds_of_each_kind_and_name_the_member():
-    found = findings(*map(beside_useful, (USEFUL, ZERO, COPY, HARMFUL, HARMFUL, ZERO)))
+    result = findings(*map(beside_useful, (USEFUL, ZERO, COPY, HARMFUL, HARMFUL, ZERO)))
 
-    assert found.idle == {D: IdleRounds(scored=6, zero=2, copies=1, harmful=2)}
-    (note,) = found.notes
+    assert result.idle == {D: IdleRounds(scored=6, zero=2, copies=1, harmful=2)}
+    (note,) = result.notes
     assert named(note, {D: "East"}, ids=False).startswith(
         "The updates of East were zero in 2, copies in 1 and harmful in 2 of 6 scored rounds."
     )

@@ -116,8 +116,8 @@ def test_own_layers_continue_as_if_the_task_had_been_longer(network):
     network.train("continued", DATA)
 
     for me in network.values():
-        expected, found = (me.result(task).model.predict(X[:5]) for task in ("whole", "continued"))
-        np.testing.assert_allclose(found, expected, atol=1e-6)
+        expected, actual = (me.result(task).model.predict(X[:5]) for task in ("whole", "continued"))
+        np.testing.assert_allclose(actual, expected, atol=1e-6)
 
 
 def test_noise_is_turned_on_with_arrays_and_stays_on(tmp_path):

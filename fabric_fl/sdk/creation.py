@@ -130,7 +130,8 @@ class Creator:
                 raise
             if self._ledger.status(name).finished:
                 further = (
-                    f"It has ended. To train further, call `create_task('{name}-2', {{'from': {name!r}}}, rounds=…)`."
+                    f"It has ended, so `train({name!r}, …)` only returns its result. To train further, call "
+                    f"`create_task('{name}-2', {{'from': {name!r}}}, rounds=…)`."
                 )
             else:
                 further = f"To continue it, call `train({name!r}, …)` without `create_task`."

@@ -389,7 +389,10 @@ def test_the_command_line_drafts_the_same_question(table):
     ended = CliRunner().invoke(main, ["task", "draft", str(path), *options])
     seen = understand(path, QuestionForm(kind=SOON, about="Therapy", trial="yes"), keeps_reading=False)
 
-    assert ended.output.startswith("Does therapy affect the time to relapse?\nSmallest difference that it would detect")
+    question, title, power = ended.output.splitlines()[:3]
+    assert question == "Does therapy affect the time to relapse?"
+    assert title == "1 row above the header passed over (row 1)."
+    assert power.startswith("Smallest difference that it would detect")
     assert path.with_name("schema.yaml").read_text() == seen.schema
     assert path.with_name("task.yaml").read_text() == task_file(seen, ["A", "B", "C"], lambda _: False)
 

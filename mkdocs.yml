@@ -95,6 +95,7 @@ nav:
       - reference/task-fields.md
       - Contract: reference/contract.md
       - Errors: reference/errors
+      - The trainer interface: custom-trainers.md
       - environment.md
       - glossary.md
   - Internals:

@@ -35,8 +35,8 @@ from fabric_fl.learning import NoData, Trainer, TrainingTask
 from fabric_fl.learning.base_trainer import BaseTrainer
 from fabric_fl.learning.disclosure.rules import OwnRules
 from fabric_fl.learning.factory import trainer_for_task
-from fabric_fl.learning.own_code.local_metrics import LocalMetrics
 from fabric_fl.learning.registry import kind_of
+from fabric_fl.learning.torch.module_spec import KIND as TORCH
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.wallet import Wallet
 from fabric_fl.models import CommittedModel
@@ -620,6 +620,7 @@ class Participant:
         return module_builder(task, trainer, self.creator.modules.get(task.id))
 
     def _site(self, task: str) -> Site:
+        from fabric_fl.learning.own_code.local_metrics import LocalMetrics
         from fabric_fl.learning.own_code.site import Site
 
         record = self._member.outage.call_with_retry(partial(self.ledger.participant, self.msp_id))
@@ -629,12 +630,18 @@ class Participant:
 
         return Site(record.name, LocalMetrics(self._member.private, task, show))
 
+    def _add_local_metrics(self, task: Task, rows: list[dict[str, Any]]) -> None:
+        if task.model.kind == TORCH or kind_of(task.model.kind).own_code:  # Only these tasks can have a `fit`.
+            from fabric_fl.learning.own_code.local_metrics import LocalMetrics
+
+            LocalMetrics(self._member.private, task.id).add_to(rows)
+
     def _round_caller(self, task: str, on_round: OnRound) -> RoundCaller:
         from fabric_fl.sdk.rounds import RoundCaller
 
         def history() -> list[dict[str, Any]]:
             rows = history_rows(self.ledger, task)
-            LocalMetrics(self._member.private, task).add_to(rows)
+            self._add_local_metrics(self.ledger.task(task), rows)
             return rows
 
         retried = partial(self._member.outage.call_with_retry, history)
@@ -644,7 +651,7 @@ class Participant:
         build = partial(self._builder(model.task), self._member.with_own_layers(model))
         if not self.has_left:
             result = self._member.outage.call_with_retry(partial(Result.read, self.ledger, model, build))
-            LocalMetrics(self._member.private, model.task.id).add_to(result.history)
+            self._add_local_metrics(model.task, result.history)
             return result
         with contextlib.suppress(GatewayError):  # Peers may refuse an organisation that was dismissed.
             return Result.read(self.ledger, model, build)

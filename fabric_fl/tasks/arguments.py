@@ -19,6 +19,7 @@ from fabric_fl.learning.framework_names import loss_name, metric_names, optimize
 from fabric_fl.learning.metrics import is_known
 from fabric_fl.learning.tff.model import describe_keras_model
 from fabric_fl.learning.tff.unwrap import Unwrapped, is_from, require_no_process, unwrapped
+from fabric_fl.learning.way_out import WAY_OUT
 from fabric_fl.tasks.taskfields import ARGUMENTS, FIELDS, LEDGER_NAMES, PARTS, RECOMMENDED_SCORING
 from fabric_fl.tasks.taskfile import OPTIONAL_FEATURES, TaskDraft, TaskFileError, read_task
 from fabric_fl.tasks.warm_start import Fetch
@@ -129,13 +130,13 @@ def _described(brought: Unwrapped, fields: dict[str, Any]) -> ModelDescription:
             'or the `model` field of a task file, such as {"kind": "logistic"}.',
         )
     if loss is None:
-        raise _error('the loss is missing; add for example loss="sparse_categorical_crossentropy"')
+        raise _incomplete('the loss is missing; add for example loss="sparse_categorical_crossentropy"')
     if is_from(model, "keras", "tf_keras"):
         return describe_keras_model(model, loss_name(loss))
     from fabric_fl.learning.torch.model import describe_torch_model, trained_patterns
 
     if "input" not in fields:
-        raise _error("a PyTorch module needs the shape of one example; add for example input=(3, 32, 32)")
+        raise _incomplete("a PyTorch module needs the shape of one example; add for example input=(3, 32, 32)")
     given = fields.pop("input")
     shape, below = (given["shape"], given.get("below")) if isinstance(given, Mapping) else (given, None)
     trained = () if "lora" in fields else trained_patterns(model)
@@ -220,6 +221,11 @@ def _plain(name: str, value: Any) -> Any:
     if not isinstance(value, str | int):
         raise _error(f"{name}: expected text, a number, a list or a dict, found a {type(value).__name__}")
     return value
+
+
+def _incomplete(sentence: str) -> TaskFileError:
+    """Return the error for a missing part of the description, which own code would not need."""
+    return TaskFileError(f"{_CALL}: {sentence}", remedy=f"{_REMEDY}\n{WAY_OUT}")
 
 
 def _error(sentence: str) -> TaskFileError:

@@ -237,7 +237,7 @@ class TrainerRole:
                 f"{self._part.task.id} trains with {algorithm}, which {type(self._part.trainer).__name__} lacks",
                 code="FL-MODEL-OPTION",
                 remedy="Take part with NumpyTrainer, TFFTrainer, KerasTrainer or TorchTrainer. "
-                "For a custom trainer, see `corrects_drift` in `fabric-fl docs api`.",
+                "For a custom trainer, see `fabric-fl docs custom-trainers`.",
             )
         if self._part.task.privacy is not None and not abilities(self._part.trainer).adds_noise:
             raise ModelError(

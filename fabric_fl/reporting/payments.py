@@ -40,6 +40,15 @@ def split_payments(task: Task, rounds: Iterable[ScoredRound]) -> dict[str, Payme
     return {msp_id: Payment(training[msp_id], paid - training[msp_id]) for msp_id, paid in total.items()}
 
 
+def split_round(task: Task, settlement: Settlement, included: tuple[str, ...]) -> dict[str, Payment]:
+    """Return one round's payments by MSP ID, given the trainers whose updates are in its model."""
+    training = _for_training(task, settlement, included)
+    return {
+        msp_id: Payment(training.get(msp_id, 0), paid - training.get(msp_id, 0))
+        for msp_id, paid in settlement.payments.items()
+    }
+
+
 def is_checking_uneven(payments: Mapping[str, Payment]) -> bool:
     """Return whether the payments for checking differ, so that a table must show training and checking separately."""
     return len({payment.checking for payment in payments.values()}) > 1

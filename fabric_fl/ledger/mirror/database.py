@@ -15,9 +15,9 @@ from typing import Any, Self
 
 from fabric_fl.ledger.mirror.blocks import Call, CopiedBlock
 from fabric_fl.ledger.status import ScoreBoard
-from fl_chaincode.records import Opening, Settlement
+from fl_chaincode.records import Offer, Opening, Order, Settlement, Spending, Transfer
 
-SCHEMA = 3
+SCHEMA = 4
 """The version of the tables below. A file with another one is made again from the ledger."""
 
 _TABLES = """
@@ -30,7 +30,11 @@ CREATE INDEX call_of_round ON call (task, round);
 CREATE INDEX call_that_creates ON call (block, position) WHERE function = 'tasks:Create';
 CREATE TABLE metric (task TEXT, name TEXT, msp_id TEXT, round INTEGER, value INTEGER NOT NULL,
     PRIMARY KEY (task, name, msp_id, round)) WITHOUT ROWID;
+CREATE TABLE trade (key TEXT PRIMARY KEY, block INTEGER NOT NULL, position INTEGER NOT NULL) WITHOUT ROWID;
+CREATE INDEX trade_in_order ON trade (block, position);
 """
+_TRADES = tuple(f"{kind.PREFIX}/" for kind in (Transfer, Spending, Order, Offer))
+"""The records for which the table `trade` says when they last changed. They have no time of their own."""
 MEDIAN = ""
 """Stands for an organisation where a metric is the median of all that opened one."""
 
@@ -200,6 +204,8 @@ def _apply(connection: sqlite3.Connection, block: int, position: int, call: Call
         connection.execute("INSERT OR REPLACE INTO record VALUES (?, ?)", (key, value))
         if key.partition("/")[0] in (Opening.PREFIX, Settlement.PREFIX):
             _index_metrics(connection, json.loads(value))
+        elif key.startswith(_TRADES):
+            connection.execute("INSERT OR REPLACE INTO trade VALUES (?, ?, ?)", (key, block, position))
 
 
 def _index_metrics(connection: sqlite3.Connection, record: dict[str, Any]) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
@@ -11,6 +11,7 @@ from fabric_fl.ledger.status import Contribution, ScoreBoard
 from fabric_fl.reporting.contributions import Contributions, contributions
 from fabric_fl.reporting.pay import pay_rounds
 from fabric_fl.reporting.pay_sentences import explain
+from fabric_fl.reporting.payments import Payment, split_round
 from fabric_fl.reporting.round_scores import RoundScore, worth
 from fabric_fl.web.queries.pay_totals import totals
 from fabric_fl.web.queries.records import find_record, needed
@@ -23,9 +24,8 @@ _EXPLAINED = 30
 """Rounds whose calculation a page shows; the command line shows any number."""
 _DRAWN = 200
 """The newest settled rounds that a page reads for contributions, so that it stays fast in a long task."""
-_SEARCHED = 8
-"""How many tasks with a reward budget are searched for the latest payments."""
 _NO_PART = Contribution(0, 0, 0, 0, 0)
+_UNPAID = Payment(0, 0)
 PAGE = 25
 """Settled rounds on a page."""
 
@@ -59,6 +59,7 @@ class PaidRound:
     number: int
     worth: dict[str, RoundScore]
     settlement: dict[str, Any]
+    payments: dict[str, Payment] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -88,6 +89,8 @@ class SpanPart:
     paid: tuple[int, int]
     marks: tuple[int, int] | None
     grades: tuple[int, int] | None
+    training: tuple[int, int] = (0, 0)
+    checking: tuple[int, int] = (0, 0)
 
 
 @dataclass(frozen=True)
@@ -134,6 +137,8 @@ def _span(rounds: Sequence[PaidRound]) -> PaidSpan:
             ends(round_.settlement["payments"].get(msp_id, 0) for round_ in rounds) or (0, 0),
             ends(round_.worth.get(msp_id, RoundScore()).mark for round_ in rounds),
             ends(round_.worth.get(msp_id, RoundScore()).grade for round_ in rounds),
+            ends(round_.payments.get(msp_id, _UNPAID).training for round_ in rounds) or (0, 0),
+            ends(round_.payments.get(msp_id, _UNPAID).checking for round_ in rounds) or (0, 0),
         )
         for msp_id in everybody
     )
@@ -183,14 +188,15 @@ def pay(reading: Snapshot, task: str, before: int | None = None, limit: int = PA
     specification = Task.from_json(spec)
     start, end = span(Settlement, task)
     settled = reading.newest(start, Settlement.key_of(task, before) if before else end, limit + 1)
-    shown = settled[:limit]
-    rounds = tuple(_paid(specification, settlement) for settlement in shown)
+    board = mirrored_ledger(reading).scores(task)
+    included = {scored.round: scored.included or () for scored in board.rounds}
+    rounds = tuple(_paid(specification, settlement, included[settlement["round"]]) for settlement in settled[:limit])
     return Pay(
         task=task,
         budget=specification.budget,
         unpaid=unpaid(reading, task),
         scoring=spec["scoring"],
-        shares=_shares(specification, mirrored_ledger(reading).scores(task)),
+        shares=_shares(specification, board),
         rounds=rounds,
         older=rounds[-1].number if len(settled) > limit else None,
     )
@@ -211,25 +217,6 @@ def _shares(task: Task, board: ScoreBoard) -> tuple[Share, ...]:
     )
 
 
-def _paid(task: Task, settlement: dict[str, Any]) -> PaidRound:
+def _paid(task: Task, settlement: dict[str, Any], included: tuple[str, ...]) -> PaidRound:
     record = Settlement.from_json(settlement)
-    return PaidRound(record.round, worth(task, record), settlement)
-
-
-def latest_payments(reading: Snapshot, msp_id: str, limit: int) -> dict[str, int]:
-    """Return by task the tokens that an organisation was paid, in the tasks that were active last."""
-    ledger, paid = mirrored_ledger(reading), {}
-    rows = reading.rows(
-        "SELECT created.task FROM call AS created JOIN record ON record.key = ? || '/' || created.task"
-        " WHERE function = 'tasks:Create' AND json_extract(record.value, '$.budget') > 0"
-        " ORDER BY (SELECT block FROM call WHERE task = created.task ORDER BY round DESC, block DESC LIMIT 1) DESC"
-        " LIMIT ?",
-        *(Task.PREFIX, _SEARCHED),
-    )
-    for (task,) in rows:
-        settlements = (scored.settlement for scored in ledger.scores(task).rounds if scored.settlement)
-        if tokens := sum(settlement.payments.get(msp_id, 0) for settlement in settlements):
-            paid[task] = tokens
-        if len(paid) == limit:
-            break
-    return paid
+    return PaidRound(record.round, worth(task, record), settlement, split_round(task, record, included))

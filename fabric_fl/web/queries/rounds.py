@@ -8,6 +8,7 @@ from typing import Any
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.ledger.mirror.records import typed
 from fabric_fl.ledger.refusals import refusals
+from fabric_fl.reporting.payments import Payment, split_round
 from fabric_fl.reporting.round_scores import RoundScore, worth
 from fabric_fl.web.queries.records import find, find_record, needed, records_under, under
 from fl_chaincode.records import (
@@ -70,6 +71,8 @@ class Part:
         agrees: Whether that is what was committed; None before.
         score: What the others found its update to be worth, in millionths; None where it has no mark.
         paid: In tokens.
+        training: The part of `paid` that is for training.
+        checking: The part that is for checking.
     """
 
     msp_id: str
@@ -81,6 +84,8 @@ class Part:
     agrees: bool | None
     score: int | None
     paid: int | None
+    training: int = 0
+    checking: int = 0
 
 
 @dataclass(frozen=True)
@@ -195,10 +200,11 @@ def _parts(
     updates = {update.participant: update for update in records_under(reading, Update, task, number)}
     reveals = {reveal.participant: reveal for reveal in records_under(reading, Reveal, task, number)}
     worths = worth(specification, settlement) if settlement else {}
+    payments = split_round(specification, settlement, model.included) if settlement and model else {}
 
     def part(participant: str) -> Part:
         update, reveal = updates.get(participant), reveals.get(participant)
-        attestation = attestations.get(participant)
+        attestation, payment = attestations.get(participant), payments.get(participant, Payment(0, 0))
         return Part(
             msp_id=participant,
             update=update.commitment if update else None,
@@ -209,6 +215,8 @@ def _parts(
             agrees=attestation.result == model.result if model and attestation else None,
             score=worths.get(participant, RoundScore()).mark,
             paid=settlement.payments.get(participant, 0) if settlement else None,
+            training=payment.training,
+            checking=payment.checking,
         )
 
     return tuple(map(part, dict.fromkeys((*round_.selected, *round_.validators, *attestations))))

@@ -20,8 +20,8 @@ from fabric_fl.web.auth.roles import held
 from fabric_fl.web.backend import Organisation
 from fabric_fl.web.frame import Pages, person
 from fabric_fl.web.queries.findings import Findings, recent_findings
+from fabric_fl.web.queries.latest_payments import LatestPayment, latest_payments
 from fabric_fl.web.queries.overview import RunningTask
-from fabric_fl.web.queries.pay import latest_payments
 from fabric_fl.web.queries.questions import training_tasks
 from fabric_fl.web.queries.records import find_record, needed_record
 from fabric_fl.web.rendering import Page
@@ -87,8 +87,8 @@ class HomePage(Page):
     """How many further training tasks there are."""
     balance: int
     """The organisation's tokens."""
-    payments: Mapping[str, int]
-    """What the tasks that paid it most recently have paid it, by task."""
+    payments: Sequence[LatestPayment]
+    """What it has received and paid most recently."""
     troubles: Sequence[str]
     """The first problems of the network."""
     is_right: bool

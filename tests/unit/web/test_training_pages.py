@@ -5,13 +5,14 @@ from html import unescape
 from importlib import import_module
 
 import pytest
-from contract.contract_scenario import ORG1, ORG2, ORG3
+from contract.contract_scenario import ORG1, ORG2, ORG3, caller
 from scenes import Consortium
-from served_pages import ATTRIBUTES, ServedPages
+from served_pages import ATTRIBUTES, Client, ServedPages
 
+from fabric_fl.ledger import FLLedger
 from fabric_fl.reporting.score_findings import IdleRounds, ScoreFindings
 from fabric_fl.web.queries import findings, measurements
-from fabric_fl.web.views import payment, training_list
+from fabric_fl.web.views import home, payment, training_list
 from hlf.devnet.identity import Organization
 
 SCORES = {ORG1: 9000, ORG2: 9000, ORG3: -9000}
@@ -79,7 +80,7 @@ def test_home_shows_running_training_first_then_duties_tokens_and_questions(page
         "University Clinic North 1.50 Lakeview Medical Centre 0.00",
         "second finished",
         "Waiting for you",
-        "Your organisation has 495 tokens. Latest payments from tasks: 495 for first",
+        "Your organisation has 495 tokens. Latest payments: 495 for first",
         "Log in to ask a question",
     ]
     places = [text.index(words) for words in expected]
@@ -218,3 +219,54 @@ def test_a_validator_that_does_not_train_is_paid_in_the_report_too(tmp_path):
 
     assert "set 120 tokens aside. 120 of them were paid." in report
     assert "10 for checking and 0 for training. It does not train in this task." in reason
+
+
+def test_the_tables_of_a_round_separate_training_from_checking(pages):
+    spans, round_ = read(pages, "/tasks/first/pay"), read(pages, "/tasks/first/rounds/2")
+
+    assert "Rounds 1 to 3: 360 tokens each Organisation Score For training For checking Tokens" in spans
+    assert re.findall(r"0\.0090 (\d+ \d+ \d+)", spans) == ["135 30 165", "135 30 165", "0 30 30"]
+    assert round_.count("165 135 for training 30 for checking") == 2
+    assert "30 0 for training 30 for checking" in round_
+    for path in ("/tasks/second/pay", "/tasks/second/rounds/1"):
+        assert "for checking" not in read(pages, path).lower()
+
+
+def test_home_lists_payments_of_all_kinds_in_the_order_in_which_they_were_made(tmp_path, monkeypatch):
+    scenario = Consortium()
+    ledgers = {who: FLLedger(Client(scenario.ledger.contract(caller(who))), patience=0) for who in SCORES}
+    first, own, third = ledgers.values()
+
+    def funds(who):
+        return [entry.id for entry in own.entries(who)]
+
+    scenario.create(id="first", budget=240, rounds=2, scoring={"rule": "merit"})
+    for who in SCORES:
+        scenario.mint(who, 500, f"for-{who.lower()}")
+    first.publish_prices("prices", {"gpu-hour": 30})
+    for name in ("done", "open", "refunded"):
+        own.place_order(name, funds(ORG2), provider=ORG1, service="gpu-hour", version=1, quantity=2, job="Tune")
+    third.transfer("z", funds(ORG3), ORG2, 7)
+    play(scenario, "first", 1)
+    own.confirm_order("done")
+    first.refund_order(ORG2, "refunded")
+    third.make_offer("sale", funds(ORG3), amount=40, price=1000, currency="EUR")
+    own.take_offer(ORG3, "sale", "invoice")
+    third.confirm_offer("sale", "invoice")
+    own.approve("allow", ORG1, 9, expected=0)
+    first.transfer_from("a", ORG2, funds(ORG2), ORG3, 9)
+    first.transfer("between-others", funds(ORG1), ORG3, 11)
+    scenario.submit(ORG1, 2, "first")  # This pays nothing, so the task does not move up.
+    monkeypatch.setattr(home, "_SHOWN", 9)
+
+    with serving(scenario, tmp_path) as pages:
+        assert (
+            "Latest payments: 9 transferred to Lakeview Medical Centre 40 bought from Lakeview Medical Centre "
+            "60 paid for compute to Riverside Hospital 55 for first 7 received from Lakeview Medical Centre Transfer,"
+        ) in read(pages, "/")
+
+
+def test_a_consortium_without_tokens_is_told_how_to_issue_them(pages, tmp_path):
+    with serving(Consortium(), tmp_path) as empty:
+        assert "a majority of the consortium runs fabric-fl tokens issue" in read(empty, "/tokens")
+    assert "No tokens have been issued" not in read(pages, "/tokens")

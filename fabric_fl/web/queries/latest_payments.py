@@ -1,0 +1,83 @@
+"""An organisation's latest payments: from tasks, and by transfers, orders and offers in both directions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import islice
+
+from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
+from fabric_fl.ledger.mirror.records import decoded
+from fl_chaincode.market_records import SETTLED
+from fl_chaincode.records import Offer, Order, Spending, Task, Transfer
+
+_TASKS = 8
+"""How many tasks with a reward budget are searched."""
+_TRADES = 500
+"""How many of the consortium's newest transfers, orders and offers are searched."""
+
+
+@dataclass(frozen=True)
+class LatestPayment:
+    """Tokens that an organisation received or paid.
+
+    Attributes:
+        block: When that was.
+        kind: task, transfer, order or offer.
+        tokens: Negative if the organisation paid them. For a task, the sum over its rounds.
+        other: The task's ID, or the other organisation's MSP ID.
+    """
+
+    block: int
+    kind: str
+    tokens: int
+    other: str
+
+
+def latest_payments(reading: Snapshot, msp_id: str, limit: int) -> list[LatestPayment]:
+    """Return the latest payments, the newest first. An order or an offer counts once it is settled."""
+    found = [*islice(_from_tasks(reading, msp_id), limit), *islice(_from_trades(reading, msp_id), limit)]
+    return sorted(found, key=lambda payment: -payment.block)[:limit]
+
+
+def _from_tasks(reading: Snapshot, msp_id: str) -> Iterator[LatestPayment]:
+    """Yield what each task has paid, beginning with the task that was active last."""
+    rows = reading.rows(
+        "SELECT created.task FROM call AS created JOIN record ON record.key = ? || '/' || created.task"
+        " WHERE function = 'tasks:Create' AND json_extract(record.value, '$.budget') > 0"
+        " ORDER BY (SELECT block FROM call WHERE task = created.task ORDER BY round DESC, block DESC LIMIT 1) DESC"
+        " LIMIT ?",
+        *(Task.PREFIX, _TASKS),
+    )
+    for (task,) in rows:
+        settlements = (scored.settlement for scored in mirrored_ledger(reading).scores(task).rounds)
+        paid = {each.round: each.payments[msp_id] for each in settlements if each and each.payments.get(msp_id)}
+        if paid:
+            ((block,),) = reading.rows("SELECT max(block) FROM call WHERE task = ? AND round = ?", task, max(paid))
+            yield LatestPayment(block, "task", sum(paid.values()), task)
+
+
+def _from_trades(reading: Snapshot, msp_id: str) -> Iterator[LatestPayment]:
+    rows = reading.rows(
+        "SELECT block, key, value FROM trade JOIN record USING (key) ORDER BY block DESC, position DESC LIMIT ?",
+        _TRADES,
+    )
+    for block, key, value in rows:
+        for kind, payer, payee, tokens in _paid_by(key, value):
+            if payer != payee and msp_id in (payer, payee):
+                yield LatestPayment(block, kind, *((tokens, payer) if msp_id == payee else (-tokens, payee)))
+
+
+def _paid_by(key: str, value: bytes) -> Iterator[tuple[str, str, str, int]]:
+    """Yield the kind, the payer, the payee and the tokens of a record, if it has made a payment."""
+    if key.startswith(Transfer.PREFIX):
+        transfer = decoded(Transfer, value)
+        yield "transfer", transfer.sender, transfer.to, transfer.amount
+    elif key.startswith(Spending.PREFIX):
+        spending = decoded(Spending, value)
+        yield "transfer", spending.owner, spending.to, spending.amount
+    elif key.startswith(Order.PREFIX):
+        if (order := decoded(Order, value)).status == SETTLED:
+            yield "order", order.buyer, order.provider, order.amount
+    elif (offer := decoded(Offer, value)).status == SETTLED and offer.buyer:
+        yield "offer", offer.seller, offer.buyer, offer.amount

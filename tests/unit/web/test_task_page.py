@@ -10,7 +10,7 @@ from click.testing import CliRunner
 
 from fabric_fl.cli import main
 from fabric_fl.learning.registry import KINDS
-from fabric_fl.tasks.taskfields import FIELDS, LEDGER_NAMES
+from fabric_fl.tasks.taskfields import FIELDS
 from fl_chaincode.records import Task
 from fl_chaincode.specification import RULES, STEPS
 
@@ -29,8 +29,7 @@ def fields(*arguments):
 
 def test_the_page_names_every_field():
     table = PAGE.partition("\n| to decide |")[2].partition("\n\n")[0]
-    named = {LEDGER_NAMES.get(name, name) for name in re.findall(r"`(\w+)`", table)}
-    assert named == {LEDGER_NAMES.get(name, name) for name in FIELDS} - {"schema"}
+    assert set(re.findall(r"`(\w+)`", table)) == set(FIELDS) - {"schema"}
 
 
 def test_the_command_lists_every_field_with_its_default():

@@ -163,9 +163,9 @@ def read_task(
         TaskFileError: It names the field.
     """
     fields = root.mapping(_REQUIRED, (*_OPTIONAL, *LEDGER_NAMES.values()))
-    for name, earlier in LEDGER_NAMES.items():
-        if name in fields and earlier in fields:
-            raise fields[earlier].error(f"leave it out: it is the earlier name of `{name}`")
+    for name, ledger_name in LEDGER_NAMES.items():
+        if name in fields and ledger_name in fields:
+            raise fields[ledger_name].error(f"leave it out: it is the earlier name of `{name}`")
     fields = {LEDGER_NAMES.get(name, name): field for name, field in fields.items()}
     turned_off = [name for name in OPTIONAL_FEATURES if name in fields and fields[name].is_text("none")]
     fields = {name: field for name, field in fields.items() if name not in turned_off}

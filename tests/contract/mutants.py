@@ -332,7 +332,10 @@ PRIVACY = (
     Mutant("what a ledger is told is spent twice", "governance.privacy_budgets", "max(0, told - known)", "told"),
     Mutant("who pays again pays twice", "governance.privacy_budgets", "paid.again >= number", "paid.again > number"),
     Mutant(
-        "who cannot pay is selected", "training.selection", "list(privacy.payers(state, task, eligible, j))", "eligible"
+        "who cannot pay is selected",
+        "training.selection",
+        "list(privacy_budgets.payers(state, task, eligible, j))",
+        "eligible",
     ),
     Mutant(
         "a task goes on that nobody can pay for",

@@ -49,7 +49,7 @@ test-all: test ## `make test`, and then the rest
 test-fabric: $(STAMP) ## the tests on Hyperledger Fabric, recorded in docs/compatibility.json; needs Fabric's programs
 	@$(KEEP_BYTECODE) $(BIN)/python tests/compatibility.py
 
-chaos: $(STAMP) ## kill each process of a Fabric network in turn during a task; writes the table in docs/measured.md
+chaos: $(STAMP) ## kill each process of a Fabric network in turn during a task; writes the table in bench/README.md
 	@$(KEEP_BYTECODE) $(BIN)/python tests/chaos.py
 
 soak: $(STAMP) ## the property and load tests at full size (slow); SEED=… repeats a run of bench/soak.json

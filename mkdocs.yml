@@ -18,7 +18,7 @@ theme:
   palette:
     - {media: "(prefers-color-scheme: light)", scheme: default, primary: blue grey, accent: indigo}
     - {media: "(prefers-color-scheme: dark)", scheme: slate, primary: blue grey, accent: indigo}
-  features: [content.code.copy, navigation.footer, navigation.sections, navigation.tabs, search.highlight, toc.follow]
+  features: [content.code.copy, navigation.footer, navigation.prune, navigation.tabs, search.highlight, toc.follow]
 extra_css: [site.css]
 extra: {generator: false}
 
@@ -29,7 +29,7 @@ markdown_extensions:
   - toc: {permalink: true, toc_depth: 3}
 
 plugins:
-  - search: {separator: '[\s,:;!=\[\]()"`/]+|\.(?!\d)'}  # not at hyphens, so that an error code is one word
+  - search: {separator: '[\s\-,:;!=\[\]()"`/]+|\.(?!\d)'}
   - mkdocstrings:
       handlers:
         python:
@@ -95,7 +95,7 @@ nav:
       - reference/task-fields.md
       - Contract: reference/contract.md
       - Errors: reference/errors
-      - The trainer interface: custom-trainers.md
+      - custom-trainers.md
       - environment.md
       - glossary.md
   - Internals:

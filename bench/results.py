@@ -1,4 +1,4 @@
-"""Measured values as docs/measured.md shows them."""
+"""Measured values as bench/README.md shows them."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from typing import Any
 
 FILE = Path(__file__).with_name("results.json")
 ROOT = Path(__file__).parent.parent
-PAGE = ROOT / "docs" / "measured.md"
+PAGE = FILE.with_name("README.md")
 _WRITTEN = tuple(f":!{path.relative_to(ROOT)}" for path in (FILE, PAGE))  # by the parts before
 _MARKS = ("<!-- bench -->\n", "<!-- /bench -->")
 MAIN = ("rounds", "rounds on Fabric", "organisations on Fabric", "scoring", "masked rounds", "page", "waiting")

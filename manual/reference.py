@@ -20,7 +20,7 @@ from manual.text import block, escaped, page, table
 Pages = Iterator[tuple[str, str]]
 """The text of each page, after its path below reference/."""
 
-_HANDED_OUT = {
+_FURTHER_CLASSES = {
     "results": (
         "Scores, history and jobs",
         "fabric_fl.sdk.result.Scores",
@@ -30,14 +30,19 @@ _HANDED_OUT = {
         "fabric_fl.learning.own_code.job.Job",
     ),
     "trainer": (
-        "The methods of a trainer",
+        "Trainers",
         "fabric_fl.learning.trainer.Trainer",
         "fabric_fl.learning.trainer.OptionalMethods",
         "fabric_fl.learning.trainer.TrainingTask",
+        "fabric_fl.learning.TrainResult",
+        "fabric_fl.learning.ModelDescription",
+        "fabric_fl.learning.TorchTrainer",
+        "fabric_fl.learning.KerasTrainer",
     ),
+    "analyses": ("Analyses", "fabric_fl.analyses.computation.Study", "fabric_fl.analyses.presentation.Analysis"),
     "ledger": ("me.ledger", "fabric_fl.ledger.client.FLLedger"),
 }
-"""Classes that programs use without importing them, after the title of their page."""
+"""Classes that programs receive or extend, after the title of their page."""
 
 
 def pages(docs: Path) -> dict[str, str]:
@@ -51,7 +56,7 @@ def _python(guide: str) -> Pages:
     for module, names in re.findall(r"^\| `(fabric_fl[\w.]*)` \| (.*) \|$", guide, re.MULTILINE):
         calls = [f"::: {module}.{name}" for name in re.findall(r"`(\w+)`", names)]
         yield f"python/{module}.md", page([f"# {escaped(module)}", *calls])
-    for name, (title, *classes) in _HANDED_OUT.items():
+    for name, (title, *classes) in _FURTHER_CLASSES.items():
         yield f"python/{name}.md", page([f"# {title}", *(f"::: {path}" for path in classes)])
 
 
@@ -90,7 +95,7 @@ def _command(context: click.Context, level: str) -> Iterator[str]:
             is_verbatim = paragraph.startswith("\b")  # click's mark for lines that it must not wrap
             yield block(paragraph.lstrip("\b\n")) if is_verbatim else escaped(paragraph)
     records = filter(None, (parameter.get_help_record(context) for parameter in command.params))
-    yield table(("option", "meaning"), ((f"`{names}`", meaning) for names, meaning in records))
+    yield table(("option", "meaning"), ((f"`{names}`", meaning) for names, meaning in records if meaning))
 
 
 def _task_fields() -> Pages:
@@ -112,7 +117,8 @@ def _task_fields() -> Pages:
 
 
 def _contract() -> Pages:
-    yield "contract.md", re.sub(r"(`[^`\n]+`)|<", lambda match: match[1] or "&lt;", render())
+    text = render().partition("\n## Codes\n")[0] + "\n## Codes\n\nSee [all error codes](errors/index.md).\n"
+    yield "contract.md", re.sub(r"(`[^`\n]+`)|<", lambda match: match[1] or "&lt;", text)
 
 
 def _errors() -> Pages:

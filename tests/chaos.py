@@ -1,7 +1,7 @@
 """Kill every process of a network of Fabric's own programs in turn, each in a running task: `make chaos`.
 
 For each it measures how long it took until every gateway endorsed again and until the task had ended, and compares the
-committed digests with those of the same task where nothing was killed. The table goes to docs/measured.md.
+committed digests with those of the same task where nothing was killed. The table goes to bench/README.md.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from task_processes import Network, finish, running_network, undisturbed  # noqa
 from fabric_fl.network import Consortium, Plan, lifecycle, readiness  # noqa: E402
 from fabric_fl.network.directory import Home  # noqa: E402
 
-PAGE = ROOT / "docs" / "measured.md"
+PAGE = ROOT / "bench" / "README.md"
 _RECOVERY_SECONDS = 60.0
 _MARKS = ("<!-- chaos -->\n", "<!-- /chaos -->")
 _HEAD = """\

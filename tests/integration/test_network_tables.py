@@ -26,7 +26,7 @@ from fabric_fl.tabular.benefit.comparison import Comparison
 COMMAND = Path(sys.executable).with_name("fabric-fl")
 PAGE = (Path(__file__).parents[2] / "docs" / "data.md").read_text()
 PROGRAMS = re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
-(PROGRAM,) = (program for program in PROGRAMS if "Participant.connect" in program)
+(PROGRAM,) = (program for program in PROGRAMS if "fl.connect" in program)
 SCHEMA = """\
 columns:
 - {name: age, kind: number, unit: years, low: 18, high: 100, aliases: [Alter]}
@@ -288,7 +288,7 @@ def test_a_table_of_new_patients_gets_predictions_beside_it(folder, ended):
 
 def test_the_pages_program_runs_and_predicts(folder, ended):
     (folder / "patients.csv").write_text((folder / "patients-1.csv").read_text())
-    program = f"from fabric_fl import Participant\nfrom fabric_fl.learning import NumpyTrainer\n{PROGRAM}"
+    program = f"import fabric_fl as fl\n{PROGRAM}"
     said = subprocess.run([sys.executable, "-c", program], cwd=folder, capture_output=True, text=True, check=False)
     assert said.returncode == 0, said.stderr
     assert literal_eval(said.stdout)["yes"] < 0.5  # 5.5 mmol/l are 99 mg/dl

@@ -1,11 +1,11 @@
-"""docs/measured.md shows what was measured."""
+"""bench/README.md shows what was measured."""
 
 import json
 from pathlib import Path
 
 from bench import results
 
-PAGE = Path(__file__).parents[2] / "docs" / "measured.md"
+PAGE = Path(__file__).parents[2] / "bench" / "README.md"
 
 
 def test_the_page_shows_the_results_that_are_committed():

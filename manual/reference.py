@@ -20,7 +20,7 @@ from manual.text import block, escaped, page, table
 Pages = Iterator[tuple[str, str]]
 """The text of each page, after its path below reference/."""
 
-_FURTHER_CLASSES = {
+_FURTHER_NAMES = {
     "results": (
         "Scores, history and jobs",
         "fabric_fl.sdk.result.Scores",
@@ -38,11 +38,12 @@ _FURTHER_CLASSES = {
         "fabric_fl.learning.ModelDescription",
         "fabric_fl.learning.TorchTrainer",
         "fabric_fl.learning.KerasTrainer",
+        "fabric_fl.learning.play",
     ),
     "analyses": ("Analyses", "fabric_fl.analyses.computation.Study", "fabric_fl.analyses.presentation.Analysis"),
     "ledger": ("me.ledger", "fabric_fl.ledger.client.FLLedger"),
 }
-"""Classes that programs receive or extend, after the title of their page."""
+"""What programs use beyond the guide's table, after the title of its page."""
 
 
 def pages(docs: Path) -> dict[str, str]:
@@ -56,8 +57,8 @@ def _python(guide: str) -> Pages:
     for module, names in re.findall(r"^\| `(fabric_fl[\w.]*)` \| (.*) \|$", guide, re.MULTILINE):
         calls = [f"::: {module}.{name}" for name in re.findall(r"`(\w+)`", names)]
         yield f"python/{module}.md", page([f"# {escaped(module)}", *calls])
-    for name, (title, *classes) in _FURTHER_CLASSES.items():
-        yield f"python/{name}.md", page([f"# {title}", *(f"::: {path}" for path in classes)])
+    for name, (title, *paths) in _FURTHER_NAMES.items():
+        yield f"python/{name}.md", page([f"# {title}", *(f"::: {path}" for path in paths)])
 
 
 def _commands() -> Pages:

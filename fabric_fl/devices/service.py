@@ -1,10 +1,23 @@
 """Serve devices over HTTPS: what to do, the model, and taking their updates.
 
+Bodies are bytes, and answers are JSON. Each request has `Authorization: Bearer NAME:SECRET`.
+
 | request | answer |
 |---|---|
-| `GET /v1/work?examples=N` | what to train, or to wait for so many seconds (`Retry-After`) |
-| `GET /v1/models/DIGEST` | the model; honours `Range` |
-| `PUT /v1/updates/ROUND` with `X-Examples: N` | counted, also when it is sent again |
+| `GET /v1/work?examples=N` | `{"state":"train","round","task","model":{"digest","size"},"f","bound"}` |
+| | or `{"state":"wait"}` with `Retry-After`, and `task` as soon as it is known |
+| `GET /v1/models/DIGEST` | the model's blob; honours `Range` |
+| `PUT /v1/updates/ROUND` with `X-Examples: N` | `{"state":"counted"}`, also when it is sent again |
+
+An update's body has all tensors in the model's order, as little-endian int32.
+
+| status | meaning |
+|--:|---|
+| 401 | unknown device, or wrong secret |
+| 409 | the round is over: ask for work again |
+| 413 | the update does not have the model's size |
+| 422 | a value is beyond `bound`, or the number of examples is missing |
+| 503 | try again after `Retry-After` seconds |
 
 An update is checked, added to the round's sums, and gone. Nothing of it reaches a disk or a log. If the service dies,
 the same round is opened again, and devices send again what they still have.

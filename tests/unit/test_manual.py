@@ -1,0 +1,149 @@
+"""The manual's defaults and figures are those of the code and the result files, and its site has what it promises."""
+
+import json
+import re
+from pathlib import Path
+
+import numpy as np
+import pytest
+import yaml
+
+import fabric_fl as fl
+from fabric_fl.cli.participant import participant
+from fabric_fl.cli.support.error_codes import codes
+from fabric_fl.learning import describe_mlp
+from fabric_fl.tasks.arguments import draft_of
+from fabric_fl.tasks.dp_calibration import DELTA
+from fabric_fl.tasks.taskfields import FIELDS, with_defaults
+from fl_chaincode.reference import describe
+from manual import links, reference
+from manual.text import block, escaped
+
+pytestmark = pytest.mark.text
+
+ROOT = Path(__file__).parents[2]
+WORDS = {1: "one", 3: "three", 4: "four", 7: "seven", 8: "eight", 10: "ten"}
+
+
+def text_of(path):
+    return " ".join((ROOT / path).read_text().split())
+
+
+def task_of(trainers, **fields):
+    return with_defaults({"id": "t", "trainers": [f"Org{n}MSP" for n in range(trainers)], **fields})
+
+
+def stated_defaults():
+    few, many = task_of(3), task_of(20)
+    rule, server = few["aggregation"], task_of(3, server={"step": "fedadam"})["server"]
+    devices = {option.name: option.default for option in participant.commands["run"].params}
+    dishonest = [WORDS[min(task["q"] - 1, len(task["validators"]) - task["q"])] for task in (few, many)]
+    validators = WORDS[len(many["validators"])]
+    return [
+        ("../README", f"by default {dishonest[0]} of three, or {dishonest[1]} of {validators}"),
+        ("rounds", f"by default {few['patience_s']} seconds"),
+        ("tasks", f"norm is at most {rule['norm']} by default"),
+        ("tasks", f"`heaviest: {rule['heaviest']}` limits"),
+        ("tasks", f"withstands, by default {task_of(3, aggregation={'rule': 'krum'})['aggregation']['byzantine']};"),
+        ("tasks", f"learning rate of {task_of(3, training={'optimizer': 'adam'})['training']['learning_rate']},"),
+        ("tasks", f"`momentum` is {task_of(3, server={'step': 'fedavgm'})['server']['momentum']},"),
+        ("tasks", "server: " + json.dumps(server).replace('"', "")),
+        ("verification", f"a length of at most {rule['norm']} (`norm`)"),
+        ("verification", f"at most {WORDS[rule['heaviest']]} times the median"),
+        ("pay", f"At most {WORDS[many['k']]} trainers are selected"),
+        ("pay", f"At most {validators} trainers are validators"),
+        ("pay", f"**`{few['scoring']['rule']}`** applies if a task file has no `scoring`"),
+        ("companies", f"at most {validators} trainers validate a task. Any {WORDS[many['q']]} of them"),
+        ("models", f"models (default: {task_of(3, training={'decay': '0.5'})['training']['decay_every']})"),
+        ("privacy-details", f"| `epsilon`, `delta` | \N{EN DASH}, {DELTA} |"),
+        ("devices", f"when {devices['enough']}% of the machines"),
+        ("devices", f"After {devices['within']} seconds"),
+        ("devices", f"never fewer than {WORDS[devices['least']]} (`--least`)"),
+    ]
+
+
+def test_the_pages_state_the_defaults_of_the_code():
+    assert [(name, said) for name, said in stated_defaults() if said not in text_of(f"docs/{name}.md")] == []
+
+
+def test_only_a_built_in_network_bounds_an_update_as_the_readme_says():
+    def rule_of(model):
+        return draft_of(model, {"id": "t", "trainers": ["AMSP", "BMSP", "CMSP"]}).spec["aggregation"]
+
+    own = rule_of(fl.weights_of([np.zeros(3, np.float32)]))
+
+    assert rule_of(describe_mlp([4, 1]))["rule"] == "norm-bound"
+    assert own["rule"] == "none"
+    assert f"the default `{{rule: none, heaviest: {own['heaviest']}}}` bounds no update" in text_of("docs/tasks.md")
+    assert "Only the built-in networks bound an update." in text_of("README.md")
+
+
+def measured():
+    parts = json.loads((ROOT / "bench" / "results.json").read_text()).values()
+    return {result["name"]: result for part in parts for result in part["results"]}
+
+
+def milliseconds(name):
+    return [int(number) for number in re.findall(r"(\d+) ms", measured()[name]["note"])]
+
+
+@pytest.mark.parametrize(
+    ("said", "name"),
+    [
+        *((f"| {size} MB | {{}} ms | {{}} ms |", f"round / TFF round, {size} MB") for size in (0.1, 1, 10, 100)),
+        ("with scores, 0.1 MB | {} ms", "round with scoring / TFF round, 0.1 MB"),
+        ("masked, 10 MB | {} ms", "masked round / plain round, 10 MB"),
+        ("Fabric, 0.1 MB | {} ms", "Fabric: round / its 3 transactions, 0.1 MB"),
+        ("every 0.5 s | {} ms", "Fabric, a block every 0.5 s: round / its 3 transactions, 0.1 MB"),
+        ("8 organisations | {} ms", "Fabric, 8 organisations: duration of a round, sealed / in two steps"),
+        ("takes {} ms, and {} ms in", "mask an update of 100 MB for 5 organisations / Flower's SecAgg+ client"),
+        ("{} ms with the extra `polars`; pandas only reads them, in {} ms", "read 1,000,000 rows / pandas.read_csv"),
+    ],
+)
+def test_the_times_of_the_manual_are_the_measured_ones(said, name):
+    assert said.format(*milliseconds(name)) in text_of("docs/measured.md")
+
+
+def test_the_other_figures_of_speed_are_the_measured_ones():
+    small, large = (milliseconds(f"round / TFF round, {size} MB")[0] / 1000 for size in (0.1, 100))
+    fabric = milliseconds("Fabric: round / its 3 transactions, 0.1 MB")[0] / 1000
+    each = measured()["devnet: processor time of a round for each of 64 organisations"]["value"]
+    killed = (ROOT / "bench" / "README.md").read_text().partition("<!-- chaos -->")[2].partition("<!--")[0]
+    slowest = max(map(float, re.findall(r"^\| \S+ \| ([\d.]+) s", killed, re.MULTILINE)))
+
+    assert f"{small:.1f} s on devnet and {fabric:.1f} s on Fabric; with 100 MB, {large:.0f} s" in text_of("README.md")
+    assert f"each needs {each:g} ms" in text_of("docs/measured.md")
+    assert f"endorsed again within {slowest} s" in text_of("docs/measured.md")
+
+
+def test_every_page_is_in_the_navigation_and_in_the_readme():
+    navigation = json.dumps(yaml.safe_load((ROOT / "mkdocs.yml").read_text())["nav"])
+    pages = [page.name for page in (ROOT / "docs").glob("*.md")]
+
+    assert [name for name in pages if f'"{name}"' not in navigation or f"docs/{name}" not in text_of("README.md")] == []
+
+
+def test_the_reference_has_every_call_command_field_function_and_error():
+    pages = reference.pages(ROOT / "docs")
+    lines = {line.partition("(")[0] for text in pages.values() for line in text.splitlines()}
+    contracts = describe()["contracts"].items()
+
+    assert {f"::: fabric_fl.{name}" for name in fl.__all__} <= lines
+    assert {f"## participant {name}" for name in participant.commands} <= lines
+    assert {f"### {name}:{each['name']}" for name, part in contracts for each in part["transactions"]} <= lines
+    assert {f"## {code}" for code in codes()} <= lines
+    assert all(f"| `{name}` |" in pages["reference/task-fields.md"] for name in FIELDS)
+
+
+def test_links_of_the_repository_lead_to_pages_of_the_site():
+    page = "[a](../README.md#limits) [`b`](../examples/task.yaml) [c](pay.md) [d](../x.py) `[e](../f)` [g](https://g.example)"
+
+    assert links.relinked("docs/api.md", page, left_out=["x.py"]) == (
+        "[a](index.md#limits) [`b`](files/examples/task.yaml.md) [c](pay.md) d `[e](../f)` [g](https://g.example)"
+    )
+    assert links.relinked("bench/pay/README.md", "![a](../../docs/pictures/a.png)") == "![a](../../../pictures/a.png)"
+
+
+def test_messages_and_files_stay_text():
+    assert escaped("<b> *a* |\n`<c_d>`") == "&#60;b&#62; &#42;a&#42; &#124; `<c_d>`"
+    assert block("```\n") == "````text\n```\n````"

@@ -12,6 +12,7 @@ import fabric_fl as fl
 from fabric_fl.cli.participant import participant
 from fabric_fl.cli.support.error_codes import codes
 from fabric_fl.learning import describe_mlp
+from fabric_fl.learning.optimizers import DEFAULTS as OPTIMIZERS
 from fabric_fl.tasks.arguments import draft_of
 from fabric_fl.tasks.dp_calibration import DELTA
 from fabric_fl.tasks.taskfields import FIELDS, with_defaults
@@ -48,6 +49,9 @@ def stated_defaults():
         ("tasks", f"learning rate of {task_of(3, training={'optimizer': 'adam'})['training']['learning_rate']},"),
         ("tasks", f"`momentum` is {task_of(3, server={'step': 'fedavgm'})['server']['momentum']},"),
         ("tasks", "server: " + json.dumps(server).replace('"', "")),
+        ("tasks", f"`momentum` ({OPTIMIZERS['sgdm']['momentum']})"),
+        ("tasks", "`beta_1` ({beta_1}), `beta_2` ({beta_2})".format(**OPTIMIZERS["adam"])),
+        ("tasks", f"`weight_decay` ({OPTIMIZERS['adamw']['weight_decay']})"),
         ("verification", f"a length of at most {rule['norm']} (`norm`)"),
         ("verification", f"at most {WORDS[rule['heaviest']]} times the median"),
         ("pay", f"At most {WORDS[many['k']]} trainers are selected"),

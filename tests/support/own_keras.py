@@ -66,8 +66,8 @@ class OwnKerasChecks:
 
         assert len(task.names) == 2
         assert type(model) is Net
-        assert np.array_equal(model(X), created(X))
-        assert not np.array_equal(own(X), created(X))
+        assert np.array_equal(model.predict_on_batch(X), created.predict_on_batch(X))
+        assert not np.array_equal(own.predict_on_batch(X), created.predict_on_batch(X))
 
     def test_an_adapted_normalisation_computes_with_the_tasks_values(self, keras, tmp_path):
         def adapted(x):
@@ -80,4 +80,4 @@ class OwnKerasChecks:
 
         model = task.trainer(DATA, model=lambda: adapted(X + 5), fit=fit).module(task.training, task.initial)
 
-        assert np.allclose(model(X), created(X), atol=1e-5)
+        assert np.allclose(model.predict_on_batch(X), created.predict_on_batch(X), atol=1e-5)

@@ -1,5 +1,5 @@
-"""Regression, survival analysis and boosted trees over tables that nobody may pool.
+"""Federated statistics: regression, survival analysis and boosted trees on tables that cannot be pooled.
 
-A round adds up whole numbers exactly (`sums`); everything else follows from the committed model. Importing this loads
-numpy and `fabric_fl.data` alone, so that an audit can compute it again.
+A round adds integer totals exactly (`encoding.py`); everything else follows from the committed model. The computations
+need only numpy and `fabric_fl.data`, so that an audit can repeat them.
 """

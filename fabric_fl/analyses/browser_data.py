@@ -1,7 +1,7 @@
-"""What a page needs to solve a study again in a browser, beside the committed sums: `static/recompute.js` reads it.
+"""The metadata with which `static/recompute.js` recomputes an analysis in the browser from its committed totals.
 
-It says what the sums are of, such as the names and scales of columns, and what the table says. No result is in it that
-the browser does not compute anew.
+It describes the layout of the totals, such as the names and scales of columns, and includes the published table for
+comparison. The browser computes every result in it again.
 """
 
 from __future__ import annotations
@@ -33,23 +33,23 @@ from fabric_fl.analyses.survival.weighted_km import WeightedCurves
 from fabric_fl.data.schema import Number
 
 GIVEN = ("per", "from", "to")
-"""Numbers of a table that say of what it tells; they do not follow from the sums."""
+"""The fields of a result row that describe the row, and do not follow from the totals."""
 
 
 def solvable(study: Study, model: Model, report: Report) -> dict[str, Any] | None:
-    """Return what a browser needs to solve a committed model; None of studies that other packages add.
+    """Return what a browser needs to recompute a committed model; None for other packages' analyses or no table.
 
     Args:
-        study: Of the model.
-        model: Its committed numbers.
-        report: What it says.
+        study: The analysis.
+        model: The committed model.
+        report: The model's published report.
     """
-    made = next((make for kind, make in _HOW.items() if isinstance(study, kind)), None)
-    if made is None or not report.records:
+    describe = next((make for kind, make in _DESCRIBERS.items() if isinstance(study, kind)), None)
+    if describe is None or not report.records:
         return None
     common = {"kind": study.kind, "organisations": study.organisations, "width": study.width, "length": 0}
-    told = {"records": list(report.records), "facts": dict(report.facts), "given": GIVEN}
-    return common | made(study, model, report) | told
+    published = {"records": list(report.records), "facts": dict(report.facts), "given": GIVEN}
+    return common | describe(study, model, report) | published
 
 
 def _regression(study: Regression, _model: Model, report: Report) -> dict[str, Any]:
@@ -170,17 +170,17 @@ def _description(study: Description, model: Model, _report: Report) -> dict[str,
 
 
 def _trees(study: Trees, model: Model, report: Report) -> dict[str, Any]:
-    made: dict[str, Any] = {name: getattr(study, name) for name in ("trees", "depth", "bins", "rate", "penalty")}
-    made |= {
+    layout: dict[str, Any] = {name: getattr(study, name) for name in ("trees", "depth", "bins", "rate", "penalty")}
+    layout |= {
         "how": "trees",
         "least": study.terms.schema.least,
         "features": [each.column.name for each in study.features],
     }
     if study.depth > 1:
-        return made | {"rows": [record["column"] for record in report.records]}
+        return layout | {"rows": [record["column"] for record in report.records]}
     scorecard = study.scorecard(study.grown(model))
     numbers = [feature.is_number for feature in study.features]
-    return made | {
+    return layout | {
         "rows": [None, *scorecard.places()],
         "numbers": numbers,
         "start": study.start * 2.0**-BITS,
@@ -190,14 +190,14 @@ def _trees(study: Trees, model: Model, report: Report) -> dict[str, Any]:
 
 
 def _scaling(study: Study) -> tuple[float, float]:
-    """Return by what the answers of a linear regression were scaled."""
+    """Return the centre and scale of a linear regression's outcome; 0 and 1 for other kinds."""
     if study.kind != LINEAR or not isinstance(study.target, Number):
         return 0.0, 1.0
     center, scale = map(float, study.terms.scaling[study.target.name])
     return center, scale
 
 
-_HOW: Mapping[type[Study], Callable[..., dict[str, Any]]] = {
+_DESCRIBERS: Mapping[type[Study], Callable[..., dict[str, Any]]] = {
     Regression: _regression,
     FederatedRegression: _rounds,
     Survival: _survival,

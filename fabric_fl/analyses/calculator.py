@@ -1,7 +1,7 @@
-"""A model as a sum that a page computes for one person: what stands in each field, and what follows from it.
+"""The risk calculator: a model in a form from which a web page predicts the outcome of one person.
 
-Whatever the model is, its prediction is a sum of weights times factors, and then a curve. A regression has a factor for
-each column, and a tree one for each branch that leads to a leaf.
+Every model's prediction is a sum of weights times factors, followed by the inverse link function. A regression has a
+factor for each column, and a tree has one for each branch that leads to a leaf.
 """
 
 from __future__ import annotations
@@ -27,31 +27,31 @@ from fabric_fl.data.schema import CELLS, Column, Number
 from fabric_fl.data.spec import DataSpec
 
 FEW = 10
-"""Where fewer people were counted, the page warns."""
-_MOST = 50_000  # factors that a page computes in no time
+"""The page warns about values that fewer people had in the initial counts."""
+_MAX_FACTORS = 50_000  # the most factors that a page evaluates without delay
 
 Part = tuple[Any, ...]
-"""What it is, the place of its field, and numbers.
+"""One factor of a calculator: its type, the index of its field, and its parameters.
 
-`number` has a center and a scale, and is 0 without a value. All others are 1 or 0: `is` a level and `other`; `missing`
-and `known`; `from` a limit and `below` it. Who has no value is `other` and `below`.
+A `number` has a centre and a scale, and is 0 without a value. The others are pairs of indicators: `is` a level and
+`other`; `missing` and `known`; `from` a limit and `below` it. A missing value counts as `other` and `below`.
 """
 
 
 @dataclass(frozen=True)
 class Field:
-    """What people fill in for one column.
+    """The calculator's input field for one column.
 
     Attributes:
-        name: The column's.
-        unit: Of a number; "" for none.
-        choices: Of a category, or of yes and no; nothing for numbers.
-        usual: What stands there at first: a number, or the place of a choice.
-        low: Below it fewer than ten people were counted.
-        high: Above it, likewise.
-        few: Places of the choices that fewer than ten had.
-        needed: Whether nothing is said without a value.
-        joined: By the place of a choice, with which other one it counts.
+        name: Name of the column.
+        unit: Unit of a number; "" for none.
+        choices: Levels of a category, or no and yes; empty for a number.
+        usual: Initial value: a number, or the index of a choice.
+        low: Value below which fewer than ten people were counted.
+        high: Value above which fewer than ten people were counted.
+        few: Indices of the choices that fewer than ten people had.
+        needed: Whether a prediction requires a value.
+        joined: For each merged choice, by index, the choice that it counts as.
     """
 
     name: str
@@ -67,17 +67,17 @@ class Field:
 
 @dataclass(frozen=True)
 class Calculator:
-    """A prediction for one person.
+    """A model in the form that a page evaluates to predict the outcome of one person.
 
     Attributes:
-        target: What is predicted.
-        unit: Of a number; "" for none.
-        curve: `share` for how many of 100, `times` for e to the sum, `sum` for the sum itself.
-        fields: In their order.
-        start: What the sum begins with.
+        target: Name of the outcome.
+        unit: Unit of a numeric outcome; "" for none.
+        curve: The inverse link: `share` for the logistic function, `times` for exp, `sum` for the identity.
+        fields: The input fields, in order.
+        start: The intercept.
         parts: Weights, and the factors that each is multiplied by.
-        notes: What has to be known to read it.
-        covariance: Of `start` and the weights, for the interval of a risk; empty if it is not known.
+        notes: Sentences that are needed to interpret a prediction.
+        covariance: Covariance of `start` and the weights, for the interval of a risk; empty if it is not known.
     """
 
     target: str
@@ -94,7 +94,7 @@ def calculator_of(study: Study, model: Model) -> Calculator:
     """Return the calculator of a committed model. `Analysis.calculator` knows which kinds have one.
 
     Raises:
-        StudyError: It makes none (FL-CALCULATOR); the message says why.
+        StudyError: The model has no calculator (FL-CALCULATOR); the message says why.
     """
     if isinstance(study, Trees):
         return _of_trees(study, study.grown(model))
@@ -105,10 +105,10 @@ def calculator_of(study: Study, model: Model) -> Calculator:
         terms = zip(study.predictors.terms, fit.beta.tolist(), strict=True)
         weighed = [(weight, term.factors) for term, weight in terms]
         return _of_regression(study, study.predictors, weighed, 0.0, {}, study.time)
-    raise _none(f"a {study.kind} analysis has no calculator: it makes no prediction for a person")
+    raise _no_calculator_error(f"a {study.kind} analysis has no calculator: it makes no prediction for a person")
 
 
-def _none(message: str) -> StudyError:
+def _no_calculator_error(message: str) -> StudyError:
     return StudyError(message, code="FL-CALCULATOR", remedy="`fabric-fl results TASK` shows what it has found.")
 
 
@@ -121,8 +121,8 @@ def _of_rounds(study: FederatedRegression, model: Model) -> Calculator:
     start = 0.0 if study.common else fit.level
     which = "the one that predicts as many outcomes as occurred in all" if "predicted" in fit.known else "their mean"
     notes = () if study.common else (f"Each organisation has its own intercept. This calculator uses {which}.",)
-    it = _of_regression(study, predictors, weighed, start, joined, study.time, notes)
-    return replace(it, covariance=_covariance(study, fit))
+    calculator = _of_regression(study, predictors, weighed, start, joined, study.time, notes)
+    return replace(calculator, covariance=_covariance(study, fit))
 
 
 def _covariance(study: FederatedRegression, fit: Fit) -> tuple[tuple[float, ...], ...]:
@@ -183,8 +183,8 @@ def _of_trees(study: Trees, grown: Grown) -> Calculator:
         {study.features[place].column.name: study.features[place].column for place in sorted(used)}.values()
     )
     places = {column.name: place for place, column in enumerate(columns)}
-    if (grown.levels // study.depth) * (study.depth << study.depth) > _MOST:
-        raise _none("these trees are too many for a calculator")
+    if (grown.levels // study.depth) * (study.depth << study.depth) > _MAX_FACTORS:
+        raise _no_calculator_error("these trees are too many for a calculator")
 
     def branch(code: int, side: int) -> Part:
         index, last = divmod(code - 1, study.bins)
@@ -192,7 +192,7 @@ def _of_trees(study: Trees, grown: Grown) -> Calculator:
         place = places[feature.column.name]
         if feature.is_number:
             return ("from" if side else "below"), place, feature.limit(last)
-        if last == 0:  # apart from those without a value
+        if last == 0:  # splits off the missing values
             return ("known" if side else "missing"), place
         return ("is" if side else "other"), place, 1 if feature.level is None else feature.level
 
@@ -204,7 +204,7 @@ def _of_trees(study: Trees, grown: Grown) -> Calculator:
                 code = int(grown.splits[tree, (1 << level) - 1 + node])
                 if code:
                     path.append(branch(code, side))
-                elif side:  # where nobody goes
+                elif side:  # Without a split, no record goes right.
                     reached = False
                 node = 2 * node + side
             if reached and value:
@@ -221,13 +221,13 @@ def _of_trees(study: Trees, grown: Grown) -> Calculator:
 
 
 def _field(terms: DataSpec, column: Column, joined: Mapping[int, int], *, needed: bool) -> Field:
-    """Return what people fill in for a column, with what was counted of it."""
+    """Return a column's input field, with its initial value and usual range from the initial counts."""
     counts = None if terms.counts is None else terms.counts[column.name][1:]
     common: dict[str, Any] = {"name": column.name, "needed": needed, "joined": dict(joined)}
     if not isinstance(column, Number):
-        told = (counts or (FEW,) * len(column.answers))[-len(column.answers) :]
-        few = tuple(place for place, count in enumerate(told) if count < FEW)
-        usual = float(max(range(len(told)), key=lambda place: told[place]))
+        level_counts = (counts or (FEW,) * len(column.answers))[-len(column.answers) :]
+        few = tuple(place for place, count in enumerate(level_counts) if count < FEW)
+        usual = float(max(range(len(level_counts)), key=lambda place: level_counts[place]))
         return Field(unit="", choices=column.answers, usual=usual, low=0, high=0, few=few, **common)
     low, high = float(column.low), float(column.high)
     center = float(terms.scaling[column.name][0])

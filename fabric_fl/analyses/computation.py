@@ -1,4 +1,4 @@
-"""What every study has: options, the sums that an organisation sends, and what follows from everybody's."""
+"""`Study`, the base class of every analysis: its options, an organisation's totals, and the report from their sum."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from fabric_fl.data.table import Table
 from fabric_fl.data.values import Mask
 
 Model = npt.NDArray[Any]
-"""The numbers that a round has committed: everybody's digits, `[size]`."""
+"""The numbers that a round has committed: the mean of all organisations' digits, `[size]`."""
 Secret = npt.NDArray[np.uint8]
 
 FLOW = "flow"
@@ -34,19 +34,19 @@ STEP = "step"
 
 
 class Study(ABC):
-    """One study, as a task's `model` describes it.
+    """The computation of one analysis, as a task's `model` describes it.
 
     Args:
         kind: The task's kind of model.
-        fields: Its options. `organisations` says how many take part.
-        terms: Of everybody's tables.
+        fields: The model's options. `organisations` is the number that take part.
+        terms: The data specification that all organisations' tables follow.
 
     Attributes:
-        options: What may stand under `model` in a task file besides `kind`, each with a line of help.
+        options: The fields that a task file allows under `model` besides `kind`, each with a line of help.
         iterates: Whether it ends when `step`, one of its metrics, is at most a hundred-thousandth.
-        fields: The options as the task's record is to have them, without those that say nothing.
-        width: Digits of each total.
-        rounds: How many it takes at most.
+        fields: The options as the task's record stores them, without those that have no effect.
+        width: Number of base-256 digits per total.
+        rounds: Maximum number of rounds.
         can_count_flow: Whether the class has room for the counts of `participant_flow.py`, which new analyses then add.
         has_flow: Whether each model ends with the counts of `participant_flow.py`. The option `flow` says so.
         impossible: By column, the codes of the levels in which the plan calls the outcome impossible.
@@ -79,11 +79,11 @@ class Study(ABC):
 
     @abstractmethod
     def _read(self, options: Options) -> None:
-        """Take the options."""
+        """Read the options."""
 
     @abstractmethod
     def _prepare(self) -> None:
-        """Refuse what does not fit the schema, and prepare what follows from the options."""
+        """Reject options that do not fit the schema, and prepare what follows from them."""
 
     @property
     def architecture(self) -> str:
@@ -102,15 +102,15 @@ class Study(ABC):
 
     @property
     def secrets(self) -> int:
-        """Return how many secret bytes hide what an organisation's digits are."""
+        """Return the number of secret bytes that randomise an organisation's digits; see `encoding.py`."""
         return (self.width - 1) * self.count
 
     def at_home(self, table: Table, chance: Chance) -> Study:
-        """Return the study as an organisation takes part in it.
+        """Return a copy of the analysis that is bound to one organisation's table and random function.
 
         Args:
-            table: All its records, also those that do not take part.
-            chance: Its own, which decides how counts are told.
+            table: All the organisation's records, including those that will be excluded.
+            chance: The organisation's keyed random function, for rounding counts.
         """
         own = copy(self)
         own._table, own._chance = table, chance
@@ -118,7 +118,7 @@ class Study(ABC):
 
     @property
     def chance(self) -> Chance:
-        """Return the organisation's own chance."""
+        """Return the organisation's keyed random function, which `at_home` sets."""
         if self._chance is None:
             raise StudyError("an analysis counts in the name of an organisation: see Study.at_home")
         return self._chance
@@ -159,25 +159,25 @@ class Study(ABC):
 
     @property
     def flow_count(self) -> int:
-        """Return how many of the totals, at their end, are those of the flow."""
+        """Return the number of totals, at the end of the model, that count the participant flow."""
         return Flow.size(self.required, self.impossible) if self.has_flow else 0
 
     def flow_totals(self) -> list[int]:
-        """Return an organisation's part of them. It is the same in each round, so that the newest model has it."""
+        """Return an organisation's flow counts. They are repeated in each round, so that the newest model has them."""
         if not self.has_flow:
             return []
         chance = self.chance
         if self._own_flow is None:
-            assert self._table is not None  # It comes with the chance.
+            assert self._table is not None  # It is set together with the random function.
             self._own_flow = self.own_flow(self._table, self.usable(self._table))
         return self._own_flow.totals(chance)
 
     def flow(self, model: Model, records: int) -> Flow:
-        """Return who is in a committed model.
+        """Return a committed model's participant flow: how many people were available, excluded and analysed.
 
         Args:
-            model: That model.
-            records: How many records it has. This is all that an analysis by an earlier version has recorded.
+            model: The committed model.
+            records: Number of analysed records, which is all that an analysis by an earlier version has recorded.
         """
         if not self.has_flow:
             return Flow.not_recorded(records, self.organisations)
@@ -187,34 +187,34 @@ class Study(ABC):
 
     @property
     def columns_read(self) -> tuple[str, ...]:
-        """Return the columns of the table of which its sums tell something, without the target and the time."""
+        """Return the table columns about which the totals reveal something, without the target and the time."""
         known = [column.name for column in self.terms.schema.columns]
         named = self.fields.get("columns")
-        if named is None:  # curves have groups at most, and trees learn from all
+        if named is None:  # Curves read at most a group column; trees read all.
             named = [self.fields.get("by")] if self.kind == "survival" else known
         parts = [part for name in named if name for part in ([name] if name in known else name.split(":"))]
         return tuple(name for name in dict.fromkeys(parts) if name not in (self.target.name, self.fields.get("time")))
 
     @property
     def left_out(self) -> str:
-        """Return why an organisation's other records take no part."""
+        """Return the reason why an organisation's other records are excluded."""
         return f"others lack a value, or are fewer than {self.terms.schema.least} of their group"
 
     @abstractmethod
     def usable(self, table: Table) -> Table:
-        """Return the records that take part: with all values, and in groups of which sums may tell."""
+        """Return the records to include: those that are complete, and in groups that are large enough."""
 
     @abstractmethod
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
         """Return an organisation's totals for a round, `[count]`.
 
         Args:
-            table: Its usable records.
+            table: The organisation's usable records.
             before: The model from which the round starts; None for the initial one.
         """
 
     def digits(self, totals: encoding.Integers, secret: Secret | None) -> npt.NDArray[np.float64]:
-        """Return what the model is to hold of these totals; see `sums.digits`."""
+        """Return these totals encoded as an update; see `encoding.digits`."""
         return encoding.digits(totals, self.width, None if secret is None else secret.reshape(len(totals), -1))
 
     def added_up(self, model: Model) -> encoding.Integers:
@@ -222,7 +222,7 @@ class Study(ABC):
         return encoding.totals(model, self.organisations, self.width)
 
     def check(self) -> None:
-        """Refuse a study of which what was counted can tell nothing: with fewer than `least` yes or no in all.
+        """Reject an analysis whose initial counts have fewer than `least` yes or no outcomes in all.
 
         Raises:
             StudyError: FL-DATA-TOO-FEW.
@@ -236,20 +236,20 @@ class Study(ABC):
                 )
 
     def evaluate(self, model: Model) -> dict[str, float]:
-        """Return metrics that say how far the study has come. They need no data."""
+        """Return metrics of the analysis's progress. They need no records."""
         return {}
 
     def follows(self, before: Model | None, model: Model) -> bool:
-        """Return whether a model holds what all have to write alike, as it follows from the model before."""
+        """Return whether a model holds the shared state that follows from the model before it."""
         return True
 
     @property
     def needed(self) -> tuple[str, ...]:
-        """Return the columns without which the model says nothing of a record."""
+        """Return the columns that a record needs for a prediction."""
         return ()
 
     def outputs(self, model: Model, table: Table) -> dict[str, npt.NDArray[np.float64]]:
-        """Return what a model says of each record, by name.
+        """Return a model's predictions for each record, by output name.
 
         Raises:
             StudyError: The analysis makes no prediction for single records.
@@ -259,7 +259,7 @@ class Study(ABC):
 
     @abstractmethod
     def report(self, model: Model) -> Report:
-        """Return what a committed model says.
+        """Return the results of a committed model.
 
         Raises:
             StudyError: It holds no records.
@@ -289,7 +289,7 @@ def require_records(terms: DataSpec, columns: Iterable[Term], smallest: int) -> 
 
     Args:
         terms: The task's terms. Nothing is rejected before they have initial counts.
-        columns: The columns of numbers, without an intercept.
+        columns: The predictors, without an intercept.
         smallest: The column of a level counts only if at least this many records have the level.
 
     Raises:
@@ -308,6 +308,6 @@ def require_records(terms: DataSpec, columns: Iterable[Term], smallest: int) -> 
 
 
 def too_few(message: str) -> StudyError:
-    """Return the error for a study that nothing can be told of."""
+    """Return the error for an analysis with too few records."""
     remedy = "Take fewer columns, or columns with larger groups; more organisations help, too."
     return StudyError(message, code="FL-DATA-TOO-FEW", remedy=remedy)

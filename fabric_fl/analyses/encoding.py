@@ -1,12 +1,12 @@
-"""Whole numbers of any size, as digits that a round of federated averaging adds without an error.
+"""Encode integer totals of any size as base-256 digits, which a round of federated averaging adds exactly.
 
-A round's updates are fixed-point numbers of 32 bits, here with 13 of them behind the point, and its model is float32.
-Both hold small integers exactly: those of an update differ from the model's by less than 2^17. So an organisation sends
-each total t as `width` digits to the base 256, lowest first, and the committed mean, times the number of organisations,
-is the sum of everybody's digits again.
+A round's updates are 32-bit fixed-point numbers, here with 13 fractional bits, and its model is float32. Both hold
+small integers exactly: those of an update differ from the model's by less than 2^17. So an organisation sends each
+total as `width` base-256 digits, lowest first. The committed mean times the number of organisations is the sum of all
+their digits.
 
-To each digit but the last an organisation adds 256 times a secret byte c, and takes c off the next one. The total stays
-the same. Without it the digits' sums would tell how the total is divided among the organisations.
+To each digit but the last, an organisation adds 256 times a secret byte c, and subtracts c from the next digit. The
+total stays the same. Without this, the digit sums would reveal how the total is divided among the organisations.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ import numpy.typing as npt
 
 BASE = 256
 MOST_ORGANISATIONS = 32
-"""With so many every sum of digits is still a whole number in float32."""
+"""With up to this many organisations, every sum of digits can be recovered exactly from float32."""
 
-_INT64 = 8  # so many digits at most are added up in int64, modulo 2^64: the sum itself fits
+_MAX_INT64_DIGITS = 8  # Up to this many digits are added in int64, modulo 2^64: the sum itself fits.
 
 Integers = npt.NDArray[Any]
 """int64, or Python's integers where they are larger."""
@@ -30,8 +30,8 @@ def digits(totals: Integers, width: int, secret: npt.NDArray[np.uint8] | None = 
     """Return the digits of each total, one total after the other, `[totals * width]`.
 
     Args:
-        totals: Whole numbers `[n]`; the last digit, which is what the others leave, stays within ±2^16.
-        width: Digits of each.
+        totals: Integers, `[n]`. The last digit takes the remainder, and must stay within ±2^16.
+        width: Number of digits per total.
         secret: A byte for each digit but the last, `[n, width - 1]`; None for zeros.
     """
     rest = totals
@@ -47,12 +47,12 @@ def digits(totals: Integers, width: int, secret: npt.NDArray[np.uint8] | None = 
 
 
 def totals(mean: npt.NDArray[Any], organisations: int, width: int) -> Integers:
-    """Return the totals that everybody's digits add up to, of which `mean` is what the model holds.
+    """Decode the combined totals from a committed model, which holds the `mean` of all organisations' digits.
 
     They are int64 where `width` is at most 8, and Python's integers otherwise.
     """
     sums = np.rint(mean.astype(np.float64) * organisations).astype(np.int64).reshape(-1, width)
-    if width <= _INT64:
+    if width <= _MAX_INT64_DIGITS:
         return np.asarray((sums << np.arange(0, 8 * width, 8)).sum(axis=1))
     total = sums[:, -1].astype(object)
     for place in range(width - 2, -1, -1):
@@ -61,11 +61,11 @@ def totals(mean: npt.NDArray[Any], organisations: int, width: int) -> Integers:
 
 
 def steps(values: npt.NDArray[np.float64], bits: int) -> Integers:
-    """Return numbers in whole steps of 2^-bits, as Python's integers: the product is exact before it is rounded."""
+    """Quantise numbers to multiples of 2^-bits, and return the multiples as Python integers."""
     scaled = np.rint(np.ldexp(values, bits))
     return np.array([int(value) for value in scaled.tolist()], object)
 
 
 def from_steps(numbers: Integers, bits: int) -> npt.NDArray[np.float64]:
-    """Return steps of 2^-bits as the nearest float64."""
+    """Return multiples of 2^-bits as the nearest float64; the inverse of `steps`."""
     return np.array([int(number) / (1 << bits) for number in numbers.tolist()], np.float64)

@@ -1,4 +1,4 @@
-"""What goes wrong with a study: what it asks for, or what a committed model holds."""
+"""The error for an analysis with invalid options or an invalid committed model."""
 
 from __future__ import annotations
 

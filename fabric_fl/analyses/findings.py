@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 ALIKE, ALMOST_THE_SAME = 10, 100
-"""From these VIFs on, a results table has a note, and is not shown at all."""
+"""The VIF from which a results table gets a note on collinearity, and the VIF from which it is withheld."""
 
 
 @dataclass(frozen=True)
@@ -28,8 +28,8 @@ class Time:
 
     Attributes:
         value: In the unit of the time column, such as 1095.
-        count: The same time as people say it, such as 3 …
-        unit: … and "years". Always a plural; "" if the column has no unit.
+        count: The same time in everyday units, such as 3.
+        unit: Unit of `count`, such as "years". Always a plural; "" if the column has no unit.
     """
 
     value: float
@@ -113,7 +113,7 @@ class Effect:
         against: The level that it is compared with; "" for a number.
         per: The amount of a number that the estimate is for; 1 for a level.
         estimate: None if there is none. It has no interval with a penalty, or if `same_outcome` is given.
-        p: Its Wald test.
+        p: P-value of the coefficient's Wald test.
         unadjusted: The estimate adjusted for the organisation only.
         why: Why there is no estimate; "" if there is one.
         same_outcome: If everyone in the level, or everyone else, has the same outcome: about how many people in the
@@ -136,7 +136,7 @@ class ColumnFindings:
     """What a regression found about one column of the table.
 
     Attributes:
-        name: The column's.
+        name: Name of the column.
         effects: One for a number or a yes-or-no column, and one for each level but the reference. With an
             interaction, they are at the mean of the other column.
         p: The Wald test of all its coefficients, including a square but not "not known"; robust if the errors are.
@@ -168,7 +168,7 @@ class ColumnFindings:
 
 @dataclass(frozen=True)
 class Curve:
-    """The share of a group without the event, at each of `Curves.times`.
+    """The survival curve of one group: the proportion without the event at each of `Curves.times`.
 
     Attributes:
         level: As in `Group`.
@@ -209,14 +209,14 @@ class Curves:
 
 @dataclass(frozen=True)
 class Tenth:
-    """People with a similar predicted risk.
+    """One group of a calibration table: people with a similar predicted risk.
 
     Attributes:
         expected: Their mean predicted risk.
         observed: The share of them with the outcome.
-        low: The lower end of its interval.
-        high: The upper end.
-        people: How many they are.
+        low: Lower confidence limit of `observed`.
+        high: Upper confidence limit of `observed`.
+        people: Number of people in the group.
     """
 
     expected: float
@@ -249,12 +249,12 @@ class Findings:
 
     Attributes:
         kind: linear, logistic, poisson, cox or survival.
-        organisations: How many took part.
-        records: How many were analysed.
+        organisations: Number of organisations that took part.
+        records: Number of analysed records.
         people: How many people have these records; None if an earlier version did not count them.
         outcomes: How many records have the outcome, or the sum of a count; None for a number.
         overall: The risk, mean or rate of all records; None for a time to event.
-        coefficients: How many the regression has, without intercepts.
+        coefficients: Number of the regression's coefficients, without intercepts.
         is_robust: Whether standard errors are robust, and clustered by patient if patients have several records.
         columns: In the order of the model. In a survival analysis, the column whose groups are compared, with the
             log-rank test as its `p`.
@@ -265,8 +265,8 @@ class Findings:
         joint_p: The joint test of all columns.
         link_p: The link test: if it is small, an association may not be linear.
         most_alike: The column with the highest VIF and the one most closely correlated with it.
-        curves: For a time to event.
-        prediction: For a logistic regression.
+        curves: Survival curves, for a time to event.
+        prediction: AUC and calibration, for a logistic regression.
     """
 
     kind: str

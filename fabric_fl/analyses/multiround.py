@@ -1,7 +1,8 @@
-"""Studies whose models have a part that everybody writes alike, and one that a round opens.
+"""The base class of analyses with several rounds, whose models hold a shared state and one round's totals.
 
-What all write alike follows from the model before, so that the newest model is enough to go on from and to read. It is
-a list of float64, whose 64 bits are eight digits each, without a secret. What is opened are sums.
+The shared state follows from the model before, and every organisation writes the same values. So the newest model is
+enough to continue the analysis and to report it. The state is a vector of float64, each sent as eight digits without a
+secret. The totals are sums over the organisations.
 """
 
 from __future__ import annotations
@@ -20,11 +21,11 @@ from fabric_fl.analyses.regression.design_matrix import Float64
 BITS = 40
 """Sums are sent in steps of 2^-40."""
 
-_DIGITS = 8  # of a number that everybody writes alike
+_DIGITS = 8  # per float64 of the shared state
 
 
 class MultiRoundStudy(Study):
-    """A study of several rounds."""
+    """An analysis of several rounds, which carries a shared state from each committed model to the next."""
 
     width = 12
     can_count_flow = True
@@ -32,20 +33,20 @@ class MultiRoundStudy(Study):
     @property
     @abstractmethod
     def length(self) -> int:
-        """Return how many numbers everybody writes alike."""
+        """Return the length of the shared state, which every organisation writes identically."""
 
     @property
     @abstractmethod
     def room(self) -> int:
-        """Return how many totals a round opens at most."""
+        """Return the maximum number of totals in a round."""
 
     def expected(self, before: Model | None) -> Float64:
-        """Return what everybody writes alike after the model before; None for the initial one.
+        """Return the shared state that every organisation must write after `before`, which is None in round 1.
 
-        Where a study does not say otherwise, this is what its first round has counted.
+        By default, the state is the first round's combined counts.
 
         Raises:
-            StudyError: The organisations did not write that model alike (FL-MODEL-STATE).
+            StudyError: The organisations wrote different states into `before` (FL-MODEL-STATE).
         """
         if before is None:
             return np.zeros(self.length)
@@ -64,26 +65,26 @@ class MultiRoundStudy(Study):
 
     @property
     def secrets(self) -> int:
-        """Return how many secret bytes hide what an organisation's digits are."""
+        """Return the number of secret bytes that randomise an organisation's digits; see `encoding.py`."""
         return (self.width - 1) * (self.room + self.flow_count)
 
     def joint(self, alike: Float64, opened: encoding.Integers) -> encoding.Integers:
-        """Return the totals of a round: the bits of what all write alike, and an organisation's own sums."""
+        """Return an organisation's totals for a round: the bits of the shared state, its own sums and its flow."""
         bits = [int(number) for number in alike.view(np.uint64).tolist()]
         rest = [0] * (self.room - len(opened))
         return np.array([*bits, *(int(number) for number in opened.tolist()), *rest, *self.flow_totals()], object)
 
     def digits(self, totals: encoding.Integers, secret: npt.NDArray[np.uint8] | None) -> npt.NDArray[np.float64]:
-        """Return the digits of what all write alike without a secret, and those of the sums with it."""
+        """Return the digits of the shared state without a secret, followed by those of the sums with it."""
         alike, own = totals[: self.length], totals[self.length :]
         hidden = None if secret is None else secret.reshape(len(own), -1)
         return np.concatenate([encoding.digits(alike, _DIGITS), encoding.digits(own, self.width, hidden)])
 
     def parts_of(self, model: Model) -> tuple[Float64, encoding.Integers]:
-        """Return what all have written alike into a committed model, and what its round has opened.
+        """Return a committed model's shared state, and its round's combined totals.
 
         Raises:
-            StudyError: They did not write it alike (FL-MODEL-STATE).
+            StudyError: The organisations wrote different states (FL-MODEL-STATE).
         """
         border = _DIGITS * self.length
         added = np.rint(model[:border].astype(np.float64) * self.organisations).astype(np.int64)
@@ -94,17 +95,17 @@ class MultiRoundStudy(Study):
         return alike, encoding.totals(model[border:], self.organisations, self.width)[: self.room]
 
     def repeated(self, opened: encoding.Integers) -> encoding.Integers:
-        """Return sums that everybody has sent again, once.
+        """Return totals that every organisation has repeated, divided by the number of organisations.
 
         Raises:
-            StudyError: They did not send the same ones (FL-MODEL-STATE).
+            StudyError: The organisations repeated different totals (FL-MODEL-STATE).
         """
         if any(total % self.organisations for total in opened.tolist()):
             raise not_alike()
         return np.asarray(opened // self.organisations)
 
     def follows(self, before: Model | None, model: Model) -> bool:
-        """Return whether all have written what follows from the model before."""
+        """Return whether a model holds the shared state that follows from the model before it."""
         try:
             return self.parts_of(model)[0].tobytes() == self.expected(before).tobytes()
         except StudyError:
@@ -112,7 +113,7 @@ class MultiRoundStudy(Study):
 
 
 class Reader:
-    """Take one part of a list of numbers after the other."""
+    """Reads consecutive slices of a vector."""
 
     def __init__(self, numbers: npt.NDArray[Any]) -> None:
         self._numbers = numbers
@@ -125,7 +126,7 @@ class Reader:
 
 
 def not_alike() -> StudyError:
-    """Return the error for a model that the organisations did not write alike."""
+    """Return the error for a model into which the organisations wrote different shared states."""
     return StudyError(
         "the organisations did not write the same numbers into the model",
         code="FL-MODEL-STATE",

@@ -1,4 +1,4 @@
-"""What a task's `model` says of a study, checked field by field."""
+"""Read and validate the options of an analysis, from a task's `model`."""
 
 from __future__ import annotations
 
@@ -11,18 +11,18 @@ from fabric_fl.analyses.errors import StudyError
 from hlf.osutil.strictyaml import Field
 
 COLUMNS = {"columns": "the columns of `data` to use; by default all"}
-"""The line of help of an option that many studies have."""
+"""The help text of the `columns` option, which many analyses have."""
 
 _WORD = r"[^\x00-\x1f\x7f]{1,400}"
 _COLUMN = "the name of a column"
 
 
 class Options:
-    """The fields of a study; each is asked for once, and none may be left over.
+    """The options of an analysis. Each is read once, and `end` rejects any that remain.
 
     Args:
-        kind: For messages.
-        fields: By name: values as JSON has them, or fields of a task file, whose errors name file and line.
+        kind: The kind of model, for error messages.
+        fields: The options by name: JSON values, or fields of a task file, whose errors name file and line.
     """
 
     def __init__(self, kind: str, fields: Mapping[str, Any]) -> None:
@@ -30,7 +30,7 @@ class Options:
         self._fields = dict(fields)
 
     def organisations(self) -> int:
-        """Return how many take part, who make up the sums."""
+        """Return the number of organisations whose totals are added."""
         return self.whole("organisations", None, 1, MOST_ORGANISATIONS)
 
     def whole(self, name: str, default: int | None, least: int, most: int) -> int:
@@ -58,7 +58,7 @@ class Options:
         return value
 
     def flag(self, name: str) -> bool:
-        """Return yes or no; no where it is not given."""
+        """Return a boolean option; False if it is not given."""
         value = self._fields.pop(name, False)
         if isinstance(value, Field):
             return value.boolean()
@@ -67,7 +67,7 @@ class Options:
         return value
 
     def choice(self, name: str) -> bool | None:
-        """Return yes or no; None where it is not given."""
+        """Return a boolean option; None if it is not given."""
         return self.flag(name) if name in self._fields else None
 
     def name(self, name: str) -> str | None:
@@ -97,7 +97,7 @@ class Options:
         return list(value)
 
     def words(self, name: str) -> dict[str, str]:
-        """Return words by column."""
+        """Return an option that maps column names to level names."""
         value = self._fields.pop(name, {})
         if isinstance(value, Field):
             return {column: level.word(_WORD, "a level") for column, level in value.named(_WORD, _COLUMN)}
@@ -106,7 +106,7 @@ class Options:
         return dict(value)
 
     def end(self) -> None:
-        """Refuse what nobody has asked for."""
+        """Reject any option that has not been read."""
         if self._fields:
             raise StudyError(f"a model of the kind {self._kind} has no field {', '.join(map(str, self._fields))}")
 

@@ -1,4 +1,4 @@
-"""A kind of analysis, and everything that is said about it. Pages, commands, reports and papers ask this class."""
+"""`Analysis`, the base class that describes an analysis and its result in words for pages, commands and papers."""
 
 from __future__ import annotations
 
@@ -109,7 +109,7 @@ class Analysis(ABC):
         is_test: Whether it tests for a difference, so that many such questions find one by chance.
         has_calculator: Whether `calculator` returns one.
         reveals_categories: Whether its totals can reveal how many people an organisation has in each category.
-        companion: The place of its table in the paper of another analysis of the same columns: below 0 before that
+        companion: The position of its table in the paper of another analysis of the same columns: below 0 before that
             analysis's table, above 0 after it, and 0 for none.
     """
 

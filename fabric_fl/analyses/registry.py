@@ -31,7 +31,7 @@ def analysis_class(kind: str) -> type[Analysis]:
 
 
 def analysis_of(kind: str, options: str | Mapping[str, Any], terms: DataSpec) -> Analysis | None:
-    """Return the object that says everything about an analysis; None for other kinds of models.
+    """Return the `Analysis` that describes a model in words; None if the model is not an analysis.
 
     Args:
         kind: The kind of model.
@@ -42,12 +42,12 @@ def analysis_of(kind: str, options: str | Mapping[str, Any], terms: DataSpec) ->
 
     if terms.crossing is not None and f"crossed-{kind}" in LINKED:  # a plan names it as its task file does
         kind = f"crossed-{kind}"
-    made: type | None = analysis_class(kind) if kind in STUDIES or kind in LINKED else _added_class(kind)
-    if made is None:
+    cls: type | None = analysis_class(kind) if kind in STUDIES or kind in LINKED else _added_class(kind)
+    if cls is None:
         return None
     fields = {"organisations": 1, **_fields(options)}
     try:
-        return made(kind, fields, terms) if issubclass(made, Analysis) else Undescribed(kind, fields, terms)
+        return cls(kind, fields, terms) if issubclass(cls, Analysis) else Undescribed(kind, fields, terms)
     except StudyError:  # its task fails with this error, but pages must still list that task
         return Undescribed(kind, fields, terms)
 
@@ -83,20 +83,20 @@ def study_class(kind: str, *, first: bool = False) -> type[Study]:
 
 
 def as_study(made: Any) -> type[Study] | None:
-    """Return what a package adds for a kind if it is a study."""
+    """Return the object that a package registers for a kind if it is a `Study` class, else None."""
     from fabric_fl.analyses.computation import Study
 
     return made if isinstance(made, type) and issubclass(made, Study) else None
 
 
 def new_study(kind: str, fields: Mapping[str, Any], terms: DataSpec) -> Study:
-    """Return the study that a new task is, by what people say of it.
+    """Return the `Study` that computes a new task with these options.
 
     Raises:
         StudyError: It does not fit the schema.
     """
     if kind not in STUDIES:
-        return _added(kind, fields, terms)
+        return _added_study(kind, fields, terms)
     from fabric_fl.analyses.computation import FLOW
 
     return analysis_class(kind).new_study(kind, fields if "v" in fields else {FLOW: True, **fields}, terms)
@@ -114,17 +114,17 @@ def read_study(kind: str, architecture: str, terms: DataSpec) -> Study:
         if kind in STUDIES:
             return analysis_class(kind).computed_by(fields)(kind, fields, terms)
         require_package(kind, architecture)
-        return _added(kind, {name: value for name, value in fields.items() if name != PACKAGE}, terms)
+        return _added_study(kind, {name: value for name, value in fields.items() if name != PACKAGE}, terms)
     except (AttributeError, KeyError, TypeError, ValueError, RecursionError) as error:
         raise StudyError(f"the task's model does not describe an analysis: {error}") from error
 
 
-def _added(kind: str, fields: Mapping[str, Any], terms: DataSpec) -> Study:
-    """Return a study that another package knows; its options name the package."""
+def _added_study(kind: str, fields: Mapping[str, Any], terms: DataSpec) -> Study:
+    """Return a study of a kind that another package adds, with that package recorded in its options."""
     added = added_kind(kind)
-    made = None if added is None else as_study(added.made)
-    if added is None or made is None:
+    cls = None if added is None else as_study(added.made)
+    if added is None or cls is None:
         raise StudyError(f"there is no analysis of the kind {kind}")
-    study = made(kind, fields, terms)
+    study = cls(kind, fields, terms)
     study.fields[PACKAGE] = added.package
     return study

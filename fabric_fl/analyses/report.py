@@ -1,4 +1,4 @@
-"""The outcome of a study: a table for people, and the same with all digits for programs."""
+"""`Report`, the result of an analysis as a formatted table and as unrounded records, and number formatting."""
 
 from __future__ import annotations
 
@@ -14,22 +14,22 @@ from fabric_fl.data.formats.export import csv_line
 
 @dataclass(frozen=True)
 class Report:
-    """What a committed model says, in the terms of its schema.
+    """The results of a committed model, in the names and units of its schema.
 
     Attributes:
-        title: The first line: what, of how many records.
-        header: Of the table for people.
-        lines: Its cells.
+        title: The first line, with the outcome and the number of records.
+        header: Column headings of the formatted table.
+        lines: Rows of the formatted table.
         records: The table for programs, with all digits: every record has the same fields.
         facts: Single numbers by name, such as the AIC.
         notes: Sentences below the table.
-        formula: The prediction, to be pasted into a spreadsheet; "" where there is none.
-        covariance: Of the coefficients of those records that have one, in their order and per so many units; none where
-            it does not hold.
-        calibration: Of a logistic regression, people of similar risk: see `findings.Tenth`.
+        formula: The prediction, to be pasted into a spreadsheet; "" if there is none.
+        covariance: Covariance matrix of the coefficients in `records`, in their order and units; empty if it is not
+            available.
+        calibration: A logistic regression's predicted and observed risks by group; see `findings.Tenth`.
         flow: How many people were available, excluded and analysed, as labels and numbers. Built-in analyses give a
             `Flow`, or nothing if they do not count them.
-        people: Of a regression, who takes part: each column with what is usual.
+        people: A regression's baseline characteristics: a label and a summary for each column or level.
         picture: How a page draws it: ratios, differences, curves or importance; "" for not at all.
         findings: The numbers of a regression or a survival analysis, from which its sentences are made.
     """
@@ -79,17 +79,17 @@ def p_value(p: float | None) -> str:
 
 
 def equals_p(p: float) -> str:
-    """Return it within a sentence."""
+    """Return a p-value for use in a sentence, such as "p = 0.012"."""
     return "p < 0.001" if p < 0.001 else f"p = {p:.3f}"
 
 
 def ratio(value: float) -> str:
-    """Return a ratio with three decimals, or fewer where it is large."""
+    """Return a ratio with three decimals, or with none from 100 on."""
     return f"{value:.3f}" if value < 100 else f"{value:,.0f}"
 
 
 def measured(value: float, error: float) -> str:
-    """Return a number with as many decimals as two digits of its error have."""
+    """Format a number with enough decimals to show two significant digits of its error."""
     decimals = max(0, 1 - math.floor(math.log10(error))) if error > 0 and math.isfinite(error) else 3
     return f"{value:,.{min(decimals, 12)}f}"
 

@@ -1,4 +1,4 @@
-"""The bins in which trees see a column."""
+"""The features of boosted trees, and the histogram bins into which their values fall."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ Integers = npt.NDArray[np.int64]
 
 @dataclass(frozen=True)
 class Feature:
-    """A number, yes or no, or whether the record has one level: in bins, of which bin 0 stands for no value.
+    """A binned feature: a number, a yes-no column, or the indicator of one level. Bin 0 holds missing values.
 
     Attributes:
-        level: Of a category, the one that it is about.
-        cells: Of a number, the last of the counted cells in each bin but the last one.
+        level: For a category, the index of the indicated level.
+        cells: For a number, the last cell of the initial counts in each bin but the last.
     """
 
     column: Column
@@ -61,7 +61,7 @@ class Feature:
 
 
 def last_cells(counts: Sequence[int], bins: int) -> Iterator[int]:
-    """Yield the cells with which bins end: where the running total reaches another j/(bins - 1) of all."""
+    """Yield the last cell of each quantile bin: where the running count reaches another j/(bins - 1) of the total."""
     total, running, reached = sum(counts), 0, 0
     for cell, count in enumerate(counts):
         running += count

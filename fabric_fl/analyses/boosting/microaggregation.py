@@ -1,4 +1,4 @@
-"""Records in groups that stay together: whatever is added up of them tells of whole groups."""
+"""Microaggregation: replace similar records by their group's mean, so that every sum covers whole groups."""
 
 from __future__ import annotations
 
@@ -14,45 +14,45 @@ Integers = npt.NDArray[np.int64]
 
 
 def groups_of(values: Float64, least: int) -> Iterator[npt.NDArray[Any]]:
-    """Yield the places of records that are alike, in groups of `least`; one of them may have nearly twice as many.
+    """Yield the indices of similar records in groups of `least`; one group may have nearly twice as many.
 
     Args:
-        values: What is to be alike, `[records, features]`. Where they spread most, they are parted first.
-        least: How many a group has.
+        values: Values by which similarity is measured, `[records, features]`. The widest feature is split first.
+        least: Minimum size of a group.
     """
-    left = [np.arange(len(values))]
-    while left:
-        places = left.pop()
-        ends = np.arange(least, len(places) - least + 1, least)
+    pending = [np.arange(len(values))]
+    while pending:
+        indices = pending.pop()
+        ends = np.arange(least, len(indices) - least + 1, least)
         if not len(ends):
-            if len(places):
-                yield places
+            if len(indices):
+                yield indices
             continue
-        widest = int(values[places].std(axis=0).argmax())
-        places = places[values[places, widest].argsort(kind="stable")]
-        sums = values[places, widest].cumsum()
-        low, high = sums[ends - 1] / ends, (sums[-1] - sums[ends - 1]) / (len(places) - ends)
-        end = ends[int((ends * (len(places) - ends) * (low - high) ** 2).argmax())]  # both sides are most alike
-        left += [places[:end], places[end:]]
+        widest = int(values[indices].std(axis=0).argmax())
+        indices = indices[values[indices, widest].argsort(kind="stable")]
+        sums = values[indices, widest].cumsum()
+        low, high = sums[ends - 1] / ends, (sums[-1] - sums[ends - 1]) / (len(indices) - ends)
+        end = ends[int((ends * (len(indices) - ends) * (low - high) ** 2).argmax())]  # least variance within the sides
+        pending += [indices[:end], indices[end:]]
 
 
 def alike(binned: Integers, answers: Float64, weights: Float64, least: int) -> tuple[Integers, Float64]:
-    """Return records of which all in a group have the same bins and the same answer: those of their mean.
+    """Return the bins and outcomes with each record's values replaced by the mean of its group.
 
-    Where most of a group lack a value, all of it does; so nothing is told but sums over whole groups.
+    If most of a group lack a value, the whole group lacks it. So only sums over whole groups are revealed.
 
     Args:
-        binned: `[features, records]`; bin 0 stands for no value.
-        answers: `[records]`.
-        weights: How much each feature matters, `[features]`.
-        least: How many records a group has.
+        binned: Bin of each record, `[features, records]`; bin 0 holds missing values.
+        answers: Outcomes, `[records]`.
+        weights: Importance of each feature, `[features]`.
+        least: Minimum number of records in a group.
     """
     spread = binned.std(axis=1)
     values = (binned * (weights / np.where(spread > 0, spread, 1))[:, np.newaxis]).T
-    told, said = np.empty_like(binned), np.empty_like(answers)
-    for places in groups_of(values, least):
-        given = (binned[:, places] > 0).sum(axis=1)
-        mean = np.rint(binned[:, places].sum(axis=1) / np.maximum(given, 1)).astype(np.int64)
-        told[:, places] = np.where(2 * given >= len(places), mean, 0)[:, np.newaxis]
-        said[places] = answers[places].mean()
-    return told, said
+    group_bins, group_answers = np.empty_like(binned), np.empty_like(answers)
+    for indices in groups_of(values, least):
+        given = (binned[:, indices] > 0).sum(axis=1)
+        mean = np.rint(binned[:, indices].sum(axis=1) / np.maximum(given, 1)).astype(np.int64)
+        group_bins[:, indices] = np.where(2 * given >= len(indices), mean, 0)[:, np.newaxis]
+        group_answers[indices] = answers[indices].mean()
+    return group_bins, group_answers

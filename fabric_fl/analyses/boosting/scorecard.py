@@ -1,4 +1,4 @@
-"""Trees of depth 1 as a scorecard: what each value of each column adds, for people who add by hand."""
+"""Trees of depth 1 as a scorecard: points for each value of each column, which can be added by hand."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ POINTS = (0.0, DOUBLING / math.log(2))
 
 @dataclass(frozen=True)
 class Scorecard:
-    """What trees of depth 1 add up to.
+    """The additive model that trees of depth 1 form.
 
     Attributes:
-        target: What they predict.
-        features: What they predict it from.
+        target: The outcome column.
+        features: The binned features.
         added: What each bin of each feature adds, `[features, bins]`.
         base: What is added for every record.
         center: With `scale`, turns a sum into the target's unit or into points.
@@ -77,7 +77,7 @@ def _least(feature: Feature, values: Float64) -> float:
 
 
 def _rows(feature: Feature, values: Float64) -> Iterator[tuple[int, dict[str, Any]]]:
-    """Yield a row for each range of values that add the same, with a bin of it; nothing of what never adds."""
+    """Yield a bin and a row for each range of values with equal points; nothing for a feature without points."""
     if not values.any():
         return
     column = feature.column.name

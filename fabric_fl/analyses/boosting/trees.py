@@ -1,11 +1,11 @@
-"""Boosted trees from histograms: each round adds up one level's, and everybody grows the same next level from them.
+"""Gradient-boosted trees from federated histograms: each round adds one level's histograms and grows that level.
 
-The model begins with what has been grown, which every organisation writes alike: so many levels, the splits and
-leaves of each tree, and what each feature has gained. Behind it stand the histograms of the newest level. What follows
-from them is a pure function of the model, so the last level need not be sent.
+The model begins with the trees so far, which every organisation writes identically: the number of levels, the splits
+and leaves of each tree, and each feature's gain. The histograms of the newest level follow. That level's splits are a
+pure function of the model, so the last level need not be sent.
 
 References:
-    Chen and Guestrin 2016, XGBoost: the gain of a split and the value of a leaf, from sums of slopes and curvatures.
+    Chen and Guestrin 2016, XGBoost: a split's gain and a leaf's value, from sums of gradients and Hessians.
 """
 
 from __future__ import annotations
@@ -33,23 +33,23 @@ from fabric_fl.data.table import Table
 
 KIND = "trees"
 BITS = 20
-"""Slopes, curvatures and leaves are whole numbers of 2^-20."""
+"""The fractional bits of gradients, Hessians and leaves, which are integer multiples of 2^-20."""
 
-_GROWN_WIDTH = 4  # digits of what all write alike
-_GAIN_BITS = 6  # gains are larger than what they are gains of
-_MOST = 4_000_000  # numbers of a model
-_TRIED = 30  # trees that say which columns matter
+_GROWN_WIDTH = 4  # digits per number of the shared trees
+_GAIN_BITS = 6  # fewer than BITS, because gains are larger
+_MAX_MODEL_SIZE = 4_000_000  # numbers in a model
+_IMPORTANCE_TREES = 30  # local trees that estimate feature importance
 
 
 @dataclass(frozen=True)
 class Grown:
-    """All that has been grown.
+    """The trees that have been grown so far.
 
     Attributes:
-        levels: How many levels, over all trees.
+        levels: Number of levels grown, over all trees.
         splits: `[trees, 2^depth - 1]`, breadth first: 0 for none, or 1 + feature * bins + the last bin that goes left.
         leaves: `[trees, 2^depth]`, in steps of 2^-20.
-        gains: What each feature's splits have gained together, in steps of 2^-6.
+        gains: Total gain of each feature's splits, in steps of 2^-6.
     """
 
     levels: int
@@ -63,14 +63,14 @@ class Grown:
     __hash__ = None  # type: ignore[assignment]
 
     def numbers(self) -> Integers:
-        """Return it as one list."""
+        """Return the trees as a flat vector."""
         parts = [np.array([self.levels]), self.splits.reshape(-1), self.leaves.reshape(-1), self.gains]
         return np.asarray(np.concatenate(parts), np.int64)
 
 
 @dataclass
-class _Own:
-    """An organisation's records, and what the first `trees` trees say of them: a whole tree never changes."""
+class _LocalRecords:
+    """An organisation's binned records, with the cached margins of the first `trees` trees, which are complete."""
 
     table: Table
     binned: Integers
@@ -80,13 +80,13 @@ class _Own:
 
 
 class Trees(Study):
-    """Boosted trees: so many `trees` of this `depth`, with XGBoost's `rate` and `penalty`.
+    """Gradient boosting with `trees` trees of this `depth`, and XGBoost's learning `rate` and L2 `penalty`.
 
-    They learn from `columns`, all otherwise, whose numbers are told in `bins`.
+    The features are the `columns`, by default all. Each number is divided into at most `bins` bins.
 
-    In each histogram an organisation tells no group of fewer than `least`. In a `strict` task, as new ones are unless
-    they say otherwise, the same groups of `least` records stay together in all histograms. In others the difference of
-    two histograms can tell of fewer.
+    No bin of an organisation's histogram describes fewer than `least` records. In a `strict` task, the default for new
+    ones, the same groups of `least` records stay together in all histograms. Otherwise the difference of two histograms
+    can disclose smaller groups.
     """
 
     options = COLUMNS | {
@@ -120,8 +120,8 @@ class Trees(Study):
         self.features = tuple(feature for name in dict.fromkeys(names) for feature in self._features(known[name]))
         given = {"columns": names, "trees": self.trees, "depth": self.depth, "rate": self.rate}
         self.fields |= given | {"penalty": self.penalty, "bins": self.bins} | ({"strict": True} if self.strict else {})
-        self._own: _Own | None = None
-        if self.size > _MOST:
+        self._own: _LocalRecords | None = None
+        if self.size > _MAX_MODEL_SIZE:
             raise StudyError("these trees are too large", remedy="Take fewer trees, bins or levels, or less depth.")
 
     def _features(self, column: Column) -> Iterator[Feature]:
@@ -161,7 +161,7 @@ class Trees(Study):
 
     @property
     def secrets(self) -> int:
-        """Return how many secret bytes hide what an organisation's digits are."""
+        """Return the number of secret bytes that randomise an organisation's digits; see `encoding.py`."""
         return self._added * (self.width - 1)
 
     @cached_property
@@ -175,10 +175,10 @@ class Trees(Study):
         )
 
     def written(self, model: Model) -> tuple[Grown, Integers]:
-        """Return what a committed model says was grown before its round, and the round's histograms.
+        """Return the trees that were grown before a committed model's round, and that round's combined histograms.
 
         Raises:
-            StudyError: The organisations did not write it alike (FL-MODEL-TREES).
+            StudyError: The organisations wrote different trees (FL-MODEL-TREES).
         """
         border = _GROWN_WIDTH * self._grown_count
         totals = encoding.totals(model[:border], self.organisations, _GROWN_WIDTH)
@@ -195,10 +195,10 @@ class Trees(Study):
         return grown, added[: math.prod(self._shape)].reshape(self._shape)
 
     def grown(self, model: Model | None) -> Grown:
-        """Return all that follows from a committed model; None for the initial one.
+        """Return the trees including the level that follows from a committed model; no trees for None.
 
         Raises:
-            StudyError: The organisations did not write it alike (FL-MODEL-TREES).
+            StudyError: The organisations wrote different trees (FL-MODEL-TREES).
         """
         return self._nothing if model is None else self._grow(*self.written(model))
 
@@ -220,19 +220,19 @@ class Trees(Study):
             splits[tree, (1 << level) - 1 + node] = split
             if split:
                 gains[(split - 1) // self.bins] += round(gain * 2.0 ** (_GAIN_BITS - BITS))
-            for side, (slope, curvature, count) in enumerate(sides):
+            for side, (gradient, hessian, count) in enumerate(sides):
                 if count:
                     start = (2 * node + side) * below
-                    leaves[tree, start : start + below] = self._leaf(slope, curvature)
+                    leaves[tree, start : start + below] = self._leaf(gradient, hessian)
         return Grown(grown.levels + 1, splits, leaves, gains)
 
     def _split(self, histogram: Integers) -> tuple[int, float, list[tuple[int, int, int]]]:
         """Return the best split of a node, its gain, and the sums `(g, h, n)` of both sides."""
         penalty, least = self.penalty * 2.0**BITS, self.terms.schema.least
-        whole = histogram[0].sum(axis=0)
+        total = histogram[0].sum(axis=0)
         left = histogram.cumsum(axis=1)[:, :-1]
-        right = whole - left
-        g, h = (whole[part].astype(np.float64) for part in (0, 1))
+        right = total - left
+        g, h = (total[part].astype(np.float64) for part in (0, 1))
         with np.errstate(all="ignore"):
             score = sum(
                 side[..., 0].astype(np.float64) ** 2 / (side[..., 1].astype(np.float64) + penalty)
@@ -243,7 +243,7 @@ class Trees(Study):
         gain = np.where(allowed, gain, 0.0)
         best = int(gain.argmax())  # the first of equals
         if gain.reshape(-1)[best] <= 0:
-            return 0, 0.0, [_sums(whole), (0, 0, 0)]
+            return 0, 0.0, [_sums(total), (0, 0, 0)]
         feature, last = divmod(best, self.bins - 1)
         code = 1 + feature * self.bins + last
         return code, float(gain[feature, last]), [_sums(left[feature, last]), _sums(right[feature, last])]
@@ -253,7 +253,7 @@ class Trees(Study):
 
     @property
     def start(self) -> int:
-        """Return what is predicted without any tree, in steps: the logarithm of yes to no, or the mean."""
+        """Return the base margin in steps of 2^-20: the overall log-odds, or 0, the mean of a scaled number."""
         if isinstance(self.target, Number):
             return 0
         _, no, yes = (self.terms.counts or {self.target.name: (0, 1, 1)})[self.target.name]
@@ -265,7 +265,7 @@ class Trees(Study):
         return (self.target.name,)
 
     def usable(self, table: Table) -> Table:
-        """Return the records that take part: trees need the answer alone."""
+        """Return the records that have an outcome. Trees accept missing values in all other columns."""
         return table.take(table.given(self.target.name))
 
     def binned(self, table: Table) -> Integers:
@@ -285,7 +285,7 @@ class Trees(Study):
         return np.asarray((code > 0) & (binned[feature, records] > last), np.int64)
 
     def margins(self, grown: Grown, binned: Integers, first: int = 0, until: int | None = None) -> Integers:
-        """Return what some of the trees add up to for each record, in steps."""
+        """Return each record's sum of leaf values over the trees from `first` to `until`, in steps of 2^-20."""
         sums = np.zeros(binned.shape[1], np.int64)
         for tree in range(first, self.trees if until is None else until):
             sums += grown.leaves[tree, self.paths(grown.splits[tree], binned, self.depth)]
@@ -295,10 +295,10 @@ class Trees(Study):
         """Return an organisation's histograms of the next level, `[node, feature, bin, (g, h, n)]`.
 
         Args:
-            grown: What the trees are so far.
-            binned: Its records; see `binned`.
-            answers: 0 and 1, or scaled numbers.
-            margins: What is predicted for them by all whole trees, in steps.
+            grown: The trees so far.
+            binned: The organisation's binned records; see `binned`.
+            answers: Outcomes: 0 and 1, or scaled numbers.
+            margins: Each record's margin from all complete trees, in steps of 2^-20.
         """
         sums = np.zeros(self._shape, np.int64)
         if len(answers) < self.terms.schema.least:
@@ -306,22 +306,22 @@ class Trees(Study):
         tree, level = divmod(grown.levels, self.depth)
         predicted = margins * 2.0**-BITS
         if isinstance(self.target, Number):
-            slope, curvature = predicted - answers, np.ones_like(answers)
+            gradient, hessian = predicted - answers, np.ones_like(answers)
         else:
             yes = 0.5 * (1 + np.tanh(0.5 * predicted))
-            slope, curvature = yes - answers, yes * (1 - yes)
-        weights = [np.rint(part * 2.0**BITS) for part in (slope, curvature)] + [np.ones_like(answers)]
+            gradient, hessian = yes - answers, yes * (1 - yes)
+        weights = [np.rint(part * 2.0**BITS) for part in (gradient, hessian)] + [np.ones_like(answers)]
         nodes = self._told_nodes(grown.splits[tree], binned, level)
         size = self._nodes * self.bins
         for feature, bins in enumerate(binned):
-            places = nodes * self.bins + bins
+            indices = nodes * self.bins + bins
             for part, weight in enumerate(weights):  # whole numbers below 2^53 add up exactly
-                added = np.bincount(places, weight, size).reshape(self._nodes, self.bins)
+                added = np.bincount(indices, weight, size).reshape(self._nodes, self.bins)
                 sums[:, feature, :, part] = added.astype(np.int64)
         return joined(sums, self.terms.schema.least)
 
     def _told_nodes(self, splits: Integers, binned: Integers, depth: int) -> Integers:
-        """Return the node in which each record is told: a side with too few of them goes with the other."""
+        """Return the node in which each record is counted. A side with too few local records joins the other side."""
         node = np.zeros(binned.shape[1], np.int64)
         records, least = np.arange(binned.shape[1]), self.terms.schema.least
         for level in range(depth):
@@ -332,39 +332,39 @@ class Trees(Study):
         return node
 
     def totals(self, table: Table, before: Model | None = None) -> Integers:
-        """Return all that was grown, and an organisation's histograms of the next level."""
+        """Return an organisation's update: the trees so far, followed by its histograms of the next level."""
         grown = self.grown(before)
         if self._own is None or self._own.table is not table:
             binned, answers = self.binned(table), self.answers(table)
             if self.strict and len(table):
                 binned, answers = alike(binned, answers, self._weights(binned, answers), self.terms.schema.least)
-            self._own = _Own(table, binned, answers, np.full(len(table), self.start, np.int64))
-        own, whole = self._own, grown.levels // self.depth
-        own.margins += self.margins(grown, own.binned, own.trees, whole)
-        own.trees = whole
+            self._own = _LocalRecords(table, binned, answers, np.full(len(table), self.start, np.int64))
+        own, complete_trees = self._own, grown.levels // self.depth
+        own.margins += self.margins(grown, own.binned, own.trees, complete_trees)
+        own.trees = complete_trees
         histograms = self.histograms(grown, own.binned, own.answers, own.margins)
         return np.concatenate([grown.numbers(), histograms.reshape(-1), np.array(self.flow_totals(), np.int64)])
 
     def _weights(self, binned: Integers, answers: Float64) -> Float64:
-        """Return how much each feature matters, by a few trees that an organisation grows alone and sends to nobody."""
+        """Return each feature's importance, from a few trees that the organisation grows locally and never sends."""
         fields = {name: value for name, value in self.fields.items() if name not in ("strict", FLOW)}
-        alone = Trees(self.kind, fields | {"organisations": 1, "trees": _TRIED}, without_privacy(self.terms))
-        grown, margins = alone._nothing, np.full(len(answers), self.start, np.int64)
-        for level in range(1, alone.rounds + 1):
-            grown = alone._grow(grown, alone.histograms(grown, binned, answers, margins))
+        local = Trees(self.kind, fields | {"organisations": 1, "trees": _IMPORTANCE_TREES}, without_privacy(self.terms))
+        grown, margins = local._nothing, np.full(len(answers), self.start, np.int64)
+        for level in range(1, local.rounds + 1):
+            grown = local._grow(grown, local.histograms(grown, binned, answers, margins))
             if level % self.depth == 0:
                 tree = level // self.depth
-                margins += alone.margins(grown, binned, tree - 1, tree)
+                margins += local.margins(grown, binned, tree - 1, tree)
         return np.asarray(np.sqrt(grown.gains / max(1.0, float(grown.gains.sum()))), np.float64)
 
     def digits(self, totals: Integers, secret: Secret | None) -> Float64:
-        """Return the numbers to send: first the trees so far, which everybody writes alike, then the own histograms."""
+        """Return the digits of the shared trees without a secret, followed by those of the histograms with it."""
         grown, own = totals[: self._grown_count], totals[self._grown_count :]
         hidden = None if secret is None else secret.reshape(len(own), -1)
         return np.concatenate([encoding.digits(grown, _GROWN_WIDTH), encoding.digits(own, self.width, hidden)])
 
     def answers(self, table: Table) -> Float64:
-        """Return what is to be predicted: 0 and 1, or scaled numbers."""
+        """Return the outcomes: 0 and 1, or scaled numbers."""
         values = in_units(self.target, table.values[self.target.name])
         if not isinstance(self.target, Number):
             return values
@@ -372,7 +372,7 @@ class Trees(Study):
         return (values - center) / scale
 
     def margins_of(self, model: Model | None, table: Table) -> Float64:
-        """Return what a model adds up to for each record: the logarithm of the odds, or a scaled number."""
+        """Return each record's margin: the predicted log-odds, or a scaled number."""
         return np.asarray((self.start + self.margins(self.grown(model), self.binned(table))) * 2.0**-BITS)
 
     def predictions(self, model: Model, table: Table) -> Float64:
@@ -384,7 +384,7 @@ class Trees(Study):
         return np.asarray(margins * scale + center)
 
     def outputs(self, model: Model, table: Table) -> dict[str, Float64]:
-        """Return what the model says of each record, by name."""
+        """Return the model's predictions for each record, by output name."""
         answers = self.predictions(model, table)
         return {self.target.name: answers} if isinstance(self.target, Number) else {"yes": answers, "no": 1 - answers}
 
@@ -403,7 +403,7 @@ class Trees(Study):
         return Scorecard(self.target, self.features, added, base, center, scale)
 
     def report(self, model: Model) -> Report:
-        """Return how much each column has helped; of trees of depth 1 a scorecard."""
+        """Return each column's importance by gain, or a scorecard for trees of depth 1."""
         grown = self.grown(model)
         flow = self.flow(model, 0) if self.has_flow else None  # Earlier versions did not even count the records.
         analysed = () if flow is None else (f"The trees were grown from {flow.summary}.", flow.sentence)
@@ -416,9 +416,9 @@ class Trees(Study):
             name = feature.column.name
             gains[name] = gains.get(name, 0.0) + float(grown.gains[index]) / 2**_GAIN_BITS
             uses[name] = uses.get(name, 0) + int(((grown.splits - 1) // self.bins == index)[grown.splits > 0].sum())
-        whole = sum(gains.values()) or 1.0
+        total_gain = sum(gains.values()) or 1.0
         records = [
-            {"column": name, "gain": gain, "share": gain / whole, "splits": uses[name]}
+            {"column": name, "gain": gain, "share": gain / total_gain, "splits": uses[name]}
             for name, gain in sorted(gains.items(), key=lambda pair: -pair[1])
         ]
         trees = grown.levels // self.depth
@@ -436,12 +436,12 @@ class Trees(Study):
 
 
 def _sums(side: Integers) -> tuple[int, int, int]:
-    slope, curvature, count = side.tolist()
-    return slope, curvature, count
+    gradient, hessian, count = side.tolist()
+    return gradient, hessian, count
 
 
 def not_alike() -> StudyError:
-    """Return what to say where organisations have written different trees."""
+    """Return the error for a model into which the organisations wrote different trees."""
     return StudyError(
         "the organisations did not write the same trees",
         code="FL-MODEL-TREES",
@@ -450,5 +450,5 @@ def not_alike() -> StudyError:
 
 
 def without_privacy(terms: DataSpec) -> DataSpec:
-    """Return terms whose histograms tell of single records, to compare with other programs."""
+    """Return the terms with a minimum cell size of 1, for local trees and for comparison with other programs."""
     return replace(terms, schema=replace(terms.schema, least=1))

@@ -22,7 +22,7 @@ _ROOT = 2147483647
 def to_xgboost(study: Trees, model: npt.NDArray[Any]) -> str:
     """Return a committed model as XGBoost's JSON.
 
-    What is predicted without any tree is in the first tree's leaves, because versions write `base_score` differently.
+    The base margin is added to the first tree's leaves, because XGBoost's versions write `base_score` differently.
     """
     grown = study.grown(model)
     number = isinstance(study.target, Number)
@@ -61,11 +61,11 @@ def to_xgboost(study: Trees, model: npt.NDArray[Any]) -> str:
 
 
 _NAMES = str.maketrans("[]<", "()(")
-"""XGBoost refuses these in names."""
+"""Replaces the characters that XGBoost rejects in feature names."""
 
 
 def _tree(study: Trees, grown: Grown, tree: int, values: npt.NDArray[np.float64]) -> dict[str, Any]:
-    """Write the nodes that are reached: where a node has no split, all go left and there is no other side."""
+    """Return one tree in XGBoost's format. A node without a split is replaced by its left child."""
     left: list[int] = []
     right: list[int] = []
     parents: list[int] = []

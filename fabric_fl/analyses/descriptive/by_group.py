@@ -1,8 +1,9 @@
-"""Groups beside each other, as in a journal's Table 1: means, quartiles and shares, and whether they differ.
+"""The rounds that compute a Table 1: means, quartiles and proportions by group, and the totals for their tests.
 
-The first round counts who is in each group and has a value, and who is in each cell of a number. The second one adds up
-what describes enough people, and counts each group in new cells, which gives quartiles. In the third one, each
-organisation reads the ranks of its own patients from these cells, and adds their sums. Counts of cells are rounded.
+The first round counts the people in each group who have each value, and those in each histogram cell of a number. The
+second adds the sums that cover enough people, and counts each group in refined cells, which gives quartiles. In the
+third, each organisation interpolates its patients' ranks from these cells, and adds their sums. Cell counts are
+rounded.
 """
 
 from __future__ import annotations
@@ -30,14 +31,14 @@ from fabric_fl.data.table import Table
 from fabric_fl.data.values import Mask
 
 OF_PATIENTS = 3
-"""The version that counts patients instead of records, and whose cells lie where people are (`quantile_bins.py`)."""
+"""The version that counts patients instead of records, and uses quantile cells (`quantile_bins.py`)."""
 
 COUNTING, ADDING, RANKING = range(3)
-"""What a round opens."""
+"""The phases, one for each round."""
 
 
 class Groups(MultiRoundStudy):
-    """A description of the groups of a column; `columns` says of which others, all of the schema's otherwise."""
+    """A Table 1: the `columns`, by default all others, described in each group of the column `by`."""
 
     options = COLUMNS | {"by": "the column whose groups are described"}
     rounds = 3
@@ -67,17 +68,17 @@ class Groups(MultiRoundStudy):
         self.fields |= {"v": self.version, "columns": names, "by": by.name}
 
     def check(self) -> None:
-        """Accept all that was counted."""
+        """Accept any initial counts."""
 
     @property
     def columns_read(self) -> tuple[str, ...]:
-        """Return the columns of which its sums tell something."""
+        """Return the table columns about which the totals reveal something."""
         read = {self.by.name, *(column.name for column in self.columns)}
         return tuple(column.name for column in self.terms.schema.columns if column.name in read)
 
     @property
     def left_out(self) -> str:
-        """Return why an organisation's other records take no part."""
+        """Return the reason why an organisation's other records are excluded."""
         return f"others have no value of {self.by.name}, or are of an organisation with fewer than {self._least}"
 
     @property
@@ -86,28 +87,28 @@ class Groups(MultiRoundStudy):
 
     @property
     def _told(self) -> int:
-        """Return how many groups, and values within them, the first round counts."""
+        """Return the number of counts of groups, and of values within groups, in the first round."""
         return levels(self.by) * (len(self.values) + 1)
 
     @property
     def _sizes(self) -> tuple[int, int, int]:
-        """Return how many totals each round opens."""
+        """Return the number of totals in each of the three rounds."""
         groups, numbers = levels(self.by), len(self.numbers)
         counted = self._told + (numbers * CELLS + 1 if self.version >= OF_PATIENTS else 0)
         return counted, groups * (3 * numbers + len(self.values)) + numbers * groups * CELLS, numbers * (groups + 1)
 
     @property
     def length(self) -> int:
-        """Return how many numbers everybody writes alike: the round, and what earlier ones have opened."""
+        """Return the length of the shared state: the phase, and the combined totals of earlier rounds."""
         return 1 + sum(self._sizes[:2])
 
     @property
     def room(self) -> int:
-        """Return how many totals a round opens at most."""
+        """Return the maximum number of totals in a round."""
         return max(self._sizes)
 
     def expected(self, before: Model | None) -> Float64:
-        """Return what everybody writes alike after the model before."""
+        """Return the shared state that every organisation must write after the model `before`."""
         if before is None:
             return np.zeros(self.length)
         alike, opened = self.parts_of(before)
@@ -132,14 +133,14 @@ class Groups(MultiRoundStudy):
         return of_enough_people(records) if self.version >= OF_PATIENTS else records
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
-        """Return what all write alike, and an organisation's own counts, sums or ranks."""
+        """Return an organisation's update: the shared state, followed by its counts, sums or ranks."""
         alike, plan = self.expected(before), self.terms.plan
         if self.version >= OF_PATIENTS:
             table = one_per_patient(table, self.by.name, None if plan is None else plan.model.get("time"))
         if alike[0] == COUNTING:
             return self.joint(alike, self._count(table))
-        there = self._there(alike)
-        own = self._add(table, there, alike) if alike[0] == ADDING else self._rank(table, there, alike)
+        publishable = self._there(alike)
+        own = self._add(table, publishable, alike) if alike[0] == ADDING else self._rank(table, publishable, alike)
         return self.joint(alike, encoding.steps(own, BITS))
 
     def _people(self, table: Table) -> People:
@@ -149,7 +150,7 @@ class Groups(MultiRoundStudy):
         return [np.asarray(table.values[self.by.name] == level) for level in range(levels(self.by))]
 
     def _has(self, table: Table) -> list[tuple[str, Mask]]:
-        """Return who has each value: a number that is known, or a level."""
+        """Return a label and a mask of the records for each value: a number that is known, or a level."""
         return [
             (
                 f"{column.name} {level}",
@@ -159,16 +160,16 @@ class Groups(MultiRoundStudy):
         ]
 
     def _count(self, table: Table) -> encoding.Integers:
-        people, told = self._people(table), list[int]()
+        people, counts = self._people(table), list[int]()
         for number, group in enumerate(self._groups(table)):
             label = f"{self.by.name} {number}"
-            told.append(people.told(group, label))
-            told += [people.told(group & has, f"{label}|{value}") for value, has in self._has(table)]
+            counts.append(people.told(group, label))
+            counts += [people.told(group & has, f"{label}|{value}") for value, has in self._has(table)]
         if self.version >= OF_PATIENTS:
             for column in self.numbers:
-                told += self._in_cells(table, column, first_ends(self.terms, column), table.given(column.name), "all")
-            told.append(int(table.by_group().max(initial=-1) + 1 < len(table)))
-        return np.array(told, object)
+                counts += self._in_cells(table, column, first_ends(self.terms, column), table.given(column.name), "all")
+            counts.append(int(table.by_group().max(initial=-1) + 1 < len(table)))
+        return np.array(counts, object)
 
     def _in_cells(self, table: Table, column: Number, ends: Sequence[int], chosen: Mask, label: str) -> list[int]:
         """Return rounded counts of some records in the cells with these ends."""
@@ -188,25 +189,26 @@ class Groups(MultiRoundStudy):
         return (np.pad(ends, (0, CELLS + 1 - len(ends)), "edge") + 0.5) / 10.0**column.decimals
 
     def _there(self, alike: Float64) -> Mask:
-        """Return of which groups and values is told: whatever follows from it is of enough people, too."""
+        """Return a mask of the publishable `[groups, values]`, such that no small count follows by subtraction."""
         counted = alike[1 : 1 + self._told].astype(np.int64)
-        told = GroupCounts.of(counted.astype(object))
-        enough, sizes = (part.reshape(levels(self.by), -1) for part in (told.enough(self._least), told.sizes))
-        there = enough[:, 1:] & enough[:, :1]
+        counts = GroupCounts.of(counted.astype(object))
+        enough, sizes = (part.reshape(levels(self.by), -1) for part in (counts.enough(self._least), counts.sizes))
+        publishable = enough[:, 1:] & enough[:, :1]
         for column in self.columns:
             places = [place for place, (other, _) in enumerate(self.values) if other is column]
             if len(places) == 1:
                 continue
             groups = np.flatnonzero(enough[:, 0])
-            left = [place for place in places if there[groups, place].all()]
-            while left and len(left) < len(places):  # what the others have together follows from the group's size
-                rest = [place for place in places if place not in left]
-                if (sizes[groups][:, [place + 1 for place in rest]].sum(axis=1) >= 2 * self._least).all():
+            shown = [place for place in places if publishable[groups, place].all()]
+            # Secondary suppression: the suppressed levels' total follows from the group's size.
+            while shown and len(shown) < len(places):
+                suppressed = [place for place in places if place not in shown]
+                if (sizes[groups][:, [place + 1 for place in suppressed]].sum(axis=1) >= 2 * self._least).all():
                     break
-                left.remove(min(left, key=lambda place: int(sizes[groups, place + 1].min())))
+                shown.remove(min(shown, key=lambda place: int(sizes[groups, place + 1].min())))
             for place in places:
-                there[:, place] &= place in left
-        return np.asarray(there)
+                publishable[:, place] &= place in shown
+        return np.asarray(publishable)
 
     def _scaled(self, column: Number, table: Table) -> Float64:
         center, scale = map(float, self.terms.scaling[column.name])
@@ -247,24 +249,24 @@ class Groups(MultiRoundStudy):
         return alike[len(alike) - count :].reshape(len(self.numbers), levels(self.by), CELLS)
 
     def _rank(self, table: Table, there: Mask, alike: Float64) -> Float64:
-        """Return the sums of the ranks, from 0 to 1, that an organisation reads for its records from all cells."""
-        groups, told = self._groups(table), np.zeros((len(self.numbers), levels(self.by) + 1))
+        """Return an organisation's sums of ranks, from 0 to 1, interpolated from the combined cell counts."""
+        groups, sums = self._groups(table), np.zeros((len(self.numbers), levels(self.by) + 1))
         for place, (column, _) in enumerate(self.values):
             if not isinstance(column, Number):
                 continue
             index, known = self.numbers.index(column), table.given(column.name)
-            whole = np.concatenate([[0.0], np.cumsum(self._cells(alike)[index].sum(axis=0))])
-            if not whole[-1]:
+            cumulative = np.concatenate([[0.0], np.cumsum(self._cells(alike)[index].sum(axis=0))])
+            if not cumulative[-1]:
                 continue
             ranks = np.interp(
-                in_units(column, table.values[column.name]), self._edges(column, alike), whole / whole[-1]
+                in_units(column, table.values[column.name]), self._edges(column, alike), cumulative / cumulative[-1]
             )
             for number, group in enumerate(groups):
                 if there[number, place]:
                     chosen = ranks[group & known]
-                    told[index, number] = chosen.sum()
-                    told[index, -1] += (chosen * chosen).sum()
-        return told.reshape(-1)
+                    sums[index, number] = chosen.sum()
+                    sums[index, -1] += (chosen * chosen).sum()
+        return sums.reshape(-1)
 
     def report(self, model: Model) -> Report:
         """Return the table of groups."""
@@ -277,7 +279,7 @@ class Groups(MultiRoundStudy):
         return table1(described, self.flow(model, sum(described.sizes)))
 
     def _found(self, alike: Float64, opened: encoding.Integers) -> Table1Totals:
-        """Return what the rounds have opened, after the last one."""
+        """Return the combined totals of all three rounds."""
         groups, numbers = levels(self.by), len(self.numbers)
         counted = GroupCounts.of(alike[1 : 1 + self._told].astype(np.int64).astype(object))
         reader = Reader(alike[1 + self._sizes[0] :])

@@ -1,4 +1,4 @@
-"""One record for each patient, so that a table of patients does not count their visits."""
+"""Collapse a table to one record per patient, so that descriptive statistics do not count visits."""
 
 from __future__ import annotations
 

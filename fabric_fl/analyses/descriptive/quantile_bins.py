@@ -1,7 +1,7 @@
-"""Cells of a number that lie where the people are, so that quartiles and ranks of skewed values can be read from them.
+"""Quantile cells: histogram bins with about equal counts, from which quartiles and ranks of skewed values are read.
 
-Each count gives the cells of the next one. Values are whole steps of the column's last decimal, and a cell holds the
-values after one end, up to and including the next. Only integers are used, so that all organisations get the same ends.
+Each count determines the cells of the next one. Values are in units of the column's last decimal, and a cell holds the
+values above one end, up to and including the next. Only integers are used, so that all organisations get the same ends.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from itertools import accumulate, pairwise
 from fabric_fl.data.schema import CELLS, Number
 from fabric_fl.data.spec import DataSpec
 
-_FEWEST = 16
-_PEOPLE = 20  # in each cell, if there are enough for the fewest cells
+_MIN_CELLS = 16
+_PEOPLE_PER_CELL = 20  # unless that gives fewer than the minimum of cells
 
 
 def first_ends(terms: DataSpec, column: Number) -> list[int]:
@@ -30,13 +30,13 @@ def next_ends(ends: Sequence[int], people: Sequence[int]) -> list[int]:
     A value that many people have gets its own cell, and the ranges without people at both sides get theirs.
 
     Args:
-        ends: Of the cells that were counted.
-        people: How many are in each.
+        ends: Ends of the cells that were counted.
+        people: Number of people in each of these cells.
     """
     below = [0, *accumulate(people[: len(ends) - 1])]
     if not below[-1]:
         return sorted(set(ends))
-    count = min(max(below[-1] // _PEOPLE, _FEWEST), CELLS - 2)
+    count = min(max(below[-1] // _PEOPLE_PER_CELL, _MIN_CELLS), CELLS - 2)
     inner = []
     for part in range(1, count):
         cell = bisect_left(below, -(-part * below[-1] // count)) - 1

@@ -1,7 +1,8 @@
-"""Means, shares and correlations of columns, in which nobody is left out for being rare.
+"""Summary statistics: the rounds that compute means, proportions and correlations, without excluding rare records.
 
-The first round counts whom each column tells apart, the second one adds up those columns that tell of enough people.
-Where only a few lack a value, they count with the mean of their organisation, so that no two sums differ by them.
+The first round counts the people in each column's groups, and the second adds the sums of the columns whose groups are
+large enough. If only a few records lack a value, it is replaced by their organisation's mean, so that no two sums
+differ by just those records.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ from fabric_fl.data.values import Mask
 
 
 class Description(MultiRoundStudy):
-    """A description of the data; `columns` says of which, all of the schema's otherwise."""
+    """Summary statistics of the `columns`, by default all of the schema's."""
 
     options = COLUMNS | {"by": "a column whose groups are described side by side, as in a journal's Table 1"}
     rounds = 2
@@ -40,17 +41,18 @@ class Description(MultiRoundStudy):
     def _prepare(self) -> None:
         self.columns = chosen_columns(self.terms.schema, self._names)
         names = [column.name for column in self.columns]
-        told = tuple(replace(column, flagged=False) for column in self.terms.schema.columns)  # gaps are counted anyway
-        schema = replace(self.terms.schema, columns=told)
+        # Missing values are counted separately.
+        unflagged = tuple(replace(column, flagged=False) for column in self.terms.schema.columns)
+        schema = replace(self.terms.schema, columns=unflagged)
         self.design = Design(replace(self.terms, schema=schema), names, {}, ())
         self.fields |= {"v": VERSION, "columns": names}
 
     def check(self) -> None:
-        """Accept all that was counted."""
+        """Accept any initial counts."""
 
     @property
     def left_out(self) -> str:
-        """Return why an organisation's other records take no part."""
+        """Return the reason why an organisation's other records are excluded."""
         return f"an organisation takes part with {self.terms.schema.least} or more"
 
     @cached_property
@@ -59,18 +61,18 @@ class Description(MultiRoundStudy):
 
     @cached_property
     def _of(self) -> tuple[int, ...]:
-        """Return of which column of the table each column of numbers is made."""
+        """Return the index of the table column from which each variable is made."""
         names = [column.name for column in self.columns]
         return tuple(names.index(term.factors[0].column.name) for term in self.design.terms.terms)
 
     @property
     def length(self) -> int:
-        """Return how many numbers everybody writes alike: what the first round has counted."""
+        """Return the length of the shared state, which holds the first round's counts."""
         return 1 + self.design.groups + len(self.columns) + 2 * len(self._pairs)
 
     @property
     def room(self) -> int:
-        """Return how many totals a round opens at most."""
+        """Return the maximum number of totals in a round."""
         count = len(self.design)
         return max(self.length, count * (count + 1) + 2 * count * count)
 
@@ -79,28 +81,28 @@ class Description(MultiRoundStudy):
         return table if len(table) >= self.terms.schema.least else table.take(np.zeros(len(table), np.bool_))
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
-        """Return what all write alike, and an organisation's own counts or sums."""
+        """Return an organisation's update: the shared state, followed by its counts or sums."""
         alike = self.expected(before)
         return self.joint(alike, self._sums(table, self.counted(alike)) if before is not None else self._count(table))
 
     def _count(self, table: Table) -> encoding.Integers:
         people, known = People(table, self.terms.schema.least, self.chance), self._known(table)
-        told = [len(table), *self.design.count(table, people, any_sums=True)]
+        counts = [len(table), *self.design.count(table, people, any_sums=True)]
         names = [column.name for column in self.columns]
-        told += [
+        counts += [
             people.told(~given, f"{name} lacking", exactly_none=True) for name, given in zip(names, known, strict=True)
         ]
         for first, second in self._pairs:
-            for one, other in ((first, second), (second, first)):
-                label = f"{names[one]} known, {names[other]} lacking"
-                told.append(people.told(known[one] & ~known[other], label, exactly_none=True))
-        return np.array(told, object)
+            for present, absent in ((first, second), (second, first)):
+                label = f"{names[present]} known, {names[absent]} lacking"
+                counts.append(people.told(known[present] & ~known[absent], label, exactly_none=True))
+        return np.array(counts, object)
 
     def _known(self, table: Table) -> list[Mask]:
         return [table.given(column.name) for column in self.columns]
 
     def counted(self, alike: Float64) -> Counted:
-        """Return what the counts say."""
+        """Decode the first round's counts, and decide which sums may be published."""
         reader, least = Reader(alike.astype(np.int64)), self.terms.schema.least
         records = int(reader.take(1)[0])
         verdicts = self.design.judge(reader.take(self.design.groups), least)
@@ -111,7 +113,8 @@ class Description(MultiRoundStudy):
         cells_fine = iter((cells.enough(least) | (cells.sizes == 0)).tolist())
         together = np.ones((len(self.columns), len(self.columns)), np.bool_)
         for first, second in self._pairs:
-            for one, other in ((first, second), (second, first)):  # whom sums of the first have, and of both have not
+            # The records in one column's sums but not in the joint sums must not be few.
+            for one, other in ((first, second), (second, first)):
                 cell = next(cells_fine)
                 if not (filled[other] or (fine[other] if filled[one] else cell)):
                     together[first, second] = together[second, first] = False
@@ -119,7 +122,7 @@ class Description(MultiRoundStudy):
         return Counted(self.terms, self.columns, self.design, records, verdicts, lacking, filled, together)
 
     def _sums(self, table: Table, counts: Counted) -> encoding.Integers:
-        """Return the sums of those columns that are left, over the records that have a value in both of each two."""
+        """Return the sums of the kept variables, for each pair over the records that have both values."""
         count, of = len(self.design), list(self._of)
         upper = np.triu_indices(count)
         known, values, squares, products = (np.zeros((count, count)) for _ in range(4))
@@ -129,22 +132,22 @@ class Description(MultiRoundStudy):
             x = self.design.terms.matrix(table, rows)
             given = np.column_stack([mask[rows] for mask in self._known(table)])[:, of]
             x = np.where(given, x, means)
-            there = (given | counts.filled[of]).astype(np.float64)
-            x *= there
-            known += there.T @ there
-            values += x.T @ there
-            squares += (x * x).T @ there
+            included = (given | counts.filled[of]).astype(np.float64)
+            x *= included
+            known += included.T @ included
+            values += x.T @ included
+            squares += (x * x).T @ included
             products += x.T @ x
         kept = counts.verdicts.kept
-        told = counts.together[np.ix_(of, of)] & kept & kept[:, np.newaxis]
+        publishable = counts.together[np.ix_(of, of)] & kept & kept[:, np.newaxis]
         for part in (known, values, squares, products):
-            part[~told] = 0.0
+            part[~publishable] = 0.0
         return encoding.steps(
             np.concatenate([known[upper], values.reshape(-1), squares.reshape(-1), products[upper]]), BITS
         )
 
     def _means(self, table: Table) -> Float64:
-        """Return the organisation's own mean of each column of numbers."""
+        """Return the organisation's mean of each variable."""
         total, number = np.zeros(len(self.design)), np.zeros(len(self.design))
         for rows in parts(len(table)):
             given = np.column_stack([mask[rows] for mask in self._known(table)])[:, list(self._of)]

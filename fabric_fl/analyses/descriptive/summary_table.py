@@ -1,4 +1,4 @@
-"""The table of a description: a row for each number, for yes, and for each level."""
+"""The table of summary statistics: a row for each number, yes-no column and level."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Counted:
         columns: The columns of the table that are described.
         design: Their encoding as numbers.
         records: The number of records.
-        verdicts: Which columns of numbers are added up.
+        verdicts: Status of each variable; only kept ones are summed.
         lacking: For each column, the number of missing values, rounded to a multiple of three; 0 only if none is.
         filled: For each column, whether so few values are missing that the mean replaces them.
         together: For each pair of columns, whether their joint sums may be published, `[columns, columns]`.
@@ -45,16 +45,22 @@ class Counted:
 
 
 def described(counts: Counted, totals: Float64, flow: Flow) -> Report:
-    """Return what the counts of the first round and the totals of the second say of each column."""
+    """Return the table of summary statistics, from the first round's counts and the second round's totals."""
     records = list(_records(counts, totals))
     target = counts.terms.schema.column(counts.terms.schema.target)
     name = f"{target.name}: yes" if isinstance(target, YesNo) else target.name
-    told = name if any(record["term"] == name for record in records) else None
+    target_term = name if any(record["term"] == name for record in records) else None
     return Report(
         title=f"{flow.summary}. {flow.sentence}",
         flow=flow,
-        header=("", "known", "mean or share", "deviation", *([f"correlation with {told}"] if told else [])),
-        lines=[_line(counts, record, told) for record in records],
+        header=(
+            "",
+            "known",
+            "mean or share",
+            "deviation",
+            *([f"correlation with {target_term}"] if target_term else []),
+        ),
+        lines=[_line(counts, record, target_term) for record in records],
         records=records,
         facts={"records": counts.records},
         notes=tuple(_notes(counts)),
@@ -62,7 +68,7 @@ def described(counts: Counted, totals: Float64, flow: Flow) -> Report:
 
 
 def _records(counts: Counted, numbers: Float64) -> Iterator[dict[str, Any]]:
-    """Yield what is told of each number, of yes, and of each level."""
+    """Yield the mean, standard deviation and correlations of each number, yes-no column and level."""
     count = len(counts.design)
     reader, upper = Reader(numbers), np.triu_indices(count)
     known, products = np.zeros((count, count)), np.zeros((count, count))
@@ -75,7 +81,7 @@ def _records(counts: Counted, numbers: Float64) -> Iterator[dict[str, Any]]:
         variances = squares / known - means * means
         correlations = (products / known - means * means.T) / np.sqrt(variances * variances.T)
     rows = [(column, level) for column in counts.columns for level in _levels(column)]
-    signs = [_place(counts, column, level) for column, level in rows]
+    signs = [_variable_and_sign(counts, column, level) for column, level in rows]
     names = [column.name if level is None else f"{column.name}: {level_name(column, level)}" for column, level in rows]
     for name, (column, level), (place, sign) in zip(names, rows, signs, strict=True):
         index = counts.columns.index(column)
@@ -90,25 +96,25 @@ def _records(counts: Counted, numbers: Float64) -> Iterator[dict[str, Any]]:
             if isinstance(column, Number):
                 center, scale = map(float, counts.terms.scaling[column.name])
                 mean, deviation = mean * scale + center, deviation * scale
-            record |= {"mean": _none(mean if sign > 0 else 1 - mean), "deviation": _none(deviation)}
-            for other, (there, way) in zip(names, signs, strict=True):
-                if there is not None:
-                    record[f"r {other}"] = _none(sign * way * correlations[place, there])
+            record |= {"mean": _finite_or_none(mean if sign > 0 else 1 - mean), "deviation": _finite_or_none(deviation)}
+            for other, (other_place, other_sign) in zip(names, signs, strict=True):
+                if other_place is not None:
+                    record[f"r {other}"] = _finite_or_none(sign * other_sign * correlations[place, other_place])
         elif level is not None and (share := _base_share(counts, means, column, level)) is not None:
             record |= {"mean": share, "deviation": math.sqrt(share * (1 - share))}
-        yield record | {"why": None if record["mean"] is not None else _why(counts, name)}
+        yield record | {"why": None if record["mean"] is not None else _why_suppressed(counts, name)}
 
 
 def summed_rows(counts: Counted) -> list[dict[str, Any]]:
-    """Return for each row from which sums it follows, and from which count how many lack a value.
+    """Return for each table row the position of its sums and of its count of missing values, for the browser.
 
-    `place` is its column of numbers, with `sign` -1 where that is of the other one of two levels. The largest level of
-    a category has none, and is what the levels in `base` leave.
+    `place` is the index of its variable, with `sign` -1 if that variable indicates the other of two levels. The largest
+    level of a category has no variable: its proportion is the remainder of the levels in `base`.
     """
     rows: list[dict[str, Any]] = []
     for index, column in enumerate(counts.columns):
         for level in _levels(column):
-            place, sign = _place(counts, column, level)
+            place, sign = _variable_and_sign(counts, column, level)
             name = column.name if level is None else f"{column.name}: {level_name(column, level)}"
             center, scale = map(float, counts.terms.scaling[column.name]) if level is None else (0.0, 1.0)
             counted_gap = place is None or bool(counts.filled[index])
@@ -119,15 +125,15 @@ def summed_rows(counts: Counted) -> list[dict[str, Any]]:
 
 
 def _kept_beside(counts: Counted, column: Column, level: int) -> list[int] | None:
-    """Return the columns of numbers of a category's other levels, where this one is the largest; None otherwise."""
+    """Return the kept indicators of a category's other levels if this level is the largest, else None."""
     places = counts.design.alternatives.get(column.name, ())
     if not places or counts.verdicts.why[places[level]] != BASE:
         return None
     return [place for place in places if counts.verdicts.why[place] == KEPT]
 
 
-def _why(counts: Counted, name: str) -> str:
-    """Return why nothing is told of a row."""
+def _why_suppressed(counts: Counted, name: str) -> str:
+    """Return the reason why a row has no statistics."""
     verdicts, place = counts.verdicts, counts.design.places.get((name,))
     least = counts.terms.schema.least
     if place is not None and verdicts.why[place] == SAME:
@@ -140,14 +146,14 @@ def _why(counts: Counted, name: str) -> str:
 
 
 def _levels(column: Column) -> tuple[int | None, ...]:
-    """Return of which levels there is a row: of a number one for itself, of yes and no one for yes."""
+    """Return the levels that get a row: None for a number, only yes for a yes-no column, else all."""
     if isinstance(column, Number):
         return (None,)
     return (1,) if isinstance(column, YesNo) else tuple(range(levels(column)))
 
 
-def _place(counts: Counted, column: Column, level: int | None) -> tuple[int | None, int]:
-    """Return the column of numbers for a row; -1 with it where that is of the other one of two levels."""
+def _variable_and_sign(counts: Counted, column: Column, level: int | None) -> tuple[int | None, int]:
+    """Return the index of a row's variable if it is kept, and -1 if it indicates the other of two levels, else 1."""
     name = column.name if level is None else f"{column.name}: {level_name(column, level)}"
     place, sign = counts.design.places.get((name,)), 1
     if place is None and level is not None:
@@ -156,12 +162,12 @@ def _place(counts: Counted, column: Column, level: int | None) -> tuple[int | No
 
 
 def _base_share(counts: Counted, means: Float64, column: Column, level: int) -> float | None:
-    """Return the share of a category's largest level, which the sums have no column for; None of a small one."""
+    """Return the proportion of a category's largest level, which has no indicator; None for any other level."""
     kept = _kept_beside(counts, column, level)
     return None if kept is None else 1 - math.fsum(float(means[place, place]) for place in kept)
 
 
-def _none(value: float) -> float | None:
+def _finite_or_none(value: float) -> float | None:
     return float(value) if math.isfinite(value) else None
 
 

@@ -1,10 +1,10 @@
-"""The table of groups, with the tests that journals print beside it; after a randomised trial there are none.
+"""Table 1: characteristics by group with the usual tests, which are omitted if the groups were randomised.
 
 References:
-    Welch 1951, On the Comparison of Several Mean Values; of two groups this is his t-test.
-    Kruskal and Wallis 1952; of two groups this is the test of Mann and Whitney.
-    Pearson 1900 without Yates's correction, and Fisher's exact test where there are two groups and two levels.
-    CONSORT 2010, item 15: groups that were drawn by lot are not tested against each other.
+    Welch 1951, On the Comparison of Several Mean Values; for two groups this is Welch's t-test.
+    Kruskal and Wallis 1952; for two groups this is the Mann-Whitney test.
+    Pearson 1900 without Yates's correction, and Fisher's exact test for two groups and two levels.
+    CONSORT 2010, item 15: randomised groups are not tested against each other.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from fabric_fl.data.schema import Column, Number, YesNo
 from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.values import Mask
 
-_QUARTERS = (0.25, 0.5, 0.75)
+_QUARTILES = (0.25, 0.5, 0.75)
 
 
 @dataclass(frozen=True)
@@ -70,8 +70,8 @@ def table1(found: Table1Totals, flow: Flow) -> Report:
     trial = plan is not None and plan.trial and plan.about == found.by.name
     is_tested, records, lines = found.are_independent and not trial, [], []
     for column in found.columns:
-        for told, record in _rows(found, column, names, tested=is_tested):
-            lines.append(told)
+        for line, record in _rows(found, column, names, tested=is_tested):
+            lines.append(line)
             records += record
     groups = [f"{found.by.name}: {name} (about {size:,})" for name, size in zip(names, found.sizes, strict=True)]
     return Report(
@@ -127,31 +127,33 @@ def _rows(
         yield from _of_number(found, column, names, tested=tested)
         return
     places = [place for place, (other, _) in enumerate(found.values) if other is column]
-    counts, there = found.counts[:, places], found.there[:, places]
-    known = there.any(axis=0)
-    p = _shares_p(counts[:, known][there.any(axis=1)]) if known.any() and tested else None
+    counts, publishable = found.counts[:, places], found.there[:, places]
+    known = publishable.any(axis=0)
+    p = _independence_p(counts[:, known][publishable.any(axis=1)]) if known.any() and tested else None
     totals = counts.sum(axis=1)
     shown = places[1:] if isinstance(column, YesNo) else places
     for number, place in enumerate(shown):
         level = level_name(column, int(found.values[place][1] or 0))
         inside = places.index(place)
-        cells, made = [], []
+        cells, records = [], []
         for group, name in enumerate(names):
-            count = float(counts[group, inside]) if there[group, inside] else None
-            share = None if count is None or not _whole(known) else count / totals[group]
+            count = float(counts[group, inside]) if publishable[group, inside] else None
+            share = None if count is None or not _has_all_levels(known) else count / totals[group]
             cells.append(
-                _few(found) if count is None else f"{count:,.0f}" + ("" if share is None else f" ({share:.1%})")
+                _suppressed_cell(found)
+                if count is None
+                else f"{count:,.0f}" + ("" if share is None else f" ({share:.1%})")
             )
-            made.append(_record(f"{column.name}: {level}", name, people=count, share=share, p=p))
-        yield (f"{column.name}: {level}", *cells, *([p_value(p) if not number else ""] if tested else [])), made
+            records.append(_record(f"{column.name}: {level}", name, people=count, share=share, p=p))
+        yield (f"{column.name}: {level}", *cells, *([p_value(p) if not number else ""] if tested else [])), records
 
 
-def _whole(known: np.ndarray[tuple[int], np.dtype[np.bool_]]) -> bool:
-    """Return whether all levels are told, so that shares add up to 1."""
+def _has_all_levels(known: np.ndarray[tuple[int], np.dtype[np.bool_]]) -> bool:
+    """Return whether all levels are published, so that their proportions add up to 1."""
     return bool(known.all())
 
 
-def _few(found: Table1Totals) -> str:
+def _suppressed_cell(found: Table1Totals) -> str:
     return f"fewer than {2 * found.terms.schema.least} in a group"
 
 
@@ -165,47 +167,51 @@ def _of_number(
 ) -> Iterator[tuple[tuple[str, ...], list[dict[str, Any]]]]:
     index = [each for each in found.columns if isinstance(each, Number)].index(column)
     people, total, squares = found.moments[index].T
-    there = people > 1
+    has_values = people > 1
     center, scale = map(float, found.terms.scaling[column.name])
     with np.errstate(all="ignore"):
         means = total / people
         deviations = np.sqrt(np.maximum(squares - total * means, 0) / (people - 1))
-    p = _means_p(people[there], means[there], deviations[there]) if tested else None
-    rank_p = _ranks_p(people[there], found.ranks[index, :-1][there], float(found.ranks[index, -1])) if tested else None
-    first, second, made = [], [], []
+    p = _welch_p(people[has_values], means[has_values], deviations[has_values]) if tested else None
+    rank_p = (
+        _kruskal_wallis_p(people[has_values], found.ranks[index, :-1][has_values], float(found.ranks[index, -1]))
+        if tested
+        else None
+    )
+    mean_cells, median_cells, records = [], [], []
     for group, name in enumerate(names):
-        if not there[group]:
-            first.append(_few(found))
-            second.append("")
-            made.append(_record(column.name, name))
+        if not has_values[group]:
+            mean_cells.append(_suppressed_cell(found))
+            median_cells.append("")
+            records.append(_record(column.name, name))
             continue
         mean, deviation = float(means[group]) * scale + center, float(deviations[group]) * scale
-        quarters = _quarters(found.edges[index], found.cells[index, group])
+        quartiles = _quartiles(found.edges[index], found.cells[index, group])
         if found.is_of_patients:
-            quarters = tuple(round(value, column.decimals) for value in quarters)
-        first.append(f"{measured(mean, deviation / 10)} ({measured(deviation, deviation / 10)})")
-        low, middle, high = (measured(value, deviation / 10) for value in quarters)
-        second.append(f"{middle} ({low} to {high})")
-        values = dict(zip(("lower_quartile", "median", "upper_quartile"), quarters, strict=True))
-        made.append(
+            quartiles = tuple(round(value, column.decimals) for value in quartiles)
+        mean_cells.append(f"{measured(mean, deviation / 10)} ({measured(deviation, deviation / 10)})")
+        low, middle, high = (measured(value, deviation / 10) for value in quartiles)
+        median_cells.append(f"{middle} ({low} to {high})")
+        values = dict(zip(("lower_quartile", "median", "upper_quartile"), quartiles, strict=True))
+        records.append(
             _record(column.name, name, people=float(people[group]), mean=mean, deviation=deviation, p=p, rank_p=rank_p)
             | values
         )
     label = f"{column.name}, {column.unit}" if column.unit else column.name
-    yield (label, *first, *([p_value(p)] if tested else [])), made
-    yield (f"{column.name}, median (quartiles)", *second, *([p_value(rank_p)] if tested else [])), []
+    yield (label, *mean_cells, *([p_value(p)] if tested else [])), records
+    yield (f"{column.name}, median (quartiles)", *median_cells, *([p_value(rank_p)] if tested else [])), []
 
 
-def _quarters(edges: Float64, cells: Float64) -> tuple[float, ...]:
+def _quartiles(edges: Float64, cells: Float64) -> tuple[float, ...]:
     """Return the quartiles of a group whose values are known by cell."""
     if not cells.sum():
         return (math.nan,) * 3
-    whole = np.concatenate([[0.0], np.cumsum(cells)]) / cells.sum()
-    return tuple(float(np.interp(quarter, whole, edges)) for quarter in _QUARTERS)
+    cumulative = np.concatenate([[0.0], np.cumsum(cells)]) / cells.sum()
+    return tuple(float(np.interp(quarter, cumulative, edges)) for quarter in _QUARTILES)
 
 
-def _means_p(people: Float64, means: Float64, deviations: Float64) -> float | None:
-    """Return the p of Welch's test of whether these means are equal."""
+def _welch_p(people: Float64, means: Float64, deviations: Float64) -> float | None:
+    """Return the p-value of Welch's test that these means are equal."""
     if len(people) < 2 or (deviations <= 0).any():
         return None
     groups, weights = len(people), people / deviations**2
@@ -216,8 +222,8 @@ def _means_p(people: Float64, means: Float64, deviations: Float64) -> float | No
     return f_p(value, groups - 1, (groups**2 - 1) / 3 / odd)
 
 
-def _ranks_p(people: Float64, ranks: Float64, squares: float) -> float | None:
-    """Return the p of the test of whether ranks differ, by everybody's sums of them."""
+def _kruskal_wallis_p(people: Float64, ranks: Float64, squares: float) -> float | None:
+    """Return the p-value of the Kruskal-Wallis test, from the combined sums of ranks."""
     total = float(people.sum())
     if len(people) < 2 or not total:
         return None
@@ -229,8 +235,8 @@ def _ranks_p(people: Float64, ranks: Float64, squares: float) -> float | None:
     return chi_squared_p((total - 1) * between / spread, len(people) - 1)
 
 
-def _shares_p(counts: Float64) -> float | None:
-    """Return the p of the test of whether groups, `[groups, levels]`, have the same shares."""
+def _independence_p(counts: Float64) -> float | None:
+    """Return the p-value of Pearson's chi-squared test, or Fisher's for two by two, for `[groups, levels]`."""
     counts = counts[:, counts.any(axis=0)]
     if len(counts) < 2 or counts.shape[1] < 2:
         return None
@@ -242,17 +248,17 @@ def _shares_p(counts: Float64) -> float | None:
 
 
 def _fisher(counts: Float64) -> float:
-    """Return the two-sided p of Fisher's exact test: of all tables with these sums, those that are no likelier."""
+    """Return the two-sided p-value of Fisher's exact test: the probability of all tables that are no likelier."""
     first, second = (round(float(number)) for number in counts.sum(axis=1))
     yes, here = round(float(counts[:, 0].sum())), round(float(counts[0, 0]))
 
     def likely(number: int) -> float:
-        return _ways(first, number) + _ways(second, yes - number) - _ways(first + second, yes)
+        return _log_binomial(first, number) + _log_binomial(second, yes - number) - _log_binomial(first + second, yes)
 
     limit = likely(here) + 1e-7
     numbers = range(max(0, yes - second), min(first, yes) + 1)
     return min(1.0, math.fsum(math.exp(value) for value in map(likely, numbers) if value <= limit))
 
 
-def _ways(total: int, chosen: int) -> float:
+def _log_binomial(total: int, chosen: int) -> float:
     return math.lgamma(total + 1) - math.lgamma(chosen + 1) - math.lgamma(total - chosen + 1)

@@ -13,7 +13,7 @@ from fl_chaincode.records import Task
 
 
 def take_part_in_curves(member: OrganisationContext, task: Task, choices: RunOptions) -> None:
-    """Take part in the curves that a task's plan has beside its result, if the others do so, too."""
+    """Take part in the survival curves that a task's plan adds, if the other organisations do too."""
     try:
         curves = member.outage.call_with_retry(partial(curves_task, member.ledger, member.store, task), choices.stop)
         if curves is not None:
@@ -22,5 +22,5 @@ def take_part_in_curves(member: OrganisationContext, task: Task, choices: RunOpt
                 curves.id,
                 replace(choices, stop=JoinDeadline(member.ledger, curves, choices.stop), progress=None),
             )
-    except FabricFLError as error:  # the result itself is there
+    except FabricFLError as error:  # The main result is not affected.
         member.notify(f"Your organisation does not take part in the survival curves of {task.id}: {error.message}")

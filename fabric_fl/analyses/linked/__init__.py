@@ -1,5 +1,5 @@
-"""One regression over columns that different organisations hold, none of which anybody else reads.
+"""Linked analyses (vertical federated learning): a regression on columns that different organisations keep private.
 
-docs/crossing-protocol.md is the protocol: what is written there gives the same bytes here. Importing this loads numpy,
+The code implements the four-party secure computation of docs/crossing-protocol.md, byte for byte. It needs numpy,
 cryptography, `fabric_fl.data` and `fabric_fl.analyses`.
 """

@@ -1,4 +1,4 @@
-"""Columns of different organisations as columns of numbers: what all know of them, and what each brings."""
+"""The design matrix of a linked regression: which organisation holds each predictor, and each holder's input."""
 
 from __future__ import annotations
 
@@ -24,21 +24,21 @@ from fabric_fl.data.values import Integers, missing_in
 
 LINEAR, LOGISTIC = "linear", "logistic"
 _BITS = {LINEAR: 16, LOGISTIC: 13}
-_MOST_SQUARES = 2.0**61
+_MAX_SUM_OF_SQUARES = 2.0**61
 
 
 class Joint:
-    """The columns of one cross-industry regression.
+    """The predictors and outcome of one linked regression, across all holders.
 
     Args:
         kind: `linear` or `logistic`.
         fields: The options of the task's model: `columns` and `reference`.
-        terms: Of the task, with its `crossing`.
+        terms: The task's data specification, with its `crossing`.
 
     Attributes:
-        fields: The options as the task's record is to have them.
-        whole: The schema with numbers as the tables have them.
-        owners: Whose each column of numbers is, in the order of `predictors` without the intercept; the target's last.
+        fields: The options as the task's record stores them.
+        whole: The schema before numbers are cut into levels.
+        owners: MSP id of the holder of each predictor, in order and without the intercept, then of the target.
 
     Raises:
         StudyError: The options do not fit the schema.
@@ -76,13 +76,13 @@ class Joint:
 
     @property
     def bits(self) -> tuple[int, ...]:
-        """Return by how many bits each column is scaled up: those of 0 and 1 are not."""
+        """Return the number of fractional bits of each column; 0 for indicators."""
         scaled = [any(factor.kind == "number" for factor in term.factors) for term in self.predictors.terms[1:]]
         return tuple(_BITS[self.kind] * is_scaled for is_scaled in (*scaled, self.kind == LINEAR))
 
     @property
     def plan(self) -> Plan:
-        """Return what all seats know."""
+        """Return the public description of the columns, which all parties know."""
         return Plan(
             is_logistic=self.kind == LOGISTIC,
             owners=self.owners,
@@ -93,24 +93,24 @@ class Joint:
         )
 
     def usable(self, table: Table) -> Table:
-        """Return the records of an organisation's table that have all values which it brings."""
+        """Return an organisation's records that are complete in the columns that it contributes."""
         own = [column for column in self.predictors.columns if column.name in table.values]
         target = [self.target.name] if self.target.name in table.values else []
         return table.take(complete(table, own, target))
 
     def brought(self, owner: str, table: Table, people: Mapping[str, Sequence[str]]) -> Brought:
-        """Return what an organisation brings.
+        """Return an organisation's input: linkage keys and fixed-point columns.
 
         Args:
-            owner: Its MSP id.
-            table: Its usable records.
-            people: By word, what each of them has under its header.
+            owner: The organisation's MSP id.
+            table: The organisation's usable records.
+            people: Each record's text in each identifying field, by the field's name.
 
         Raises:
             CrossingError: A column has extreme values (FL-CROSS-APART), or singles people out (FL-CROSS-GROUPS).
         """
         numbers = self._numbers(owner, self._levelled(table))
-        if (numbers.astype(np.float64) ** 2).sum(axis=1).max(initial=0.0) >= _MOST_SQUARES:
+        if (numbers.astype(np.float64) ** 2).sum(axis=1).max(initial=0.0) >= _MAX_SUM_OF_SQUARES:
             raise apart("a column has extreme values")
         self._require_groups(owner, numbers)
         return Brought(self._keys(people, len(table)), numbers.view(np.uint64))
@@ -134,7 +134,7 @@ class Joint:
         return np.asarray(np.stack(scaled), np.int64)
 
     def _require_groups(self, owner: str, numbers: np.ndarray[Any, np.dtype[np.int64]]) -> None:
-        """Refuse here what the others would refuse later, and say which column it is."""
+        """Reject indicators that the other parties would reject later, and name the column."""
         own = [place for place, known in enumerate(self.owners) if known == owner]
         chosen = [row for row, place in enumerate(own) if not self.bits[place]]
         table = np.concatenate([np.ones((1, numbers.shape[1]), np.int64), numbers[chosen]])
@@ -159,7 +159,7 @@ class Joint:
         )
 
     def _levelled(self, table: Table) -> Table:
-        """Return the table with the levels of its numbers that are cut."""
+        """Return the table with each number that has `cuts` replaced by its level."""
         values: dict[str, Integers] = {}
         for name in table.values:
             column = self.whole.column(name)
@@ -172,7 +172,7 @@ class Joint:
         return replace(table, values=values)
 
     def _keys(self, people: Mapping[str, Sequence[str]], records: int) -> list[list[Key]]:
-        """Return the words of each rule by which each person is known."""
+        """Return each record's linkage key under each rule: its normalised identifying fields."""
         words = self.crossing.words
         known = {
             word: list(texts) if words[word] == "date" else [alike(words[word], word, text) for text in texts]
@@ -190,6 +190,6 @@ class Joint:
 
 
 def used(keys: Sequence[Sequence[Key]]) -> int:
-    """Return how many records have a key that no other of them has."""
+    """Return the number of records with at least one linkage key that is unique in the table."""
     times = Counter((rule, key) for record in keys for rule, key in enumerate(record) if key)
     return sum(any(times[rule, key] == 1 for rule, key in enumerate(record)) for record in keys)

@@ -1,4 +1,4 @@
-"""What keeps the columns of different organisations from being analysed together."""
+"""The errors of linked analyses."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ class MessageError(FabricFLError):
     """A message is not what its exchange wants.
 
     Attributes:
-        name: Of the message.
-        seats: Whose fault it can be.
+        name: Name of the message.
+        seats: The parties that may be at fault.
     """
 
     code = "FL-EXCHANGE-MESSAGE"

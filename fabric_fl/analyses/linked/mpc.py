@@ -1,7 +1,7 @@
-"""Numbers in four parts, of which each seat lacks one, and the moves by which seats compute with them.
+"""Four-party secure computation (MPC) with replicated secret sharing: each party holds three of four shares.
 
-All is arithmetic on unsigned 64-bit integers modulo 2^64, as in numpy. docs/crossing-protocol.md says why each
-message tells its reader nothing.
+The code calls a party a seat, and a share a part. All arithmetic is on unsigned 64-bit integers modulo 2^64, as in
+numpy. docs/crossing-protocol.md explains why each message reveals nothing to its reader.
 
 References:
     Dalskov, Escudero and Keller 2021, Fantastic Four: Honest-Majority Four-Party Secure Computation with Malicious
@@ -24,7 +24,7 @@ from fl_chaincode.canonical import H
 
 UInt64 = npt.NDArray[np.uint64]
 Parts = list[UInt64 | None]
-"""Part i of a table, `[rows, people]`; None is the one that this seat lacks."""
+"""The four additive shares of a table, each `[rows, people]`; None for the share that this party lacks."""
 Shape = tuple[int, ...]
 
 SEATS = (0, 1, 2, 3)
@@ -53,11 +53,11 @@ def others(*seats: int) -> tuple[int, ...]:
 
 @dataclass(frozen=True)
 class Received:
-    """What an exchange has brought.
+    """The messages that a party has received in one exchange.
 
     Attributes:
-        messages: Those that the seat wanted to read, by name.
-        sizes: Bytes of every message of the exchange.
+        messages: The messages that the party reads, by name.
+        sizes: Size in bytes of every message of the exchange.
         digests: SHA-256 of every message, as 64 hex digits.
     """
 
@@ -68,15 +68,15 @@ class Received:
 
 @dataclass
 class Exchange:
-    """What one seat does in one exchange: it writes messages, and takes up those of others.
+    """One party's side of one communication step: the messages that it writes, and those that it reads.
 
     Attributes:
-        number: From 1.
-        me: The seat.
-        keys: K_i of the other seats.
-        written: Its own messages, by name.
-        names: Those of all messages.
-        progress: What people read meanwhile.
+        number: Number of the exchange, from 1.
+        me: This party's seat.
+        keys: The key K_i of each other seat i.
+        written: This party's messages, by name.
+        names: Names of all messages of the exchange.
+        progress: Status text that is shown during the exchange.
     """
 
     number: int
@@ -93,10 +93,10 @@ class Exchange:
         return tuple(sorted(self._readers))
 
     def take(self, received: Received) -> None:
-        """Take up what the others have written.
+        """Pass each received message to the callback that `expect` registered.
 
         Raises:
-            MessageError: A message has another size than it must have.
+            MessageError: A message has the wrong size.
         """
         for name, (shape, reader) in self._readers.items():
             message = received.messages[name]
@@ -107,25 +107,25 @@ class Exchange:
             reader(message.reshape(shape))
 
     def write(self, name: str, numbers: UInt64) -> None:
-        """Write a message of one's own; its name ends with this seat among its writers."""
+        """Add a message from this party. Its name ends with the seats of its writers."""
         self.names.add(name)
         self.written[name] = numbers
 
     def expect(self, name: str, shape: Shape | None = None, reader: Callable[[UInt64], None] | None = None) -> None:
-        """Note a message of others, and who takes it up, if this seat reads it; -1 stands for a length of any size."""
+        """Register another party's message, with a callback if this party reads it. -1 in `shape` allows any length."""
         self.names.add(name)
         if reader is not None and shape is not None:
             self._readers[name] = shape, reader
 
     def masked(self, label: str, seat: int, name: str, shape: Shape) -> UInt64:
-        """Return a keystream that hides something of a message from a seat."""
+        """Return the keystream that masks a message from `seat`, which lacks the key."""
         return stream(self.keys[seat], f"{label}/{self.number}/{name}", shape)
 
     def bring(self, name: str, owner: int, shape: Shape, numbers: UInt64 | None) -> Parts:
-        """Bring a table that only its owner knows.
+        """Secret-share a table that only its owner knows.
 
         Returns:
-            Its parts; that of the owner is there after `take`.
+            The table's shares. The share with the owner's index is available after `take`.
         """
         full, parts = f"{name}.{owner}", Parts(4 * [None])
         for seat in others(owner, self.me):
@@ -142,14 +142,14 @@ class Exchange:
     def share(
         self, name: str, authors: tuple[int, int], shape: Shape, numbers: Callable[[], UInt64], into: Parts
     ) -> None:
-        """Add a table that two seats know to the parts of another one.
+        """Secret-share a table that two parties know, and add its shares to `into`.
 
         Args:
-            name: Of the message, without its authors.
-            authors: The two, ascending.
-            shape: Of the table.
-            numbers: Returns it; asked of the authors alone.
-            into: Is added to; what a message brings is there after `take`.
+            name: Name of the message, without its authors.
+            authors: The two seats that know the table, ascending.
+            shape: Shape of the table.
+            numbers: Function that returns the table. Only the authors call it.
+            into: Shares to add to, in place. They are complete after `take`.
         """
         first, last = others(*authors)
         full = f"{name}.{authors[0]}{authors[1]}"
@@ -166,13 +166,13 @@ class Exchange:
             self.expect(full)
 
     def open(self, name: str, shape: Shape, terms: Callable[[int, int], UInt64], hidden: int | None = None) -> UInt64:
-        """Open a sum of products to all, or to all but one seat.
+        """Reveal a sum of products to all parties, or to all but one.
 
         Args:
-            name: Of the message, without its authors.
-            shape: Of the sum.
-            terms: Returns, for i and j, what follows from parts i and j; asked where this seat knows both.
-            hidden: The seat that does not learn it.
+            name: Name of the message, without its authors.
+            shape: Shape of the sum.
+            terms: Function that returns the terms from shares i and j. It is called only if this party holds both.
+            hidden: The seat that does not learn the sum.
 
         Returns:
             The sum, which is complete after `take`; nothing but zeros for the hidden seat.
@@ -221,9 +221,9 @@ def opened_product(x: Parts, y: Parts) -> Callable[[int, int], UInt64]:
 
 
 def opened_alone(x: Parts, y: Parts, weights: UInt64) -> Callable[[int, int], UInt64]:
-    """Return the terms of Σ x·y, number by number, over each half of the people that `weights` has as a row of 0 and 1.
+    """Return the terms of the elementwise Σ x·y over each subset of people that a 0-1 row of `weights` selects.
 
-    They are `[halves, rows]`.
+    The terms have the shape `[subsets, rows]`; see `Exchange.open`.
     """
 
     def terms(i: int, j: int) -> UInt64:
@@ -239,18 +239,18 @@ def opened_alone(x: Parts, y: Parts, weights: UInt64) -> Callable[[int, int], UI
 
 
 def constant(people: int, me: int) -> Parts:
-    """Return the parts of the public constant 1 for each person, `[1, people]`."""
+    """Return the shares of the public constant 1 for each person, `[1, people]`."""
     zeros = np.zeros((1, people), np.uint64)
     return [None if part == me else zeros + np.uint64(part == 0) for part in SEATS]
 
 
 def nothing(shape: Shape, me: int) -> Parts:
-    """Return the parts of zeros."""
+    """Return the shares of a table of zeros."""
     return [None if part == me else np.zeros(shape, np.uint64) for part in SEATS]
 
 
 def mapped(change: Callable[..., UInt64], *tables: Parts) -> Parts:
-    """Return what a function makes of each part that is known."""
+    """Apply a function to the tables share by share, skipping the share that this party lacks."""
     return [None if any(part is None for part in parts) else change(*parts) for parts in zip(*tables, strict=True)]
 
 
@@ -260,7 +260,7 @@ def writers(name: str) -> tuple[int, ...]:
 
 
 def known(parts: Parts, seat: int) -> UInt64:
-    """Return a part that this seat does not lack."""
+    """Return the share with this index, which this party must hold."""
     part = parts[seat]
     if part is None:
         raise ValueError(f"this party lacks part {seat}")

@@ -1,7 +1,7 @@
-"""One seat's part in a round, exchange by exchange; it talks to nobody itself.
+"""One party's side of the protocol for a linked regression, as a generator of exchanges without any I/O.
 
-Whoever runs it posts what an exchange has written, waits for the others, and sends what came. So the same program runs
-in a task and in memory, and a restart that sends the same from the beginning ends where it had stopped.
+The caller posts each exchange's messages, waits for the other parties, and sends the replies into the generator. So the
+same code runs in a task and in memory, and replaying the replies after a restart restores its state.
 """
 
 from __future__ import annotations
@@ -47,14 +47,14 @@ from fabric_fl.analyses.linked.sigmoid import factors, waves
 from fabric_fl.analyses.regression.design_matrix import Float64
 
 PAIR = "fl/cross/pair/v1"
-"""What the secrets of a pair are for."""
+"""The domain separator of the secrets that two parties share."""
 
 HASHES, SUMS = 2, 6
 """The exchanges in which holders send the hashes of their people, and in which products across holders are opened."""
 
 _BLOCK = 1 << 17  # people whose sines are sent together
 _HALVES = 64
-_MOST_PEOPLE, _MOST_NUMBERS = 1 << 20, 1 << 24
+_MAX_PEOPLE, _MAX_NUMBERS = 1 << 20, 1 << 24
 _REACH, _PERIOD, _ROOM = 64, 32, 12
 _USUAL_STEPS = 8
 
@@ -63,15 +63,15 @@ Steps = Generator[Exchange, Received, "Outcome"]
 
 @dataclass(frozen=True)
 class Plan:
-    """What all know of the columns, from the task's record.
+    """The public description of a linked regression's columns, from the task's record.
 
     Attributes:
         is_logistic: Whether the regression is logistic; else it is linear.
-        owners: Whose each column is, by MSP id: in the order of the model, the target last.
-        bits: By how many bits each is scaled up.
-        records: How many records each holder may bring.
-        rules: How many ways there are to know a person.
-        least: So many people must have each column of 0 and 1, and so many not.
+        owners: MSP id of each column's holder, in the order of the model, with the target last.
+        bits: Number of fractional bits of each column.
+        records: Maximum number of records of each holder.
+        rules: Number of linkage rules.
+        least: Minimum number of people with each value of an indicator.
     """
 
     is_logistic: bool
@@ -82,18 +82,18 @@ class Plan:
     least: int
 
     def of(self, holder: str) -> tuple[int, ...]:
-        """Return which columns are a holder's."""
+        """Return the indices of a holder's columns."""
         return tuple(place for place, owner in enumerate(self.owners) if owner == holder)
 
 
 @dataclass(frozen=True)
 class Seating:
-    """A round, and who sits where in it.
+    """A round, and the assignment of organisations to its four seats.
 
     Attributes:
         opened: Id of the transaction that opened the round.
         names: MSP ids by seat.
-        me: The own seat.
+        me: This party's seat.
     """
 
     task: str
@@ -105,18 +105,18 @@ class Seating:
 
 @dataclass(frozen=True)
 class Brought:
-    """What a holder brings.
+    """A holder's private input to a linked regression.
 
     Attributes:
-        keys: Of each record and rule, the words by which a person is known.
-        columns: Whole numbers, `[columns, records]`.
+        keys: Linkage key of each record under each rule.
+        columns: Fixed-point values, `[columns, records]`.
     """
 
     keys: Sequence[Sequence[Key]] = field(repr=False)
     columns: UInt64 = field(repr=False)
 
     def ordered(self, own: bytes, opened: str) -> Brought:
-        """Return the records in an order that nobody else knows, and that does not follow from the file's."""
+        """Return the records in a secret pseudorandom order that does not depend on their order in the file."""
         rows = np.ascontiguousarray(self.columns.T.astype("<u8"))
         ranks = [
             hashed("fl/cross/order/v1", own, opened, *(word for key in keys for word in key or ("",)), row.tobytes())
@@ -128,11 +128,11 @@ class Brought:
 
 @dataclass(frozen=True)
 class Outcome:
-    """What a seat publishes at the end.
+    """What a party publishes at the end of the protocol.
 
     Attributes:
-        pieces: The messages of the final sums that it has written, by name.
-        beta: The coefficients at which slope and weight were taken; None for a linear regression.
+        pieces: This party's messages of the final sums, by name.
+        beta: The coefficients at which score and information were computed; None for a linear regression.
     """
 
     pieces: Mapping[str, UInt64]
@@ -140,14 +140,14 @@ class Outcome:
 
 
 class Seat:
-    """A seat in one round.
+    """One of the four parties in a round of a linked regression.
 
     Args:
-        plan: Of the task.
-        seating: Of the round.
-        key: The own masking key of the task.
+        plan: Public description of the task's columns.
+        seating: The round and its parties.
+        key: This party's masking key for the task.
         publics: The others' public keys, by MSP id.
-        brought: What this seat brings; None for one without columns.
+        brought: This party's input; None if it holds no columns.
     """
 
     def __init__(
@@ -167,11 +167,11 @@ class Seat:
         self._period = _PERIOD
 
     def run(self) -> Steps:
-        """Yield each exchange, and be sent what it has brought.
+        """Yield each exchange of the protocol. The caller sends back the messages that it has received.
 
         Raises:
             CrossingError: The task cannot go on.
-            MessageError: Somebody has sent what does not belong there.
+            MessageError: A party has sent an invalid message.
         """
         yield from self._make_keys()
         lists = yield from self._hash_names()
@@ -192,12 +192,12 @@ class Seat:
         return Exchange(next(self._numbers), self._me, self._keys, progress=progress)
 
     def _opened(self, exchange: Exchange, name: str) -> Generator[Exchange, Received, None]:
-        """Keep the own messages of a sum that goes into the result."""
+        """Run an exchange that reveals a sum, and keep this party's messages for the result."""
         exchange.take((yield exchange))
         known = {full: piece for full, piece in self._pieces.items() if full.partition(".")[0] != name}
         self._pieces = known | {full: piece.reshape(-1) for full, piece in exchange.written.items()}
 
-    # ---------------------------------------------------------------- who is common
+    # ---------------------------------------------------------------- record linkage
 
     def _make_keys(self) -> Generator[Exchange, Received, None]:
         seating, me = self._seating, self._me
@@ -212,12 +212,12 @@ class Seat:
         for key in SEATS:
             maker, *readers = others(key)
             if me == maker:
-                made = hashed("fl/cross/key/v1", self._key.private, seating.opened, seating.number, key)
-                self._keys[key] = made
+                new_key = hashed("fl/cross/key/v1", self._key.private, seating.opened, seating.number, key)
+                self._keys[key] = new_key
             for reader in readers:
                 name = f"key{key}{reader}.{maker}"
                 if me == maker:
-                    exchange.write(name, np.frombuffer(made, "<u8") ^ pad(key, reader))
+                    exchange.write(name, np.frombuffer(new_key, "<u8") ^ pad(key, reader))
                 elif me == reader:
                     exchange.expect(name, (4,), self._key_reader(key, pad(key, maker)))
                 else:
@@ -231,7 +231,7 @@ class Seat:
         return read
 
     def _hash_names(self) -> Generator[Exchange, Received, dict[str, UInt64]]:
-        """Return the lists of names that this seat compares, by message."""
+        """Exchange the hashed linkage keys, and return the lists that this party compares, by message name."""
         exchange, rules = self._exchange("comparing names"), self._plan.rules
         lists: dict[str, UInt64] = {}
         for key in SEATS:
@@ -275,7 +275,7 @@ class Seat:
     def _compare(
         self, lists: Mapping[str, UInt64]
     ) -> Generator[Exchange, Received, tuple[dict[int, Places], list[UInt64]]]:
-        """Return which record stands at each place, as far as this seat knows it, and the places of all matches."""
+        """Return the holders' permutations that this party knows, and the permuted positions of all matches."""
         exchange = self._exchange("comparing names")
         orders = {
             seat: record_linkage.places(self._keys[seat], self._records[seat])
@@ -302,7 +302,7 @@ class Seat:
         return orders, [pairs[other] for other in self._following]
 
     def _require_enough(self) -> None:
-        """Refuse so few people that a holder could work out single ones."""
+        """Reject an overlap so small that a holder could solve for individuals, or too large to compute."""
         names, people = self._seating.names, self._people
         most = max(self._columns, key=lambda seat: (len(self._columns[seat]), -seat))
         columns = len(self._columns[most])
@@ -316,11 +316,11 @@ class Seat:
                 remedy="No column has been sent. Use fewer columns or levels, or ask organisations that have more "
                 "people in common.",
             )
-        if people > _MOST_PEOPLE or people * (len(self._plan.owners) + 1) > _MOST_NUMBERS:
+        if people > _MAX_PEOPLE or people * (len(self._plan.owners) + 1) > _MAX_NUMBERS:
             raise CrossingError(
                 f"{people:,} people with {len(self._plan.owners)} columns are more than this analysis takes",
                 code="FL-CROSS-MANY",
-                remedy=f"Take a sample of at most {_MOST_PEOPLE:,} people, and fewer columns.",
+                remedy=f"Take a sample of at most {_MAX_PEOPLE:,} people, and fewer columns.",
             )
 
     # ---------------------------------------------------------------- columns
@@ -328,44 +328,44 @@ class Seat:
     def _join(
         self, orders: Mapping[int, Places], pairs: Sequence[UInt64]
     ) -> Generator[Exchange, Received, tuple[list[str], dict[int, Parts]]]:
-        """Return the digests of all messages, and the parts of each holder's columns for the common people."""
+        """Return the digests of all messages, and the shares of each holder's columns for the linked people."""
         places = dict(zip((self._first, *self._following), record_linkage.common(pairs), strict=True))
         self._people = len(places[self._first])
         self._require_enough()
         exchange = self._exchange(f"{self._people:,} people in common")
         own: dict[int, Parts] = {}
-        whole: dict[int, Parts] = {}
+        all_records: dict[int, Parts] = {}
         for holder, columns in self._columns.items():
             shape = len(columns), self._people
             mine = self._brought.columns if self._me == holder and self._brought is not None else None
-            whole[holder] = exchange.bring("columns", holder, (len(columns), self._records[holder]), mine)
+            all_records[holder] = exchange.bring("columns", holder, (len(columns), self._records[holder]), mine)
             own[holder] = nothing(shape, self._me)
             for seat in others(holder):
                 authors = others(holder, seat)
 
                 def taken(holder: int = holder, seat: int = seat) -> UInt64:
-                    return known(whole[holder], seat)[:, orders[holder][places[holder]]]
+                    return known(all_records[holder], seat)[:, orders[holder][places[holder]]]
 
                 exchange.share(f"columns{holder}", (authors[0], authors[1]), shape, taken, own[holder])
         received = yield exchange
         exchange.take(received)
         for holder, parts in own.items():
-            if self._me != holder:  # who does not know which of its people these are
-                brought = known(whole[holder], holder)[:, orders[holder][places[holder]]]
+            if self._me != holder:  # The holder does not know which of its people were linked.
+                brought = known(all_records[holder], holder)[:, orders[holder][places[holder]]]
                 parts[holder] = known(parts, holder) + brought
         return [received.digests[name] for name in sorted(exchange.names)], own
 
     def _look_at_columns(self, digests: Sequence[str], own: Mapping[int, Parts]) -> Generator[Exchange, Received, None]:
-        """Refuse columns of 0 and 1 that hold something else, or show a few people."""
+        """Reject indicators that hold values other than 0 and 1, or that single out a few people."""
         exchange = self._exchange(f"{self._people:,} people in common")
         numbers = stream(hashed("fl/cross/halves/v1", *digests), "halves", (self._people,))
         halves = (numbers >> np.arange(_HALVES, dtype=np.uint64)[:, np.newaxis]) & np.uint64(1)
-        one = constant(self._people, self._me)
+        ones = constant(self._people, self._me)
         opened: dict[int, tuple[UInt64, UInt64]] = {}
         for holder, columns in self._columns.items():
             chosen = [place for place, column in enumerate(columns) if not self._plan.bits[column]]
-            z = mapped(lambda first, part, chosen=chosen: np.concatenate([first, part[chosen]]), one, own[holder])
-            less = mapped(lambda part, first: part - first, z, one)
+            z = mapped(lambda first, part, chosen=chosen: np.concatenate([first, part[chosen]]), ones, own[holder])
+            less = mapped(lambda part, first: part - first, z, ones)
             width = len(chosen) + 1
             counts = exchange.open(f"counts{holder}", (width, width), opened_product(z, z), holder)
             wrong = exchange.open(f"halves{holder}", (_HALVES, width), opened_alone(z, less, halves), holder)
@@ -384,18 +384,18 @@ class Seat:
         """Return the table of all columns: the constant first, the target last."""
         rows = {column: (seat, row) for seat, columns in self._columns.items() for row, column in enumerate(columns)}
         places = [rows[column] for column in range(len(rows))]
-        one = constant(self._people, self._me)
+        ones = constant(self._people, self._me)
         return [
             None
             if part == self._me
-            else np.concatenate([known(one, part), *(known(own[seat], part)[[row]] for seat, row in places)])
+            else np.concatenate([known(ones, part), *(known(own[seat], part)[[row]] for seat, row in places)])
             for part in SEATS
         ]
 
     # ---------------------------------------------------------------- the logistic regression
 
     def _fit(self, products: Products, columns: Parts) -> Generator[Exchange, Received, Float64]:
-        """Open what the regression asks for, until it ends."""
+        """Fit the logistic regression by revealing each sum that it requests, and return its coefficients."""
         inputs = mapped(lambda part: np.ascontiguousarray(part[:-1]), columns)
         path, opened = logistic(products), None
         while True:
@@ -404,16 +404,18 @@ class Seat:
             except StopIteration as end:
                 beta: Float64 = end.value
                 return beta
-            told = f"{self._people:,} people in common · step {wanted.step} of about {max(_USUAL_STEPS, wanted.step)}"
-            curve = yield from self._curve(wanted.beta, products, inputs, told, weighed=wanted.weighed)
+            progress = (
+                f"{self._people:,} people in common · step {wanted.step} of about {max(_USUAL_STEPS, wanted.step)}"
+            )
+            curve = yield from self._curve(wanted.beta, products, inputs, progress, weighed=wanted.weighed)
             width = len(wanted.beta)
             if not wanted.weighed:
-                exchange = self._exchange(told)
+                exchange = self._exchange(progress)
                 total = exchange.open("slope", (width, 1), opened_product(inputs, curve))
                 yield from self._opened(exchange, "slope")
                 opened = signed(total)[:, 0]
                 continue
-            exchange = self._exchange(told)
+            exchange = self._exchange(progress)
             weighed = mapped(lambda part, w: part * w, inputs, curve)
             for i, j in PAIRS:
                 authors = others(i, j)
@@ -423,7 +425,7 @@ class Seat:
 
                 exchange.share("wx", (authors[0], authors[1]), (width, self._people), crossed, weighed)
             exchange.take((yield exchange))
-            exchange = self._exchange(told)
+            exchange = self._exchange(progress)
             total = exchange.open("weight", (width, width), opened_product(weighed, inputs))
             yield from self._opened(exchange, "weight")
             opened = signed(total)
@@ -431,7 +433,7 @@ class Seat:
     def _curve(
         self, beta: Float64, products: Products, inputs: Parts, told: str, *, weighed: bool
     ) -> Generator[Exchange, Received, Parts]:
-        """Return the parts of the curve less ½ for each person, or of its slope."""
+        """Return the shares of each person's predicted probability minus ½, or of its derivative if `weighed`."""
         name, bits = ("w", products.points[1]) if weighed else ("mu", products.points[0])
         while True:
             exchange = self._exchange(told)
@@ -464,7 +466,7 @@ class Seat:
         return curve
 
     def _halves(self, exchange: Exchange, name: str, angle: Parts, bits: int, *, weighed: bool) -> list[Parts]:
-        """Share the sines of both halves of each angle; return their parts by block of people."""
+        """Secret-share the sines of both summands of each angle, and return the shares by block of people."""
         blocks: list[Parts] = []
         rows = len(waves(np.zeros(1, np.uint64), self._period, bits, slope=weighed, turned=False))
         for block, start in enumerate(range(0, self._people, _BLOCK)):
@@ -482,7 +484,7 @@ class Seat:
         return blocks
 
     def _reach(self, exchange: Exchange, beta: Float64, bits: Sequence[int], reaches: dict[int, int]) -> None:
-        """Say how far the own part of a prediction reaches, and hear it of the others."""
+        """Exchange each holder's bound on its part of the linear predictor, and store the bounds in `reaches`."""
         for seat, columns in self._columns.items():
             name = f"reach.{seat}"
             if seat != self._me or self._brought is None:
@@ -494,7 +496,7 @@ class Seat:
                 continue
             predicted = np.full(self._brought.columns.shape[1], beta[0] if seat == self._first else 0.0)
             for row, column in enumerate(columns):
-                if column + 1 < len(beta):  # the target is none of them
+                if column + 1 < len(beta):  # The target has no coefficient.
                     values = signed(self._brought.columns[row]).astype(np.float64) / 2.0 ** bits[column + 1]
                     predicted = predicted + beta[column + 1] * values
             largest = float(np.abs(predicted).max(initial=0.0))

@@ -1,6 +1,7 @@
-"""Whom two organisations have in common, found by two others who cannot try out names.
+"""Privacy-preserving record linkage: two other parties match the keyed hashes of two holders' identifiers.
 
-Words are made alike before they are hashed, so that Müller, MUELLER and Muller are one.
+The matching parties lack the key, so they cannot test guesses. Identifiers are normalised before they are hashed, so
+that Müller, MUELLER and Muller match.
 """
 
 from __future__ import annotations
@@ -17,9 +18,9 @@ from fabric_fl.analyses.linked.mpc import UInt64, hashed, stream
 
 Places = npt.NDArray[np.int64]
 Key = tuple[str, ...]
-"""The words of a rule, alike; () where one of them is missing."""
+"""A record's normalised identifying fields under one linkage rule; () if one of them is missing."""
 
-_FIRST = "first"  # the word of which only the beginning counts
+_FIRST = "first"  # the field of which only the first word counts
 _LETTERS = str.maketrans(
     {
         "ø": "o",
@@ -34,16 +35,16 @@ _LETTERS = str.maketrans(
     }
 )
 _VOWELS = re.compile("([aou])e")
-_WIDTH = 2  # numbers of 64 bits that a hash takes
+_WIDTH = 2  # 64-bit words per hash
 
 
 def alike(kind: str, word: str, text: str) -> str:
-    """Return a word as it is hashed.
+    """Return an identifying field normalised for hashing.
 
     Args:
         kind: `number` or `name`; dates are read elsewhere.
-        word: What the word is called.
-        text: As the table has it.
+        word: Name of the field.
+        text: The field's text in the table.
     """
     if kind == "number":
         return "".join(filter(str.isalnum, unicodedata.normalize("NFKC", text).upper())).lstrip("0")
@@ -55,7 +56,7 @@ def alike(kind: str, word: str, text: str) -> str:
 
 
 def lone(keys: Sequence[Sequence[Key]]) -> list[list[Key]]:
-    """Return the rules' keys of each record, without those that two records share."""
+    """Return each record's linkage keys, with those that occur more than once replaced by ()."""
     counts = [Counter(record[rule] for record in keys) for rule in range(len(keys[0]) if keys else 0)]
     return [[key if count[key] == 1 else () for key, count in zip(record, counts, strict=True)] for record in keys]
 
@@ -64,11 +65,11 @@ def names(keys: Sequence[Sequence[Key]], secret: bytes, own: bytes, opened: str,
     """Return the hashes of a holder's keys, record after record, `[records, rules, 2]`.
 
     Args:
-        keys: Of each record, as `lone` returns them.
-        secret: What the two who are compared have in common.
+        keys: Linkage keys of each record, as `lone` returns them.
+        secret: Hash key that only the two compared holders share.
         own: The holder's private masking key.
         opened: Id of the transaction that opened the round.
-        message: In which they are sent.
+        message: Name of the message in which the hashes are sent.
     """
     hashes = b"".join(
         (
@@ -89,14 +90,14 @@ def records_in(sizes: Mapping[str, int], seat: int, rules: int) -> int:
 
 
 def places(key: bytes, records: int) -> Places:
-    """Return which record stands at each place of an order that its holder does not know."""
+    """Return the record index at each position of a permutation that the records' holder does not know."""
     return np.argsort(stream(key, "mix", (records,)), kind="stable")
 
 
 def matches(mine: UInt64, theirs: UInt64) -> Places:
     """Return which records of two lists are of the same person, `[matches, 2]`.
 
-    Rule by rule: a hash that occurs twice in a list says nothing, and each record is taken once.
+    Rules are applied in order. A hash that occurs twice in a list is ignored, and each record matches at most once.
     """
     free, left = np.ones(len(mine), np.bool_), np.ones(len(theirs), np.bool_)
     pairs: list[Places] = []
@@ -112,12 +113,12 @@ def matches(mine: UInt64, theirs: UInt64) -> Places:
 
 
 def matched_places(matched: Places, first: Places, other: Places) -> UInt64:
-    """Return the places of matched records, those of the first holder ascending.
+    """Return the permuted positions of matched records, sorted by the first holder's position.
 
     Args:
-        matched: As `matches` returns them.
-        first: Which record stands at each place of the first holder's list.
-        other: The same of the other one's.
+        matched: Pairs of record indices, as `matches` returns them.
+        first: Record index at each position of the first holder's permuted list.
+        other: Record index at each position of the other holder's permuted list.
     """
     at = [np.argsort(order, kind="stable") for order in (first, other)]
     both = np.stack([at[0][matched[:, 0]], at[1][matched[:, 1]]], axis=1)
@@ -125,10 +126,10 @@ def matched_places(matched: Places, first: Places, other: Places) -> UInt64:
 
 
 def common(pairs: Sequence[UInt64]) -> list[Places]:
-    """Return at which places the common people stand: in the first holder's list, and in each other one's.
+    """Return the positions of the people that all holders have: in the first holder's list, then in each other's.
 
     Args:
-        pairs: Places of the matches with each other holder, the first holder's ascending.
+        pairs: Positions of the matches with each other holder, sorted by the first holder's position.
     """
     everywhere = pairs[0][:, 0]
     for matched in pairs[1:]:
@@ -143,6 +144,6 @@ def _hashes(table: UInt64) -> npt.NDArray[np.void]:
 
 
 def _once(values: npt.NDArray[np.void]) -> tuple[npt.NDArray[np.void], Places]:
-    """Return the values that occur once, sorted, and where."""
-    unlike, index, counts = np.unique(values, return_index=True, return_counts=True)
-    return unlike[counts == 1], index[counts == 1]
+    """Return the sorted values that occur exactly once, and their indices."""
+    distinct, index, counts = np.unique(values, return_index=True, return_counts=True)
+    return distinct[counts == 1], index[counts == 1]

@@ -1,6 +1,7 @@
-"""The steps of a regression over opened sums: alike at all seats, down to the last bit.
+"""Fit a linked logistic regression by BFGS from revealed sums, and check a linked analysis's disclosure limits.
 
-Sums are whole numbers. What is made of them is elementwise float64 in a fixed order.
+The sums are integers, and all further arithmetic is elementwise float64 in a fixed order. So all parties get
+bit-identical results.
 """
 
 from __future__ import annotations
@@ -23,10 +24,10 @@ Int64 = npt.NDArray[np.int64]
 
 LEAST_PEOPLE = 1000
 FOR_EACH_SUM = 50
-"""People in common for each sum over columns of one holder: with as many sums as people it could solve them."""
+"""The linked people required per sum of a holder's columns: with as many sums as people, it could solve for them."""
 STEPS = 30
-_NEAR, _SETTLED = 0.005, 0.05  # standard errors
-_APART = "Leave out the column that separates the outcomes or has extreme values, or take its logarithm."
+_BFGS_TOLERANCE, _NEWTON_TOLERANCE = 0.005, 0.05  # standard errors
+_SEPARATION_REMEDY = "Leave out the column that separates the outcomes or has extreme values, or take its logarithm."
 
 
 def sums_of(columns: int) -> int:
@@ -35,12 +36,12 @@ def sums_of(columns: int) -> int:
 
 
 def people_for(columns: int) -> int:
-    """Return how many people must be in common where one holder brings so many columns."""
+    """Return the minimum number of linked people if one holder contributes this many columns."""
     return max(LEAST_PEOPLE, FOR_EACH_SUM * sums_of(columns))
 
 
 def columns_with(people: int) -> int:
-    """Return how many columns one holder may bring with so many people in common."""
+    """Return the maximum number of columns per holder for this many linked people."""
     columns = 0
     while people_for(columns + 1) <= people:
         columns += 1
@@ -48,23 +49,23 @@ def columns_with(people: int) -> int:
 
 
 def singles_out(counts: Int64, least: int) -> bool:
-    """Return whether a holder's columns of 0 and 1 show a few people.
+    """Return whether a holder's indicators, or a combination of them, single out a few people.
 
     Args:
         counts: Σ z·zᵀ of the constant 1 and these columns.
-        least: So many people must have each, and so many not.
+        least: Minimum number of people with each value of an indicator.
     """
     people, yes = int(counts[0, 0]), counts[0, 1:]
     if (yes < least).any() or (people - yes < least).any():
         return True
     matrix = counts.astype(np.float64)
     inverse, _, _, kept = sweep(matrix, np.zeros(len(matrix)), 0.0)
-    # then in each combination of the columns one person has at most 1/least of the squares
+    # Otherwise no person has more than 1/least of the sum of squares of any combination of the columns.
     return not kept.all() or float(np.abs(inverse).sum()) > 1 / least
 
 
 def signed(numbers: UInt64) -> Int64:
-    """Return opened sums as they are read."""
+    """Return revealed sums modulo 2^64 as signed integers."""
     return numbers.view(np.int64)
 
 
@@ -73,8 +74,8 @@ class Products:
     """Σ x·xᵀ of all columns: the constant 1 first, the target last.
 
     Attributes:
-        numbers: As they were opened, `[columns, columns]`.
-        bits: By how many bits each column is scaled up.
+        numbers: The revealed fixed-point sums, `[columns, columns]`.
+        bits: Number of fractional bits of each column.
     """
 
     numbers: Int64
@@ -86,24 +87,24 @@ class Products:
 
     @property
     def real(self) -> Float64:
-        """Return them as sums of scaled columns."""
+        """Return the sums as floating-point numbers, without the fixed-point scaling."""
         return self.numbers.astype(np.float64) / _powers(self.bits, self.bits)
 
     @property
     def points(self) -> tuple[int, int]:
-        """Return how many bits behind the point the curve and its slope have, so that no sum leaves 62 bits."""
+        """Return the fractional bits for the logistic function and its derivative that keep all sums within 62 bits."""
         largest = max(int(number) for number in self.numbers.diagonal()[:-1])
         squares, people = _bits_of(largest), _bits_of(self.people)
         return min(18, (62 - -(-(squares + people) // 2)) // 2), min(18, (63 - squares) // 2)
 
 
 class Wanted(NamedTuple):
-    """What a logistic regression asks for next.
+    """The next sum that a logistic regression needs revealed.
 
     Attributes:
-        beta: At which coefficients.
-        weighed: Whether the products weighed by the curve are wanted; else the slope.
-        step: Which step it is, from 1.
+        beta: Coefficients at which to compute the sum.
+        weighed: Whether the sum is the information matrix; otherwise it gives the score.
+        step: Number of the iteration, from 1.
     """
 
     beta: Float64
@@ -115,13 +116,13 @@ Path = Generator[Wanted, Int64, Float64]
 
 
 def logistic(products: Products) -> Path:
-    """Yield what is to be opened, and take it up; return the coefficients at which the last of it was taken.
+    """Fit by BFGS: yield each sum to reveal, receive its value, and return the coefficients of the last sums.
 
     References:
-        Broyden 1970, Fletcher 1970, Goldfarb 1970 and Shanno 1970: how the inverse learns from slopes.
+        Broyden 1970, Fletcher 1970, Goldfarb 1970 and Shanno 1970: the update of the inverse Hessian.
 
     Raises:
-        CrossingError: It does not end (FL-CROSS-APART).
+        CrossingError: The fit does not converge (FL-CROSS-APART).
     """
     real, people = products.real, products.people
     yes = int(products.numbers[0, -1])
@@ -134,18 +135,18 @@ def logistic(products: Products) -> Path:
     beta = fit / spread
     beta[0] += logarithm(yes, people - yes)
     inverse = inverse / spread
-    good: Float64 | None = None
-    before, step, fresh = beta, beta, True
+    accepted: Float64 | None = None
+    previous_score, step, fresh = beta, beta, True
     for number in range(1, STEPS + 1):
         slope = yield Wanted(beta, weighed=False, step=number)
         g = slope_at(products, slope)
-        if good is not None:
-            moved = beta - good
-            if _dot(moved, g) < -0.5 * _dot(moved, before):  # too far
+        if accepted is not None:
+            moved = beta - accepted
+            if _dot(moved, g) < -0.5 * _dot(moved, previous_score):  # The step overshot.
                 step = step * 0.5
-                beta = good + step
+                beta = accepted + step
                 continue
-            d = before - g
+            d = previous_score - g
             change = _dot(moved, d)
             if change > 0:
                 if fresh:
@@ -154,20 +155,20 @@ def logistic(products: Products) -> Path:
                 v = _times(inverse, d)
                 grown = (1.0 + _dot(d, v) / change) * np.multiply.outer(moved, moved)
                 inverse = inverse + (grown - (np.multiply.outer(moved, v) + np.multiply.outer(v, moved))) / change
-        good, before = beta, g
+        accepted, previous_score = beta, g
         step = _times(inverse, g)
-        if math.sqrt(max(0.0, _dot(g, step))) < _NEAR:
+        if math.sqrt(max(0.0, _dot(g, step))) < _BFGS_TOLERANCE:
             weight = yield Wanted(beta, weighed=True, step=number)
             inverse, step, _, _ = sweep(weighed_at(products, weight), g, 0.0)
             fresh = False
-            if math.sqrt(max(0.0, _dot(g, step))) < _SETTLED:
+            if math.sqrt(max(0.0, _dot(g, step))) < _NEWTON_TOLERANCE:
                 return beta
-        beta = good + step
+        beta = accepted + step
     raise apart(f"the regression did not converge in {STEPS} steps")
 
 
 def slope_at(products: Products, opened: Int64) -> Float64:
-    """Return the slope, Σ x·(y - μ), from the opened Σ x·(μ - ½)."""
+    """Return the score, Σ x·(y - μ), from the revealed Σ x·(μ - ½)."""
     real, (bits, _) = products.real, products.points
     scale = _powers(products.bits[:-1], (2 * bits,))[:, 0]
     half: Float64 = 0.5 * real[:-1, 0]
@@ -175,14 +176,14 @@ def slope_at(products: Products, opened: Int64) -> Float64:
 
 
 def weighed_at(products: Products, opened: Int64) -> Float64:
-    """Return Σ w·x·xᵀ as it was opened, as sums of scaled columns."""
+    """Return the information matrix, Σ w·x·xᵀ, from its revealed fixed-point sums."""
     bits = products.bits[:-1]
     return np.asarray(opened.astype(np.float64) / (_powers(bits, bits) * 4.0 ** products.points[1]))
 
 
 def apart(why: str) -> CrossingError:
-    """Return the error for columns of which nothing can be computed."""
-    return CrossingError(why, code="FL-CROSS-APART", remedy=_APART)
+    """Return the error for data that cannot be fitted, because of separation or extreme values."""
+    return CrossingError(why, code="FL-CROSS-APART", remedy=_SEPARATION_REMEDY)
 
 
 def _powers(rows: Sequence[int], columns: Sequence[int]) -> Float64:
@@ -195,7 +196,7 @@ def _bits_of(number: int) -> int:
 
 
 def _dot(a: Float64, b: Float64) -> float:
-    """Return the sum of products from the first to the last: a library for matrices adds in an order of its own."""
+    """Return the dot product, added from first to last, because a matrix library may add in any order."""
     total = 0.0
     for product in (a * b).tolist():
         total += product

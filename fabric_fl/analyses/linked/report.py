@@ -1,4 +1,4 @@
-"""The table of a cross-industry regression: what follows from the committed sums, and who brought which column."""
+"""The results table of a linked regression, computed from its committed sums, with each column's holder."""
 
 from __future__ import annotations
 
@@ -20,27 +20,27 @@ from fabric_fl.analyses.stats.sweep import FOLLOWS, sweep
 from fabric_fl.data.schema import Number
 
 BYTES = 8
-"""Digits to the base 256 of each total in the model."""
+"""The number of base-256 digits per total in the model."""
 
 
 @dataclass(frozen=True)
 class Layout:
-    """Where the committed totals stand, in the order of their names.
+    """The layout of the totals in a linked regression's committed model.
 
     Attributes:
-        shapes: Of each, by name.
+        shapes: Shape of each total by name, in the order of the model.
     """
 
     shapes: Mapping[str, tuple[int, ...]]
 
     @classmethod
     def of(cls, joint: Joint) -> Layout:
-        """Return that of a regression."""
+        """Return the layout for a regression."""
         columns = len(joint.owners)  # the constant instead of the target
-        whole = {"sums": (columns + 1, columns + 1)}
+        products = {"sums": (columns + 1, columns + 1)}
         if joint.kind != LOGISTIC:
-            return cls(whole)
-        return cls({"slope": (columns,), **whole, "weight": (columns, columns), "beta": (columns,)})
+            return cls(products)
+        return cls({"slope": (columns,), **products, "weight": (columns, columns), "beta": (columns,)})
 
     @property
     def size(self) -> int:
@@ -48,7 +48,7 @@ class Layout:
         return sum(math.prod(shape) for shape in self.shapes.values())
 
     def read(self, model: npt.NDArray[Any]) -> dict[str, Int64]:
-        """Return the totals that a model's digits are."""
+        """Decode a model's digits into its totals, by name."""
         digits = model.astype(np.float64).astype(np.uint64).reshape(-1, BYTES)
         powers = np.uint64(1) << np.arange(0, 8 * BYTES, 8, dtype=np.uint64)
         totals = (digits * powers).sum(axis=1, dtype=np.uint64).view(np.int64)
@@ -61,16 +61,16 @@ class Layout:
 
 @dataclass(frozen=True)
 class Fit:
-    """The coefficients of scaled columns.
+    """A fitted linked regression, on the standardised scale.
 
     Attributes:
-        people: How many the tables have in common.
-        total: The sum of the answers.
+        people: Number of linked people.
+        total: Sum of the outcomes.
         beta: Coefficients, the intercept first.
-        covariance: Of them.
-        kept: Which have one; the others follow from those before them.
-        residual: Of a linear regression, the sum of squares that is left; of scaled answers.
-        squares: The sum of squares about the mean, likewise.
+        covariance: Covariance matrix of the coefficients.
+        kept: Mask of the predictors with a coefficient; the others are collinear with earlier ones.
+        residual: In a linear regression, the residual sum of squares of the scaled outcomes.
+        squares: In a linear regression, the total sum of squares of the scaled outcomes about their mean.
     """
 
     people: int
@@ -83,7 +83,7 @@ class Fit:
 
 
 def fitted(joint: Joint, model: npt.NDArray[Any]) -> Fit:
-    """Return what follows from a committed model."""
+    """Return the fitted regression that a committed model holds."""
     totals = Layout.of(joint).read(model)
     products = Products(totals["sums"], (0, *joint.bits))
     real = products.real
@@ -99,7 +99,7 @@ def fitted(joint: Joint, model: npt.NDArray[Any]) -> Fit:
 
 
 def report_of(joint: Joint, model: npt.NDArray[Any]) -> Report:
-    """Return the table for people and programs."""
+    """Return the results table of a committed model."""
     fit = fitted(joint, model)
     known = {part.owner: part.name or part.owner for part in joint.crossing.parts}
     records = list(_records(joint, fit, known))
@@ -135,18 +135,18 @@ def _records(joint: Joint, fit: Fit, names: Mapping[str, str]) -> Iterator[dict[
     beta, covariance = in_the_schemas_units(joint, fit)
     is_linear = joint.kind != LOGISTIC
     freedom = float(max(1, fit.people - int(fit.kept.sum()))) if is_linear else None
-    reach = quantile(freedom)
+    critical_value = quantile(freedom)
     for index, term in enumerate(joint.predictors.terms):
         owner = joint.owners[index - 1] if index else ""
         about = {"label": term.told, "from": names.get(owner, owner)}
         record: dict[str, Any] = {"term": term.name, "per": float(term.per)}
         if not fit.kept[index]:
-            nothing = dict.fromkeys(("coefficient", "standard_error", "ratio", "low", "high", "p"))
-            yield record | nothing | about | {"why": FOLLOWS}
+            empty = dict.fromkeys(("coefficient", "standard_error", "ratio", "low", "high", "p"))
+            yield record | empty | about | {"why": FOLLOWS}
             continue
         value = float(beta[index]) * term.per
         error = math.sqrt(max(0.0, float(covariance[index, index]))) * term.per
-        low, high = value - reach * error, value + reach * error
+        low, high = value - critical_value * error, value + critical_value * error
         p = None if error <= 0 else normal_p(value / error) if freedom is None else t_p(value / error, freedom)
         yield record | {
             "coefficient": value,
@@ -202,7 +202,7 @@ def _notes(facts: Mapping[str, float], fit: Fit) -> Iterator[str]:
 
 
 def _formula(joint: Joint, fit: Fit, names: Mapping[str, str]) -> str:
-    """Return a line for each holder: its points of a person, to be pasted beside its own table. They add up."""
+    """Return a spreadsheet formula for each holder's part of the linear predictor, and how to combine the parts."""
     beta, _ = in_the_schemas_units(joint, fit)
     lines = []
     for part in joint.crossing.parts:

@@ -1,7 +1,8 @@
-"""The logistic curve as a sum of sines, which two pairs of seats compute with half an angle each.
+"""The logistic function as a Fourier series, for evaluation on secret shares.
 
-sin(a + b) = sin a · cos b + cos a · sin b, so one sum of products gives the curve. Each float64 operation is rounded by
-itself: all seats get the same bits, on every system.
+The angle is split into two summands, each known to one pair of parties. Because sin(a + b) = sin a · cos b + cos a ·
+sin b, one sum of products gives the function. Each float64 operation is rounded separately, so all parties get the same
+bits on every system.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from fabric_fl.analyses.linked.mpc import UInt64
 from fabric_fl.analyses.regression.design_matrix import Float64
 
 DIGITS = 50
-"""Of decimals: logarithms, exponentials and roots of `math` differ between systems in the last bit."""
+"""The precision of `decimal`, which replaces `math` because its last bit differs between systems."""
 
 _PI = Decimal("3.14159265358979323846264338327950288419716939937510582097494459230781640628620899862803482534211706798")
 _LEAST = {False: Decimal("1e-7"), True: Decimal("1e-6")}
@@ -33,11 +34,11 @@ def logarithm(numerator: int, denominator: int) -> float:
 
 @cache
 def amplitudes(half_period: int, *, slope: bool) -> tuple[float, ...]:
-    """Return the roots of the weights of the sines of the curve, or of the cosines of its slope.
+    """Return the square roots of the Fourier coefficients of the logistic function, or of its derivative.
 
     Args:
-        half_period: L, over which the sines repeat.
-        slope: Whether the curve's slope is wanted.
+        half_period: L, half the period of the series.
+        slope: Whether to return the derivative's coefficients (cosines) instead of the function's (sines).
     """
     roots: list[float] = []
     with localcontext() as context:
@@ -55,7 +56,7 @@ def amplitudes(half_period: int, *, slope: bool) -> tuple[float, ...]:
 
 
 def factors(beta: Float64, bits: tuple[int, ...], half_period: int) -> UInt64:
-    """Return by what each column is multiplied, so that the sum is the prediction as an angle."""
+    """Return each column's fixed-point multiplier, so that the sum is the linear predictor as an angle."""
     scaled = np.rint(beta * (2.0**47 / half_period) / 2.0 ** np.array(bits, np.float64))
     return np.array([int(number) % (1 << 64) for number in scaled.tolist()], np.uint64)
 
@@ -64,11 +65,11 @@ def waves(angle: UInt64, half_period: int, bits: int, *, slope: bool, turned: bo
     """Return cosine and sine of k times an angle for k = 1, 3, 5 …, each times its amplitude, `[2k, people]`.
 
     Args:
-        angle: Half of each person's angle, `[people]`.
-        half_period: L.
-        bits: f, how many bits stand behind the point.
-        slope: Whether the curve's slope is wanted.
-        turned: Whether these are the rows with which the others' are multiplied.
+        angle: One of the two summands of each person's angle, `[people]`.
+        half_period: L, half the period of the series.
+        bits: f, the number of fractional bits.
+        slope: Whether the derivative of the logistic function is wanted.
+        turned: Whether to arrange the rows as the second factor of the angle addition formula.
     """
     roots = amplitudes(half_period, slope=slope)
     rows = np.empty((2 * len(roots), len(angle)), np.int64)

@@ -1,4 +1,4 @@
-"""Cross-industry tasks as the ledger has them: their columns, and what each seat publishes at the end."""
+"""Linked tasks on the ledger: the regression that a task describes, and the layout of each party's update."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from fl_chaincode.records import Round, Task
 from fl_chaincode.training.mpc_messages import seats
 
 KIND = "crossed-"
-"""How the kind of such a model begins: `crossed-linear` and `crossed-logistic`."""
+"""The prefix of a linked model's kind: `crossed-linear` and `crossed-logistic`."""
 
 
 @lru_cache(maxsize=8)
@@ -52,7 +52,7 @@ def records_brought(task: Task, round_: Round, sizes: Mapping[str, int]) -> dict
 
 
 def pieces_at(seat: int, sizes: Mapping[str, int]) -> list[tuple[str, int]]:
-    """Return the names of what a seat publishes, in their order, with how many numbers each has."""
+    """Return the name and length of each array that a party publishes, in order."""
     pairs = [f"{min(seat, other)}{max(seat, other)}" for other in SEATS if other != seat]
     names = sorted(f"{name}.{pair}" for name in sizes for pair in pairs if name != "beta")
     alone = [("beta", sizes["beta"])] if "beta" in sizes else []

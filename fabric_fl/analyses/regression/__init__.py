@@ -1,1 +1,1 @@
-"""Linear, logistic, Poisson and Cox regression by Newton's method (IRLS) on combined totals."""
+"""Linear, logistic, Poisson and Cox regression by iteratively reweighted least squares (IRLS) on combined totals."""

@@ -1,4 +1,4 @@
-"""Who takes part in a regression: means, deviations and shares, by what its first sums have opened anyway."""
+"""Baseline characteristics of a regression's records: means, deviations and percentages from the fit's totals."""
 
 from __future__ import annotations
 
@@ -13,36 +13,36 @@ from fabric_fl.analyses.regression.shared import SharedRegression
 from fabric_fl.analyses.report import measured
 from fabric_fl.data.schema import Column, Number
 
-_UNTOLD = "too few to be shown"
+_SUPPRESSED = "too few to be shown"
 
 
 def characteristics(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, str]]:
-    """Yield each column's name and what is usual among those who take part.
+    """Yield a label and a summary for each number (mean and standard deviation) and each level (count and percentage).
 
-    Only of columns that the sums have: what these tell apart has enough people, see `min_cell_size.py`.
+    Only predictors that the fit has kept are summarised, because they have enough people; see `min_cell_size.py`.
     """
     records = round(fit.course.records)
     if study.kind in (LOGISTIC, COX):
-        yield f"{study.target.name}: yes", _share(round(fit.course.answers), records)
+        yield f"{study.target.name}: yes", _count_and_percent(round(fit.course.answers), records)
     terms = study.design.terms.terms
     for column in study.design.terms.columns:
-        places = [
+        indices = [
             index
             for index, term in enumerate(terms)
             if len(term.factors) == 1 and term.factors[0].column.name == column.name
         ]
-        if places:
-            yield from _Told(study, fit, column, places).rows(terms, records)
+        if indices:
+            yield from _ColumnSummary(study, fit, column, indices).rows(terms, records)
 
 
-class _Told:
-    """What is told of one column of the table.
+class _ColumnSummary:
+    """The baseline characteristics of one table column.
 
     Args:
-        study: The study.
-        fit: What it has found.
-        column: The column.
-        places: Its columns of numbers.
+        study: The regression.
+        fit: Its fitted model.
+        column: The table column to summarise.
+        places: Indices of the predictors that are made from the column.
     """
 
     def __init__(self, study: SharedRegression, fit: Fit, column: Column, places: Sequence[int]) -> None:
@@ -51,7 +51,7 @@ class _Told:
         self._why = {place: int(course.why[first + place]) for place in places}
         self._mean = {place: float(course.mean[first + place]) for place in places}
         self._deviation = {place: float(course.deviation[first + place]) for place in places}
-        self._unknown = float(course.unknown[study.of_table.index(column.name)])  # in threes
+        self._unknown = float(course.unknown[study.of_table.index(column.name)])  # randomly rounded to base 3
         for place in places:
             if study.design.terms.terms[place].factors[0].kind == "missing" and self._why[place] == KEPT:
                 self._unknown = self._mean[place] * course.records
@@ -65,27 +65,27 @@ class _Told:
         places = {
             terms[place].factors[0].level: place for place in self._places if terms[place].factors[0].kind == "level"
         }
-        # of 1 and 0 the sum is how many have it
+        # The sum of an indicator is the number of records with that level.
         counts = {
             level: round(self._mean[place] * records) for level, place in places.items() if self._why[place] == KEPT
         }
         rest = records - round(self._unknown) - sum(counts.values())
         for level in range(levels(self._column)):
-            told = _UNTOLD
+            summary = _SUPPRESSED
             if level in counts:
-                told = _share(counts[level], records)
-            elif self._why[places[level]] == BASE if level in places else counts:  # of two levels only one has a column
-                told = _share(rest, records)
+                summary = _count_and_percent(counts[level], records)
+            elif self._why[places[level]] == BASE if level in places else counts:  # two levels share one predictor
+                summary = _count_and_percent(rest, records)
             if not (levels(self._column) == 2 and level_name(self._column, level) == "no"):
-                yield f"{name}: {level_name(self._column, level)}", told
+                yield f"{name}: {level_name(self._column, level)}", summary
 
     def _number(self, terms: Sequence[Term], records: int) -> str:
-        """Return mean and standard deviation; who has no value counts with 0 in the sums, and not here."""
+        """Return mean and standard deviation of the known values. Missing values count as 0 in the totals."""
         place = next(place for place in self._places if terms[place].factors[0].kind == "number")
         factor = terms[place].factors[0]
         known = records - self._unknown
         if self._why[place] != KEPT or known < 2:
-            return _UNTOLD
+            return _SUPPRESSED
         mean = self._mean[place] * records / known
         squares = (self._deviation[place] ** 2 + self._mean[place] ** 2) * records
         deviation = math.sqrt(max(0.0, squares - known * mean**2) / (known - 1)) * factor.scale
@@ -94,5 +94,5 @@ class _Told:
         )
 
 
-def _share(people: int, records: int) -> str:
+def _count_and_percent(people: int, records: int) -> str:
     return f"{people:,} ({100 * people / records:.1f} %)"

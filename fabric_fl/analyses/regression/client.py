@@ -1,8 +1,9 @@
-"""A regression in rounds that leaves nobody out for being rare, and in which each organisation has a level of its own.
+"""An organisation's side of a federated regression: the totals that it sends in each round of IRLS.
 
-The first round counts whom each column tells apart, the next ones add up what Newton's method needs, and the last one
-opens checks. What a committed model holds is enough for the table and for the next round: what earlier rounds opened is
-repeated by all alike.
+The first round counts the people in each predictor's groups, the next rounds add the information matrix and score for
+Newton's method, and the last adds diagnostics. No record is excluded because a value is rare, and by default each
+organisation has its own intercept. A committed model is enough for the results table and for the next round, because
+every organisation repeats in it what earlier rounds revealed.
 """
 
 from __future__ import annotations
@@ -36,10 +37,10 @@ from fabric_fl.data.values import Mask
 
 
 class FederatedRegression(SharedRegression):
-    """A linear, logistic, Poisson or Cox regression, as an organisation takes part in it."""
+    """A linear, logistic, Poisson or Cox regression that computes totals from an organisation's records."""
 
     def usable(self, table: Table) -> Table:
-        """Return the records that take part: all that have every value, if there are enough of them."""
+        """Return the complete records, or no records if there are too few of them."""
         records = table.take(self._usable(table))
         if self.start is not None:
             check_periods(records, self.time or "")
@@ -47,12 +48,12 @@ class FederatedRegression(SharedRegression):
 
     @property
     def left_out(self) -> str:
-        """Return why an organisation's other records take no part."""
+        """Return the reason why an organisation's other records are excluded."""
         return f"others lack a value, or fewer than {self.terms.schema.least} have all values"
 
     def _usable(self, table: Table) -> Mask:
-        whole = self._complete(table)
-        return whole if np.count_nonzero(whole) >= self.terms.schema.least else np.zeros_like(whole)
+        complete = self._complete(table)
+        return complete if np.count_nonzero(complete) >= self.terms.schema.least else np.zeros_like(complete)
 
     def _complete(self, table: Table) -> Mask:
         return np.asarray(~np.any([*self.missing(table).values()], axis=0))
@@ -65,7 +66,7 @@ class FederatedRegression(SharedRegression):
         return missing
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
-        """Return the course, which all write alike, and an organisation's own sums."""
+        """Return an organisation's update: the shared state, followed by its own totals for this round."""
         course, crude, repeated = self.after(before)
         if course.phase == COUNTS:
             own = self._counts(table)
@@ -96,7 +97,7 @@ class FederatedRegression(SharedRegression):
         return Additions(self, course).totals(records, known, fit)
 
     def _counts(self, table: Table) -> encoding.Integers:
-        """Return what the first round opens: who takes part, who does not and why, and whom each column tells apart."""
+        """Return the first round's totals: included and excluded records, and the sizes of each predictor's groups."""
         records, schema = self._records(table, None), self.terms.schema
         people = People(table, schema.least, self.chance)
         answers = records.answers
@@ -106,32 +107,32 @@ class FederatedRegression(SharedRegression):
         for index in self.design.marks:
             term = self.design.terms.terms[index]
             has = Predictors((term,)).matrix(table)[:, 0] > 0
-            told = records.tell and bool(has.any()) and not bool(has.all())
+            varies = records.tell and bool(has.any()) and not bool(has.all())
             for side, word in ((has, "yes"), (~has, "no")):
                 for answer in (True, False):
                     label = f"{term.name} {word}, {self.target.name} {answer}"
-                    cells.append(people.anybody(side & ((answers > 0) == answer), label) if told else 0)
+                    cells.append(people.anybody(side & ((answers > 0) == answer), label) if varies else 0)
         groups = self.design.count(table, people, any_sums=records.tell)
         first = [len(table), people.with_several(), *encoding.steps(np.array(scalars), BITS)]
         return np.array([int(number) for number in (*first, *self._left_out(), *unknown, *groups, *cells)], object)
 
     def _left_out(self) -> list[int]:
-        """Return what analyses without a flow count: records that were excluded, by column and in all, in threes."""
+        """Return rounded counts of excluded records, by column and in all; zeros if there is a participant flow."""
         if self.has_flow:
             return [0] * (len(self.of_table) + 2)
-        whole = self._table
-        assert whole is not None  # It comes with the chance.
-        people = People(whole, self.terms.schema.least, self.chance)
-        taken, rest, lacking = self._usable(whole), ~self._complete(whole), self.missing(whole)
-        told = dict.fromkeys(self.of_table, 0)
+        full_table = self._table
+        assert full_table is not None  # It is set together with the random function.
+        people = People(full_table, self.terms.schema.least, self.chance)
+        taken, rest, lacking = self._usable(full_table), ~self._complete(full_table), self.missing(full_table)
+        by_column = dict.fromkeys(self.of_table, 0)
         for name in sorted(lacking, key=lambda name: -int(np.count_nonzero(lacking[name]))):
-            told[name] = people.anybody(lacking[name] & rest, f"{name} lacking")
+            by_column[name] = people.anybody(lacking[name] & rest, f"{name} lacking")
             rest &= ~lacking[name]
-        few = people.anybody(self._complete(whole) & ~taken, "too few")
-        return [*told.values(), few, people.about(~taken, "left out")]
+        few = people.anybody(self._complete(full_table) & ~taken, "too few")
+        return [*by_column.values(), few, people.about(~taken, "left out")]
 
     def _records(self, table: Table, course: NewtonState | None) -> Records:
-        """Return an organisation's records with the columns that are left; None for all."""
+        """Return the records with the predictors that `course` keeps, or with all predictors if it is None."""
         values = table.values[self.target.name]
         answers = in_units(self.target, values)
         if self.kind == LINEAR:
@@ -149,69 +150,73 @@ class FederatedRegression(SharedRegression):
         return Records(self.kind, table, predictors, answers, time, self.common, start)
 
     def _sums(self, table: Table, course: NewtonState, crude: Crude) -> encoding.Integers:
-        """Return what a round of the fit opens; the first one has the moments of each column, too."""
+        """Return the information matrix, score and log-likelihood; in the first iteration, the moments too."""
         kept, records = self.kept(course), self._records(table, course)
-        made = added_up(records, course.point[kept], course.scale[kept])
-        matrix, slope = np.zeros((self.columns, self.columns)), np.zeros(self.columns)
-        matrix[np.ix_(kept, kept)], slope[kept] = made.matrix, made.slope
-        scalars = np.array([made.likelihood, made.failed])
-        numbers: list[Float64] = [matrix[np.triu_indices(self.columns)], slope, scalars]
+        sums = added_up(records, course.point[kept], course.scale[kept])
+        matrix, score = np.zeros((self.columns, self.columns)), np.zeros(self.columns)
+        matrix[np.ix_(kept, kept)], score[kept] = sums.matrix, sums.slope
+        scalars = np.array([sums.likelihood, sums.failed])
+        numbers: list[Float64] = [matrix[np.triu_indices(self.columns)], score, scalars]
         if course.phase == FIRST:
             for moment in records.moments():
-                whole = np.zeros(self.columns)
-                whole[kept] = moment
-                numbers.append(whole)
+                padded = np.zeros(self.columns)
+                padded[kept] = moment
+                numbers.append(padded)
         else:
             numbers += self._alone(records, course, crude)
         return encoding.steps(np.concatenate(numbers), BITS)
 
     def _alone(self, records: Records, course: NewtonState, crude: Crude) -> Iterator[Float64]:
-        """Yield what the regressions of single columns open, at their own coefficients."""
+        """Yield the likelihood sums of each univariable regression, at its current coefficients."""
         order = np.cumsum(self.kept(course)) - 1
         for block, point in self.alone.points(crude):
-            there = [place for place, column in enumerate(block) if self.kept(course)[column]]
-            matrix, slope, scalars = np.zeros((len(block), len(block))), np.zeros(len(block)), np.zeros(2)
-            if point is not None and there:
-                own = only(records, [int(order[block[place]]) for place in there])
-                made = added_up(own, point[there], course.deviation[[block[place] for place in there]])
-                matrix[np.ix_(there, there)], slope[there] = made.matrix, made.slope
-                scalars = np.array([made.likelihood, made.failed])
-            yield np.concatenate([matrix[np.triu_indices(len(block))], slope, scalars])
+            kept_indices = [index for index, column in enumerate(block) if self.kept(course)[column]]
+            matrix, score, scalars = np.zeros((len(block), len(block))), np.zeros(len(block)), np.zeros(2)
+            if point is not None and kept_indices:
+                own = only(records, [int(order[block[index]]) for index in kept_indices])
+                sums = added_up(own, point[kept_indices], course.deviation[[block[index] for index in kept_indices]])
+                matrix[np.ix_(kept_indices, kept_indices)], score[kept_indices] = sums.matrix, sums.slope
+                scalars = np.array([sums.likelihood, sums.failed])
+            yield np.concatenate([matrix[np.triu_indices(len(block))], score, scalars])
 
     def _checks(self, table: Table, course: NewtonState, crude: Crude, opened: LikelihoodSums) -> encoding.Integers:
         kept, rows = self.kept(course), self.rows(course)
         inverse, errors = self.errors(course, opened, rows)
         forms = np.array([self.form(row, course) for row in rows])[:, kept]
-        told = forms / np.where(errors > 0, errors, np.inf)[:, np.newaxis]
+        scaled_contrasts = forms / np.where(errors > 0, errors, np.inf)[:, np.newaxis]
         records = self._records(table, course)
-        made = checked(records, course.good[kept], course.deviation[kept], inverse[np.ix_(kept, kept)], told)
+        checks = checked(
+            records, course.good[kept], course.deviation[kept], inverse[np.ix_(kept, kept)], scaled_contrasts
+        )
         link = np.zeros(self.columns + 2)
-        link[np.append(kept, [True, True])] = made.link
-        more = self._examined(records, course, crude, rows)
-        return encoding.steps(np.concatenate([made.robust, [made.pearson, made.level], link, more.numbers()]), BITS)
+        link[np.append(kept, [True, True])] = checks.link
+        diagnostics = self._examined(records, course, crude, rows)
+        return encoding.steps(
+            np.concatenate([checks.robust, [checks.pearson, checks.level], link, diagnostics.numbers()]), BITS
+        )
 
     def _examined(self, records: Records, course: NewtonState, crude: Crude, rows: tuple[Row, ...]) -> Examined:
-        """Return what the last round opens beside the table."""
-        kept, nothing, robust = self.kept(course), self.examined(course), self.is_robust(course)
+        """Return an organisation's diagnostic totals for the last round."""
+        kept, zeros, robust = self.kept(course), self.examined(course), self.is_robust(course)
         if not self.is_examined:
-            return nothing
+            return zeros
         forms, measure = np.array([self.form(row, course) for row in rows]), None
         if self.time is not None and self.tests_time(course):
             center, scale = map(float, self.terms.scaling[self.time])
             measure = (records.time - center) / scale
         beta, scales = course.good[kept], course.deviation[kept]
-        made = examined(records, beta, scales, forms[:, kept], robust=robust, measure=measure)
-        if len(nothing.ranges):
-            made = replace(made, ranges=risk_ranges(records, beta, scales))
-        if len(made.time):
-            inside, time, first, second = np.ix_(kept, kept), nothing.time, nothing.first, nothing.second.copy()
-            time[kept], first[inside], second[inside] = made.time, made.first, made.second
-            made = replace(made, time=time, first=first, second=second)
+        diagnostics = examined(records, beta, scales, forms[:, kept], robust=robust, measure=measure)
+        if len(zeros.ranges):
+            diagnostics = replace(diagnostics, ranges=risk_ranges(records, beta, scales))
+        if len(diagnostics.time):
+            inside, time, first, second = np.ix_(kept, kept), zeros.time, zeros.first, zeros.second.copy()
+            time[kept], first[inside], second[inside] = diagnostics.time, diagnostics.first, diagnostics.second
+            diagnostics = replace(diagnostics, time=time, first=first, second=second)
         if robust:
             fits = list(self.alone.found(crude))
-            alone = np.array([self.crude_form(row, course) for row in rows])
-            made = replace(made, spread=crude_spread(records, fits, kept, course.deviation, alone))
-        return made
+            crude_forms = np.array([self.crude_form(row, course) for row in rows])
+            diagnostics = replace(diagnostics, spread=crude_spread(records, fits, kept, course.deviation, crude_forms))
+        return diagnostics
 
     def report(self, model: Model) -> Report:
         """Return the table of coefficients, or why there is none."""
@@ -226,14 +231,14 @@ class FederatedRegression(SharedRegression):
 
     @property
     def needed(self) -> tuple[str, ...]:
-        """Return the columns without which the model says nothing of a record."""
+        """Return the columns that a record needs for a prediction."""
         columns = [column.name for column in self.design.terms.columns if not column.flagged]
         return (*columns, *([self.time] if self.time is not None and self.kind == POISSON else []))
 
     def outputs(self, model: Model, table: Table) -> dict[str, Float64]:
-        """Return what the model says of each record: probabilities, or a number in its unit.
+        """Return the prediction for each record: probabilities, or a number in the outcome's unit.
 
-        Of a Cox model it is a ratio of hazards, against the average patient of the study.
+        A Cox model predicts the hazard ratio relative to the average patient of the analysis.
         """
         fit = fit_of(self, model)
         predictors = self.predictors(fit.course)

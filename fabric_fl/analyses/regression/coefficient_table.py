@@ -1,4 +1,4 @@
-"""The table of a regression that leaves nobody out, and what has to be known to read it."""
+"""The coefficient table of a regression: estimates, confidence intervals, model statistics and explanatory notes."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ from fabric_fl.data.schema import Number
 
 BETWEEN = "between organisations"
 
-_SURE = 0.05
-_FEW = 10  # records for each column and organisation, below which own levels make ratios too large
+_ALPHA = 0.05
+_MIN_RECORDS_PER_PREDICTOR = 10  # per organisation; with fewer, separate intercepts inflate the ratios
 
 
 def ratios(study: SharedRegression, model: Model) -> Report:
-    """Return what a committed model says of each column, or why there is no table."""
+    """Return the coefficient table of a committed model, or a report that says why there is none."""
     course, _ = study.read(model)
     if not course.settled:
         return Report(title=study.unsettled(course), header=(), lines=(), records=())
@@ -44,12 +44,18 @@ def ratios(study: SharedRegression, model: Model) -> Report:
     if fit.known:
         facts |= {} if findings.comparison is None else findings.comparison.facts
         for record, row in zip(records, fit.rows, strict=True):
-            record["withheld"] = _withheld(findings, row)
+            record["withheld"] = _why_withheld(findings, row)
     report = Report(
         title=f"{_title(study, fit, flow)}. {flow.sentence}",
-        header=("", effect(study.kind, study.target), "95 % interval", "p", *([BETWEEN] if _is_examined(fit) else [])),
+        header=(
+            "",
+            effect(study.kind, study.target),
+            "95 % interval",
+            "p",
+            *([BETWEEN] if _has_diagnostics(fit) else []),
+        ),
         lines=[
-            (*_line(study, record), *([_between(record)] if _is_examined(fit) else []))
+            (*_line(study, record), *([_heterogeneity_cell(record)] if _has_diagnostics(fit) else []))
             for record, row in zip(records, fit.rows, strict=True)
             if _has_people(study, fit, row)
         ],
@@ -75,38 +81,38 @@ def ratios(study: SharedRegression, model: Model) -> Report:
     return replace(report, header=(), lines=(), notes=(note,), picture="")
 
 
-def _withheld(findings: Findings, row: Row) -> str | None:
-    """Return why people are not shown a row's numbers, which programs still get."""
+def _why_withheld(findings: Findings, row: Row) -> str | None:
+    """Return why a row's numbers are hidden in the table, or None. Programs still get the numbers."""
     column = findings.column
     if findings.highest_vif >= ALMOST_THE_SAME and findings.joint_p is not None:
         return "two columns contain almost the same information"
-    if column is None or column.hazards_p is None or column.hazards_p >= _SURE:
+    if column is None or column.hazards_p is None or column.hazards_p >= _ALPHA:
         return None
     is_of_column = [factor.column.name for factor in row.term.factors] == [column.name]
     return f"changes over time ({equals_p(column.hazards_p)})" if is_of_column else None
 
 
-def _is_examined(fit: Fit) -> bool:
-    """Return whether the last round has opened how far organisations are apart."""
+def _has_diagnostics(fit: Fit) -> bool:
+    """Return whether the last round included the test of heterogeneity between organisations."""
     return bool(len(fit.examined.able))
 
 
-def _between(record: Mapping[str, Any]) -> str:
+def _heterogeneity_cell(record: Mapping[str, Any]) -> str:
     return "" if record["organisations_p"] is None else equals_p(record["organisations_p"])
 
 
 def _has_people(study: SharedRegression, fit: Fit, row: Row) -> bool:
-    """Return whether there is anybody of whom a row tells: often nobody lacks a value."""
+    """Return False for a "not known" row if no record lacks the value, else True."""
     place = study.design.places.get(row.term.key)
     is_missing = len(row.term.factors) == 1 and row.term.factors[0].kind == "missing"
     return not is_missing or place is None or bool(study.verdicts(fit.course).sizes[place])
 
 
 def _records(study: SharedRegression, fit: Fit) -> Iterator[dict[str, Any]]:
-    """Yield each row's numbers per so many units, or why there are none."""
+    """Yield each row's estimate, interval and p-value, per `Term.per` units, or the reason why it has none."""
     freedom = study.freedom(fit.course, fit.rank) if study.kind == LINEAR else None
-    reach = quantile(freedom)
-    ratios_told = study.kind != LINEAR
+    critical_value = quantile(freedom)
+    has_ratios = study.kind != LINEAR
     for index, row in enumerate(fit.rows):
         name, label = row.term.name, row.term.told
         if row.where:
@@ -118,43 +124,45 @@ def _records(study: SharedRegression, fit: Fit) -> Iterator[dict[str, Any]]:
         record |= {"label": label, "why": fit.why.get(index), "answers": None}
         if index not in fit.why:
             value, error = (float(numbers[index]) * row.term.per for numbers in (fit.values, fit.errors))
-            record |= {"coefficient": value, "ratio": exponential(value) if ratios_told else None}
-            record["answers"] = _answers_alike(study, fit, row)
+            record |= {"coefficient": value, "ratio": exponential(value) if has_ratios else None}
+            record["answers"] = _separation_counts(study, fit, row)
             if not record["answers"] and not study.penalty:
-                low, high = value - reach * error, value + reach * error
+                low, high = value - critical_value * error, value + critical_value * error
                 p = None
                 if error > 0:
                     p = normal_p(value / error) if freedom is None else t_p(value / error, freedom)
                 record |= {
                     "standard_error": error,
-                    "low": exponential(low) if ratios_told else low,
-                    "high": exponential(high) if ratios_told else high,
+                    "low": exponential(low) if has_ratios else low,
+                    "high": exponential(high) if has_ratios else high,
                     "p": p,
                 }
-        yield record | (_beside(study, fit, index, row, reach) if _is_examined(fit) else {})
+        yield record | (
+            _crude_and_heterogeneity(study, fit, index, row, critical_value) if _has_diagnostics(fit) else {}
+        )
 
 
-def _beside(study: SharedRegression, fit: Fit, index: int, row: Row, reach: float) -> dict[str, Any]:
-    """Return what is told of a row beside its value: without any other column, and between organisations."""
-    made: dict[str, Any] = dict.fromkeys(("crude", "crude_low", "crude_high", "crude_p"))
+def _crude_and_heterogeneity(study: SharedRegression, fit: Fit, index: int, row: Row, reach: float) -> dict[str, Any]:
+    """Return a row's crude (unadjusted) estimate, and the p-value of heterogeneity between organisations."""
+    crude: dict[str, Any] = dict.fromkeys(("crude", "crude_low", "crude_high", "crude_p"))
     value, error = (float(numbers[index]) * row.term.per for numbers in fit.crude)
     if value == value and error > 0 and index not in fit.why:  # noqa: PLR0124 - a number
         ends = [value, value - reach * error, value + reach * error]
         if study.kind != LINEAR:
             ends = [exponential(end) for end in ends]
         p = t_p(value / error, study.freedom(fit.course, fit.rank)) if study.kind == LINEAR else normal_p(value / error)
-        made = dict(zip(made, (*ends, p), strict=True))
-    return made | {"organisations_p": None if study.penalty else between_p(fit, index)}
+        crude = dict(zip(crude, (*ends, p), strict=True))
+    return crude | {"organisations_p": None if study.penalty else between_p(fit, index)}
 
 
-def _answers_alike(study: SharedRegression, fit: Fit, row: Row) -> str | None:
-    """Return how those answer of whom a row tells, where they, or all others, answer alike; None otherwise."""
+def _separation_counts(study: SharedRegression, fit: Fit, row: Row) -> str | None:
+    """Return the outcome counts of a row's predictor as text if it separates the outcomes, else None."""
     form = np.append(np.zeros(int(study.common)), row.form)
-    alike = np.flatnonzero((form != 0) & (fit.course.apart > 0))
-    if not len(alike):
+    separated = np.flatnonzero((form != 0) & (fit.course.apart > 0))
+    if not len(separated):
         return None
-    yes, no = (round(float(part[alike[0]])) for part in (fit.course.yes, fit.course.no))
-    name = study.design.terms.terms[alike[0] - study.common].name
+    yes, no = (round(float(part[separated[0]])) for part in (fit.course.yes, fit.course.no))
+    name = study.design.terms.terms[separated[0] - study.common].name
     return f"{'' if name == row.term.name else f'{name}: '}{yes or 'none'} yes, {no or 'none'} no"
 
 
@@ -163,20 +171,20 @@ def _line(study: SharedRegression, record: dict[str, Any]) -> tuple[str, ...]:
         return record["label"], "-", why, ""
     if study.kind == LINEAR:
         error = record["standard_error"] or abs(record["coefficient"]) / 10
-        cells = [None if record[name] is None else measured(record[name], error) for name in _TOLD[1:]]
+        cells = [None if record[name] is None else measured(record[name], error) for name in _RATIO_FIELDS[1:]]
         cells = [measured(record["coefficient"], error), *cells]
     else:
-        cells = [None if record[name] is None else ratio(record[name]) for name in _TOLD]
+        cells = [None if record[name] is None else ratio(record[name]) for name in _RATIO_FIELDS]
     value, low, high = cells
     interval = record["answers"] or (f"{low} to {high}" if low else "")
     return record["label"], value or "", interval, p_value(record["p"])
 
 
-_TOLD = ("ratio", "low", "high")
+_RATIO_FIELDS = ("ratio", "low", "high")
 
 
 def baseline(study: SharedRegression, fit: Fit) -> Float64:
-    """Return the columns of one of whom all numbers are 0, and who has what the others are compared with."""
+    """Return the predictors of a reference record: all numbers are 0, and all categories at their reference level."""
     against = {
         factor.column.name: factor.against
         for row in fit.rows
@@ -193,27 +201,29 @@ def baseline(study: SharedRegression, fit: Fit) -> Float64:
 
 
 def _intercept(study: SharedRegression, fit: Fit) -> dict[str, Any]:
-    """Return the mean level as a row: that of `baseline`."""
-    level = float(np.sum(baseline(study, fit) * fit.slopes)) + (0.0 if study.common else fit.level)
+    """Return the table row of the intercept: the linear predictor of the reference record (`baseline`)."""
+    intercept = float(np.sum(baseline(study, fit) * fit.slopes)) + (0.0 if study.common else fit.level)
     if study.kind == LINEAR and isinstance(study.target, Number):
         center, scale = map(float, study.terms.scaling[study.target.name])
-        level = level * scale + center
-    record: dict[str, Any] = {"term": "intercept", "per": 1.0, "coefficient": level}
+        intercept = intercept * scale + center
+    record: dict[str, Any] = {"term": "intercept", "per": 1.0, "coefficient": intercept}
     record |= dict.fromkeys(("standard_error", "ratio", "low", "high", "p"))
     return record | {"label": "intercept", "why": None, "answers": None}
 
 
 def _covariance(study: SharedRegression, fit: Fit) -> tuple[tuple[float, ...], ...]:
-    """Return the covariance of those rows that have an error, per so many units."""
+    """Return the covariance matrix of the rows that have an estimate, per `Term.per` units; empty if unavailable."""
     if fit.covariance is None or study.penalty or fit.course.held.any():
         return ()
-    told = [index for index in range(len(fit.rows)) if index not in fit.why]
-    per = np.array([fit.rows[index].term.per for index in told])
-    return tuple(tuple(row) for row in (fit.covariance[np.ix_(told, told)] * per * per[:, np.newaxis]).tolist())
+    estimated = [index for index in range(len(fit.rows)) if index not in fit.why]
+    per = np.array([fit.rows[index].term.per for index in estimated])
+    return tuple(
+        tuple(row) for row in (fit.covariance[np.ix_(estimated, estimated)] * per * per[:, np.newaxis]).tolist()
+    )
 
 
-def _categories(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, int, float]]:
-    """Yield for each category of several levels its degrees of freedom, and the p-value of all its rows together."""
+def _category_tests(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, int, float]]:
+    """Yield the name, degrees of freedom and joint Wald p-value of each category with several rows."""
     if not _covariance(study, fit) or fit.covariance is None:
         return
     for name in study.design.alternatives:
@@ -224,9 +234,13 @@ def _categories(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, int, f
         ]
         if len(rows) > 1:
             values = fit.values[rows]
-            together = float(values @ np.linalg.solve(fit.covariance[np.ix_(rows, rows)], values))
+            statistic = float(values @ np.linalg.solve(fit.covariance[np.ix_(rows, rows)], values))
             freedom = study.freedom(fit.course, fit.rank) if study.kind == LINEAR else None
-            p = chi_squared_p(together, len(rows)) if freedom is None else f_p(together / len(rows), len(rows), freedom)
+            p = (
+                chi_squared_p(statistic, len(rows))
+                if freedom is None
+                else f_p(statistic / len(rows), len(rows), freedom)
+            )
             yield name, len(rows), p
 
 
@@ -243,23 +257,23 @@ def _title(study: SharedRegression, fit: Fit, flow: Flow) -> str:
 
 
 def _facts(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, float]]:
-    """Yield what describes the whole model, as far as it holds."""
+    """Yield the statistics of the whole model that are valid for this fit, by name."""
     course, rank, freedom = fit.course, fit.rank, study.freedom(fit.course, fit.rank)
     yield "records", round(course.records)
     if study.kind == LINEAR:
-        yield from _residuals(study, fit)
+        yield from _linear_fit_statistics(study, fit)
     else:
         yield "step", course.moved
     if study.kind == POISSON:
         yield "dispersion", fit.checks.pearson / freedom
-    yield from _held(study, fit)
+    yield from _diagnostic_statistics(study, fit)
     if study.penalty or study.is_robust(course) or course.held.any():
         return
     likelihood, null = fit.log_likelihood, course.null
-    parameters = rank + (study.levels if study.kind != COX else 0) + (study.kind == LINEAR)  # and the residuals' spread
+    parameters = rank + (study.levels if study.kind != COX else 0) + (study.kind == LINEAR)  # and the residual variance
     yield "log_likelihood", likelihood
     yield "aic", 2 * parameters - 2 * likelihood
-    if study.kind != COX:  # how many records count for a Cox model is disputed
+    if study.kind != COX:  # The sample size for a Cox model's BIC is disputed.
         yield "bic", parameters * math.log(course.records) - 2 * likelihood
     yield "degrees_of_freedom", rank
     if study.kind == LINEAR:
@@ -278,17 +292,20 @@ def _facts(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, float]]:
         yield "link_p", link
 
 
-def _residuals(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, float]]:
-    """Yield what a linear regression explains within organisations, and what it leaves."""
-    squares, left, freedom = -2 * fit.course.null, fit.checks.pearson, study.freedom(fit.course, fit.rank)
+def _linear_fit_statistics(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, float]]:
+    """Yield R² within organisations, its adjusted form and the residual standard error."""
+    squares, residual_squares, freedom = -2 * fit.course.null, fit.checks.pearson, study.freedom(fit.course, fit.rank)
     if squares > 0:
-        yield "r_squared", 1 - left / squares
-        yield "adjusted_r_squared", 1 - (left / freedom) / (squares / max(1.0, fit.course.records - study.levels))
-    yield "residual_error", math.sqrt(left / freedom) * float(study.terms.scaling[study.target.name][1])
+        yield "r_squared", 1 - residual_squares / squares
+        yield (
+            "adjusted_r_squared",
+            1 - (residual_squares / freedom) / (squares / max(1.0, fit.course.records - study.levels)),
+        )
+    yield "residual_error", math.sqrt(residual_squares / freedom) * float(study.terms.scaling[study.target.name][1])
 
 
-def _held(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, float]]:
-    """Yield how well the model holds over time, and for single people."""
+def _diagnostic_statistics(study: SharedRegression, fit: Fit) -> Iterator[tuple[str, float]]:
+    """Yield the p-values of the proportional hazards tests, and the AUC with its interval."""
     for name, value, freedom in time_tests(study, fit):
         yield f"time_p {name}".rstrip(), chi_squared_p(value, freedom)
     auc = auc_of(fit)
@@ -308,18 +325,22 @@ def _notes(study: SharedRegression, fit: Fit, facts: dict[str, float]) -> Iterat
         pseudo = facts.get("nagelkerke_r_squared")
         explained = "" if pseudo is None else f"Pseudo-R² = {pseudo:.3f} (Nagelkerke), "
         yield f"All columns together: {together}. {explained}AIC = {facts['aic']:.1f}."
-    for name, rows, p in _categories(study, fit):
+    for name, rows, p in _category_tests(study, fit):
         yield f"{name} as a whole, {rows} rows: {equals_p(p)}."
     if "link_p" in facts:
         missing = "A small p suggests that a square (age:age) or an interaction is missing."
         yield f"Link test: {equals_p(facts['link_p'])}. {missing}"
-    yield from _holds(study, fit, facts)
+    yield from _diagnostic_notes(study, fit, facts)
     if study.kind == COX:
         yield "Stratified by organisation. Ties are handled by Efron's method."
     elif not study.common:
         yield "Each organisation has its own intercept."
     columns, least = len(fit.rows) - len(fit.why), study.terms.schema.least
-    if study.kind != COX and not study.common and course.records < _FEW * columns * study.organisations:
+    if (
+        study.kind != COX
+        and not study.common
+        and course.records < _MIN_RECORDS_PER_PREDICTOR * columns * study.organisations
+    ):
         yield (
             f"Few records for {counted(columns, 'column')}: {'differences' if study.kind == LINEAR else 'ratios'} may "
             "be too large. Use fewer columns."
@@ -347,22 +368,22 @@ def _notes(study: SharedRegression, fit: Fit, facts: dict[str, float]) -> Iterat
             yield f"{name} is not known for {share}. Other {others} may be wrong by this."
 
 
-def _holds(study: SharedRegression, fit: Fit, facts: dict[str, float]) -> Iterator[str]:
-    """Yield in sentences where a model does not hold, and how well it tells people apart."""
-    told = [index for index in range(len(fit.rows)) if index not in fit.why]
-    for index in told:
+def _diagnostic_notes(study: SharedRegression, fit: Fit, facts: dict[str, float]) -> Iterator[str]:
+    """Yield sentences about heterogeneity between organisations, proportional hazards and the AUC."""
+    estimated = [index for index in range(len(fit.rows)) if index not in fit.why]
+    for index in estimated:
         p = between_p(fit, index)
-        if p is not None and p < _SURE / len(told) and not study.penalty:
+        if p is not None and p < _ALPHA / len(estimated) and not study.penalty:
             term = fit.rows[index].term
             curved = ", or the association is not linear" * any(factor.kind == "number" for factor in term.factors)
             yield f"{term.name}: the organisations' results differ{curved} ({equals_p(p)}). The row is their mean."
     if "time_p" in facts:
         changing = [
-            name.removeprefix("time_p ") for name, p in facts.items() if name.startswith("time_p ") and p < _SURE
+            name.removeprefix("time_p ") for name, p in facts.items() if name.startswith("time_p ") and p < _ALPHA
         ]
         which = f" That of {' and '.join(changing)} may change." if changing else ""
         yield f"Do ratios stay the same over time? All together: {equals_p(facts['time_p'])}.{which}"
-    elif study.kind == COX and _is_examined(fit):
+    elif study.kind == COX and _has_diagnostics(fit):
         yield "Whether ratios stay the same over time was not tested: the fit has opened all nine matrices."
     if "auc" in facts and fit.known:  # No interval: around an AUC that is too high, it would often miss the true one.
         yield (
@@ -375,7 +396,7 @@ def _holds(study: SharedRegression, fit: Fit, facts: dict[str, float]) -> Iterat
 
 
 def _formula(study: SharedRegression, fit: Fit) -> str:
-    """Return the prediction as a formula for spreadsheets: beside a table whose columns are called as in the schema."""
+    """Return the prediction as a spreadsheet formula, for a table with the schema's column names."""
     terms, slopes = study.predictors(fit.course).terms, fit.slopes
     if not study.common:
         terms, slopes = (Term(()), *terms), np.append(fit.level, slopes)

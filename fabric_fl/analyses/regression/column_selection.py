@@ -1,8 +1,8 @@
-"""The columns of numbers of a study that leaves nobody out, and which of them are left once people are counted.
+"""The candidate predictors of a regression, and the minimum cell size rules that decide which of them are kept.
 
-Every level of a category is a column of its own, whatever the `reference`: the largest level is the one that the sums
-have no column for, and a level that is too small counts with it. So two studies that differ in `reference` open the
-same sums. What people read, such as "stage 2, against stage 1", is a difference of two of these columns.
+Every level of a category is a candidate, whatever the `reference`. The largest level gets no column in the totals, and
+a level that is too small is merged with it. So two analyses that differ only in `reference` reveal the same totals. A
+row of the results table, such as "stage 2, against stage 1", is a contrast of two predictors.
 """
 
 from __future__ import annotations
@@ -26,20 +26,24 @@ from fabric_fl.data.table import Table
 from fabric_fl.data.values import Mask
 
 KEPT, BASE, FEW, PLACES, SAME, PARTS = range(6)
-"""What became of a column: it is kept, its category's largest level, of too few people, at too few organisations,
-nearly the same as an earlier one, or a product of columns of which one is not kept."""
+"""The status of a predictor.
 
-_MOST = 400
+KEPT: in the model. BASE: its category's largest level. FEW: too few people. PLACES: enough people at too few
+organisations. SAME: nearly equal to an earlier predictor. PARTS: an interaction with a factor that is not kept.
+"""
+
+_MAX_PREDICTORS = 400
 
 
 @dataclass(frozen=True)
 class Verdicts:
-    """What became of each column of numbers.
+    """The status of each candidate predictor after the group sizes were counted.
 
     Attributes:
-        why: One of the words above, `[columns]`.
-        about: How many organisations have enough people, or with which column it is nearly the same.
-        sizes: How many people have it, in threes; of a number, how many differ from the usual value.
+        why: Status of each predictor, such as `KEPT` or `FEW`, `[columns]`.
+        about: For `FEW` and `PLACES`, the number of organisations with enough people; for `SAME`, the index of the
+            nearly equal predictor.
+        sizes: People in each predictor's group, rounded to base 3; for a number, those without its most common value.
     """
 
     why: npt.NDArray[np.int64]
@@ -48,22 +52,22 @@ class Verdicts:
 
     @property
     def kept(self) -> Mask:
-        """Return which columns the sums have."""
+        """Return a mask of the predictors that are in the model."""
         return np.asarray(self.why == KEPT)
 
 
 class Design:
-    """The columns of numbers that a study may have.
+    """The candidate predictors of an analysis: the columns that its design matrix may have.
 
     Args:
-        terms: Of the task.
+        terms: The task's data specification.
         names: Columns, and products such as ``age:sex`` or ``age:age``.
         reference: By column, the level with which the others are compared.
         without: Columns that cannot be predictors, such as the target.
 
     Attributes:
-        told: What people read, one row each.
-        terms: The columns of numbers.
+        told: The terms that the results table shows, one per row.
+        terms: The candidate predictors.
 
     Raises:
         StudyError: As `predictors`.
@@ -74,32 +78,34 @@ class Design:
     ) -> None:
         self.told = predictors(terms, names, reference, intercept=False, without=without)
         singles: dict[str, tuple[Factor, ...]] = {}
-        made: dict[tuple[str, ...], Term] = {}
+        by_key: dict[tuple[str, ...], Term] = {}
         for term in self.told.terms:
             if len(term.factors) == 1:
                 column = term.factors[0].column.name
-                singles.setdefault(column, tuple(_parts(term.factors[0])))
+                singles.setdefault(column, tuple(_candidate_factors(term.factors[0])))
                 pairs: Iterator[tuple[Factor, ...]] = ((factor,) for factor in singles[column])
             else:
                 both = ([f for f in singles[factor.column.name] if f.kind != "missing"] for factor in term.factors)
                 pairs = product(*both)
             for factors in pairs:
-                made.setdefault(Term(factors).key, Term(factors))
-        self.terms = Predictors(tuple(made.values()))
-        if len(self.terms) > _MOST:
-            raise StudyError(f"the columns expand to {len(self.terms)} terms, and an analysis has {_MOST} at most")
+                by_key.setdefault(Term(factors).key, Term(factors))
+        self.terms = Predictors(tuple(by_key.values()))
+        if len(self.terms) > _MAX_PREDICTORS:
+            raise StudyError(
+                f"the columns expand to {len(self.terms)} terms, and an analysis has {_MAX_PREDICTORS} at most"
+            )
 
     def __len__(self) -> int:
         return len(self.terms)
 
     @cached_property
     def places(self) -> Mapping[tuple[str, ...], int]:
-        """Return the place of each column of numbers by its term's key."""
+        """Return the index of each predictor by its term's key."""
         return {term.key: index for index, term in enumerate(self.terms.terms)}
 
     @cached_property
     def marks(self) -> tuple[int, ...]:
-        """Return which columns are 1 for some people and 0 for others."""
+        """Return the indices of the indicator (0 or 1) predictors."""
         return tuple(
             index
             for index, term in enumerate(self.terms.terms)
@@ -108,7 +114,7 @@ class Design:
 
     @cached_property
     def alternatives(self) -> Mapping[str, tuple[int, ...]]:
-        """Return the columns that are levels of a category, by the category, where it has more than two."""
+        """Return the indices of each category's indicators, for categories that have more than one."""
         by_column: dict[str, list[int]] = {}
         for index, term in enumerate(self.terms.terms):
             if len(term.factors) == 1 and term.factors[0].kind != "number":
@@ -117,14 +123,14 @@ class Design:
 
     @cached_property
     def pairs(self) -> tuple[tuple[int, int], ...]:
-        """Return each two yes-no columns that could be nearly the same: those of different columns of the table."""
+        """Return the pairs of indicators that could be nearly equal: those from different table columns."""
         singles = [index for index in self.marks if len(self.terms.terms[index].factors) == 1]
         column = {index: self.terms.terms[index].factors[0].column.name for index in singles}
         return tuple(pair for pair in combinations(singles, 2) if column[pair[0]] != column[pair[1]])
 
     @cached_property
     def _cells(self) -> tuple[int, ...]:
-        """Return how many groups each column of numbers makes."""
+        """Return the number of groups into which each predictor divides people."""
         return tuple(1 << sum(factor.kind != "number" for factor in term.factors) for term in self.terms.terms)
 
     @property
@@ -133,61 +139,61 @@ class Design:
         return sum(self._cells) + 2 * len(self.pairs)
 
     def products_with(self, name: str) -> tuple[str, ...]:
-        """Return the columns that have a product with this one, if it is a category or a yes-no column."""
+        """Return the columns that interact with this one, if it is a category or a yes-no column."""
         products = (term.factors for term in self.told.terms if len(term.factors) == 2)
         pairs = (pair for factors in products for pair in (factors, factors[::-1]))
         others = (other.column.name for own, other in pairs if own.column.name == name and levels(own.column))
         return tuple(dict.fromkeys(others))
 
     def count(self, table: Table, people: People, *, any_sums: bool) -> list[int]:
-        """Return what an organisation tells of all groups.
+        """Return an organisation's encoded count for every group; see `GroupCounts`.
 
         Args:
-            table: Its records.
-            people: Counts them.
-            any_sums: Whether its sums hold anything: otherwise nobody is counted.
+            table: The organisation's records.
+            people: Counts and rounds the people in a group.
+            any_sums: Whether the records affect the fit. If not, all counts are 0.
         """
         if not any_sums or not len(table):
             return [0] * self.groups
-        told: list[int] = []
-        marks: dict[int, Mask] = {}
+        counts: list[int] = []
+        indicators: dict[int, Mask] = {}
         for index, (term, cells) in enumerate(zip(self.terms.terms, self._cells, strict=True)):
             values = Predictors((term,)).matrix(table)[:, 0]
             if index in self.marks:
-                marks[index] = values > 0
+                indicators[index] = values > 0
             if (values == values[0]).all():
-                told += [0] * cells
+                counts += [0] * cells
             else:
-                told += [people.told(members, label) for label, members in _groups(term, table, values)]
+                counts += [people.told(members, label) for label, members in _groups(term, table, values)]
         for first, second in self.pairs:
-            differ = marks[first] != marks[second]
+            differ = indicators[first] != indicators[second]
             label = "|".join(sorted(self.terms.terms[index].name for index in (first, second)))
             if differ.all() or not differ.any():
-                told += [0, 0]
+                counts += [0, 0]
             else:
-                told += [people.told(differ, f"{label} differ"), people.told(~differ, f"{label} agree")]
-        return told
+                counts += [people.told(differ, f"{label} differ"), people.told(~differ, f"{label} agree")]
+        return counts
 
     def joined(self, table: Table, why: npt.NDArray[np.int64]) -> Table:
-        """Return the records after small levels were put to those with which the schema counts them.
+        """Return the records with each small level recoded as the level that the schema's `join` names.
 
-        Without a word in the schema they count with the largest level, for which there is no column.
+        A small level without such a rule counts as the largest level, which has no predictor.
 
         Args:
             table: The records.
-            why: What became of each column; see `Verdicts`.
+            why: Status of each predictor; see `Verdicts`.
         """
         joins = tuple(self.joins(why))
         if not joins:
             return table
-        whole = table.in_memory()
-        values = dict(whole.values)
+        loaded = table.in_memory()
+        values = dict(loaded.values)
         for column, level, other in joins:
-            values[column.name] = np.where(whole.values[column.name] == level, other, values[column.name])
-        return replace(whole, values=values)
+            values[column.name] = np.where(loaded.values[column.name] == level, other, values[column.name])
+        return replace(loaded, values=values)
 
     def joins(self, why: npt.NDArray[np.int64]) -> Iterator[tuple[Category, int, int]]:
-        """Yield a column, a small level of it, and the level with which it is counted."""
+        """Yield a column, one of its small levels, and the level into which that is merged."""
         for places in self.alternatives.values():
             column = self.terms.terms[places[0]].factors[0].column
             if not isinstance(column, Category):
@@ -199,9 +205,9 @@ class Design:
                     yield column, level, joined
 
     def includes(self, verdicts: Verdicts) -> Iterator[str]:
-        """Yield in a sentence which level includes people of others that are too small."""
+        """Yield a sentence for each level into which small levels were merged."""
         joins = {(column.name, level): other for column, level, other in self.joins(verdicts.why)}
-        told: dict[int, list[str]] = {}
+        merged: dict[int, list[str]] = {}
         for name, places in self.alternatives.items():
             base = next((place for place in places if verdicts.why[place] == BASE), None)
             if base is None:
@@ -211,27 +217,27 @@ class Design:
                 if verdicts.why[place] not in (KEPT, BASE) and verdicts.sizes[place]:
                     joined = places[joins[name, factor.level]] if (name, factor.level) in joins else base
                     people = f"{verdicts.sizes[place]} or so of {factor.name.removeprefix(f'{name}: ')}"
-                    told.setdefault(joined, []).append(people)
-        for place, who in told.items():
-            yield f"{self.terms.terms[place].name} includes {' and '.join(who)}."
+                    merged.setdefault(joined, []).append(people)
+        for place, groups in merged.items():
+            yield f"{self.terms.terms[place].name} includes {' and '.join(groups)}."
 
     def judge(self, totals: Integers, least: int) -> Verdicts:
-        """Return what becomes of each column of numbers, by everybody's counts."""
-        told = GroupCounts.of(totals)
-        enough = told.enough(least)
+        """Return the status of each predictor, given the combined group counts and the minimum cell size."""
+        counts = GroupCounts.of(totals)
+        enough = counts.enough(least)
         why, about, sizes = (np.zeros(len(self), np.int64) for _ in range(3))
         start = 0
         for index, cells in enumerate(self._cells):
             here = slice(start, start + cells)
             start += cells
-            sizes[index] = told.sizes[here][-1]
+            sizes[index] = counts.sizes[here][-1]
             if not enough[here].all():
-                few = (told.sizes[here] < 2 * least).any()
-                why[index], about[index] = FEW if few else PLACES, told.many[here].min()
+                few = (counts.sizes[here] < 2 * least).any()
+                why[index], about[index] = FEW if few else PLACES, counts.many[here].min()
         for places in self.alternatives.values():
-            fit = [index for index in places if why[index] == KEPT]
-            if fit:
-                why[max(fit, key=lambda index: (sizes[index], -index))] = BASE
+            kept = [index for index in places if why[index] == KEPT]
+            if kept:
+                why[max(kept, key=lambda index: (sizes[index], -index))] = BASE
         for place, (first, second) in enumerate(self.pairs):
             if why[first] == why[second] == KEPT and not enough[start + 2 * place : start + 2 * place + 2].all():
                 why[second], about[second] = SAME, first
@@ -243,8 +249,8 @@ class Design:
         return Verdicts(why, about, sizes)
 
 
-def _parts(factor: Factor) -> Iterator[Factor]:
-    """Yield the columns of numbers that are made of a column of the table, whatever people compare."""
+def _candidate_factors(factor: Factor) -> Iterator[Factor]:
+    """Yield the candidate factors of a table column, regardless of the reference level."""
     column = factor.column
     if factor.kind == "number":
         yield factor
@@ -269,20 +275,20 @@ def _most_common(numbers: npt.NDArray[np.float64], term: Term, table: Table) -> 
 
 
 def _groups(term: Term, table: Table, values: npt.NDArray[np.float64]) -> Iterator[tuple[str, Mask]]:
-    """Yield whom a column of numbers tells apart: the last group has what its name says."""
-    marks = [factor for factor in term.factors if factor.kind != "number"]
-    members = [factor.values(table, slice(None)) > 0 for factor in marks]
+    """Yield the label and members of each group that a predictor defines; the last group is the one it names."""
+    indicators = [factor for factor in term.factors if factor.kind != "number"]
+    members = [factor.values(table, slice(None)) > 0 for factor in indicators]
     differs = np.ones(len(table), np.bool_)
     label = ""
-    if len(marks) < len(term.factors):
+    if len(indicators) < len(term.factors):
         numbers = Predictors((Term(tuple(factor for factor in term.factors if factor.kind == "number")),))
-        known = numbers.matrix(table)[:, 0] if marks else values
+        known = numbers.matrix(table)[:, 0] if indicators else values
         differs = known != _most_common(known, numbers.terms[0], table)
         label = f"{numbers.terms[0].name} differs"
-    for sides in product((False, True), repeat=len(marks)):
+    for sides in product((False, True), repeat=len(indicators)):
         chosen = differs.copy()
         words = [label]
-        for factor, mark, side in zip(marks, members, sides, strict=True):
+        for factor, mark, side in zip(indicators, members, sides, strict=True):
             chosen &= mark == side
             words.append(f"{factor.name} {'yes' if side else 'no'}")
         yield "|".join(sorted(words)), chosen

@@ -1,7 +1,8 @@
-"""What people read of a regression: one row a number, and one for each level against another one.
+"""Contrasts: the rows of a regression's results table as linear combinations of its coefficients.
 
-A row is a sum of coefficients, because the sums have a column for every level but the largest one. Beside a product,
-the effect of each of its columns is told at the mean of the other one.
+A number has one row, and each level has one against the reference. The model has a predictor for every level but the
+largest, so a row can combine two coefficients. If two columns interact, the main effect of each is reported at the mean
+of the other.
 """
 
 from __future__ import annotations
@@ -17,21 +18,21 @@ from fabric_fl.analyses.regression.design_matrix import Factor, Float64, Term, l
 from fabric_fl.data.schema import Column, Number
 
 Parts = Mapping[str, float]
-"""Coefficients by the name of a factor's column of numbers."""
+"""The weights of a contrast, by factor name."""
 Subgroup = tuple[Column, int]
-"""Who has a level of a column."""
+"""A column and the index of one of its levels."""
 
 
 @dataclass(frozen=True)
 class Row:
-    """One row of the table.
+    """One row of the results table, as a contrast of coefficients.
 
     Attributes:
-        term: What it tells of.
-        form: Which coefficients it adds up, `[columns]`, in the schema's units.
-        why: Why it has no number; "" where it has one.
-        at_mean: The columns at whose mean it is told.
-        where: The level for whose people it is told, such as "sex: male"; "" for all.
+        term: The term that the row describes.
+        form: Weight of each coefficient in the contrast, `[columns]`, in the schema's units.
+        why: Reason why the row has no estimate; "" if it has one.
+        at_mean: Interacting columns at whose mean the effect is reported.
+        where: The subgroup for which the effect is reported, such as "sex: male"; "" for all people.
     """
 
     term: Term
@@ -42,14 +43,14 @@ class Row:
 
 
 class Contrasts:
-    """Make the rows of a table.
+    """Builds the rows of a results table.
 
     Args:
-        design: The columns of numbers.
-        verdicts: Which of them are left.
-        mean: Of each.
-        deviation: Of each.
-        least: Of the schema.
+        design: The candidate predictors.
+        verdicts: Status of each predictor.
+        mean: Mean of each predictor.
+        deviation: Standard deviation of each predictor.
+        least: The schema's minimum cell size.
     """
 
     def __init__(self, design: Design, verdicts: Verdicts, mean: Float64, deviation: Float64, least: int) -> None:
@@ -63,11 +64,11 @@ class Contrasts:
         """Yield all rows in their order.
 
         Args:
-            within: The column for each of whose levels effects are told that have a product with it.
+            within: A column that defines subgroups. Columns that interact with it get one row per subgroup.
         """
-        apart = () if within is None else self._design.products_with(within)
+        interacting = () if within is None else self._design.products_with(within)
         for term in self._design.told.terms:
-            if len(term.factors) == 1 and term.factors[0].column.name in apart:
+            if len(term.factors) == 1 and term.factors[0].column.name in interacting:
                 column = next(column for column in self._design.terms.columns if column.name == within)
                 yield from (self._row(term, (column, level)) for level in range(levels(column)))
             else:
@@ -86,31 +87,31 @@ class Contrasts:
 
     def _single(self, term: Term, parts: Parts, where: Subgroup | None) -> Row:
         form = np.zeros(len(self._design))
-        for name, share in parts.items():
-            form[self._design.places[(name,)]] += share
+        for name, weight in parts.items():
+            form[self._design.places[(name,)]] += weight
         at_mean = tuple(self._add_products(form, parts, where))
         if where is None:
             return Row(term, form, at_mean=at_mean)
         name = f"{where[0].name}: {level_name(*where)}"
-        place = self._design.places.get((name,), self._design.places.get((_other(where),), -1))
-        if self._verdicts.why[place] not in (KEPT, BASE):
-            return replace(self._nothing(term, self._reason(place)), where=name)
+        index = self._design.places.get((name,), self._design.places.get((_other(where),), -1))
+        if self._verdicts.why[index] not in (KEPT, BASE):
+            return replace(self._nothing(term, self._reason(index)), where=name)
         return Row(term, form, at_mean=at_mean, where=name)
 
     def _product(self, term: Term, first: Parts, second: Parts) -> Row:
         form = np.zeros(len(self._design))
-        for (name, share), (other, more) in product(first.items(), second.items()):
-            place = self._design.places[tuple(sorted((name, other)))]
-            if self._verdicts.why[place] not in (KEPT, BASE):
-                return self._nothing(term, self._reason(place))
-            form[place] += share * more
+        for (name, weight), (other, other_weight) in product(first.items(), second.items()):
+            index = self._design.places[tuple(sorted((name, other)))]
+            if self._verdicts.why[index] not in (KEPT, BASE):
+                return self._nothing(term, self._reason(index))
+            form[index] += weight * other_weight
         return Row(term, form)
 
     def _nothing(self, term: Term, why: str) -> Row:
         return Row(term, np.zeros(len(self._design)), why)
 
     def _add_products(self, form: Float64, parts: Parts, where: Subgroup | None) -> Iterator[str]:
-        """Add what products say in a subgroup, or at the mean of their other column; yield the names of the latter."""
+        """Add interactions to `form`, in a subgroup or at the other column's mean; yield the columns so averaged."""
         others: dict[str, None] = {}
         for place, term in enumerate(self._design.terms.terms):
             if len(term.factors) < 2 or self._verdicts.why[place] != KEPT:
@@ -126,7 +127,7 @@ class Contrasts:
         yield from others
 
     def _compared(self, factor: Factor) -> tuple[Factor, Parts] | str:
-        """Return a told factor with what it adds up, or why there is nothing to compare."""
+        """Return a row's factor with its contrast weights, or the reason why it has no estimate."""
         column = factor.column
         if isinstance(column, Number):
             place = self._design.places[(factor.name,)]
@@ -145,7 +146,7 @@ class Contrasts:
         return factor, {name: 1.0 if factor.level else -1.0}
 
     def _level(self, factor: Factor) -> tuple[Factor, Parts] | str:
-        """Return a level of several. If that with which it is compared is too small, the largest one stands for it."""
+        """Return a level's contrast with the reference, or with the largest level if the reference is too small."""
         name, why = factor.column.name, self._verdicts.why
         own, against = (self._design.places[(level,)] for level in (factor.name, f"{name}: {factor.against}"))
         base = next((place for place in self._design.alternatives[name] if why[place] == BASE), None)
@@ -156,12 +157,12 @@ class Contrasts:
                 return f"the others are compared with it, because {factor.against} has too few"
             against = base
         compared = self._design.terms.terms[against].factors[0]
-        shares = {place: share for place, share in ((own, 1.0), (against, -1.0)) if place != base}
-        told = replace(factor, against=compared.name.removeprefix(f"{name}: "))
-        return told, {self._design.terms.terms[place].factors[0].name: share for place, share in shares.items()}
+        weights = {place: weight for place, weight in ((own, 1.0), (against, -1.0)) if place != base}
+        shown = replace(factor, against=compared.name.removeprefix(f"{name}: "))
+        return shown, {self._design.terms.terms[place].factors[0].name: weight for place, weight in weights.items()}
 
     def _reason(self, place: int, against: str = "") -> str:
-        """Return why a column of numbers is not there, and what that means for the others."""
+        """Return why a predictor was dropped, and how that affects the other estimates."""
         why, about = int(self._verdicts.why[place]), int(self._verdicts.about[place])
         least, term = self._least, self._design.terms.terms[place]
         joined = self._joined(place) if len(term.factors) == 1 else ""
@@ -185,7 +186,7 @@ class Contrasts:
         return f"fewer than {2 * least} in all; counted with {joined or against}"
 
     def _joined(self, place: int) -> str:
-        """Return with which level the people of a small one are counted; "" where there are only two."""
+        """Return the name of the level into which a small level is merged; "" if there are only two levels."""
         factor = self._design.terms.terms[place].factors[0]
         if isinstance(factor.column, Number):
             return "the mean" if factor.kind == "missing" else ""
@@ -199,6 +200,6 @@ class Contrasts:
 
 
 def _other(where: Subgroup) -> str:
-    """Return the other level of a column that has two: the sums have a column for one of them."""
+    """Return the name of a two-level column's other level, because only one of the two has a predictor."""
     column, level = where
     return f"{column.name}: {level_name(column, 1 - level)}" if levels(column) == 2 else ""

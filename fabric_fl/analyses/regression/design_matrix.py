@@ -1,8 +1,8 @@
-"""A table's columns as the columns of numbers that a regression reads, and the way back into people's units.
+"""The design matrix of a regression: scaled numbers, indicators and interactions made from a table's columns.
 
-A number is scaled by the constants that everybody has counted. Yes, and each level but the reference, is 1 where a
-record has it. Where the schema tells missing values to the model, "not known" is a column too, and the number is then
-as large as the counted mean. `a:b` is the product of both.
+A number is centred and scaled by constants from the initial counts. "Yes", and each level but the reference, becomes an
+indicator. If the schema flags a column's missing values, "not known" is an indicator too, and a missing number is
+replaced by the counted mean. `a:b` is the product of both columns.
 """
 
 from __future__ import annotations
@@ -28,19 +28,19 @@ Float64 = npt.NDArray[np.float64]
 
 TIMES = " \N{MULTIPLICATION SIGN} "
 MOST = 200
-"""Columns of numbers: their products are sent, which are half of the square."""
+"""The maximum number of predictors. An update holds their cross products, about half the square of this number."""
 
 
 @dataclass(frozen=True)
 class Factor:
-    """One column of numbers that is made of one column of the table.
+    """A numeric variable made from one table column: the scaled number, or an indicator.
 
     Attributes:
         kind: The number itself, whether the record has `level`, or whether the value is missing.
-        level: A category's level by its index; of yes and no 1 and 0.
-        against: What it is compared with, in words.
-        center: What is taken off the number.
-        scale: By what it is then divided.
+        level: Index of a category's level; 1 for yes and 0 for no.
+        against: Name of the reference level or value.
+        center: Value that is subtracted from the number.
+        scale: Divisor of the centred number.
     """
 
     column: Column
@@ -52,17 +52,17 @@ class Factor:
 
     @property
     def name(self) -> str:
-        """Return how the column is called in tables and files."""
+        """Return the factor's name in tables and files."""
         if self.kind == "number":
             return self.column.name
         return f"{self.column.name}: {'not known' if self.kind == 'missing' else level_name(self.column, self.level)}"
 
     @property
     def per(self) -> float:
-        """Return for how much of a number a coefficient is told.
+        """Return the number of units per which a coefficient is reported.
 
-        Where the schema does not say it, it is the power of ten below the deviation: per euro every ratio is 1.000. Of
-        whole numbers it is at least one.
+        Unless the schema gives it, this is the power of ten below the standard deviation, because per euro every ratio
+        would be 1.000. For whole numbers it is at least 1.
         """
         if not isinstance(self.column, Number) or self.kind != "number":
             return 1.0
@@ -73,7 +73,7 @@ class Factor:
 
     @property
     def amount(self) -> str:
-        """Return for how much of a number a coefficient is told: "10 years", "year", "1,000"; "" for 1 of no unit."""
+        """Return `per` with its unit as text: "10 years", "year", "1,000"; "" for 1 without a unit."""
         if self.kind != "number":
             return ""
         unit = self.column.unit if isinstance(self.column, Number) else None
@@ -82,7 +82,7 @@ class Factor:
         return unit[:-1] if unit and re.fullmatch(r"[A-Za-z]{3,}[^s]s", unit) else unit or ""
 
     def values(self, table: Table, rows: slice) -> Float64:
-        """Return its numbers for some records."""
+        """Return the factor's values for a slice of the records."""
         column = table.values[self.column.name][rows]
         if self.kind == "level":
             return np.asarray(column == self.level, np.float64)
@@ -94,7 +94,7 @@ class Factor:
 
 @dataclass(frozen=True)
 class Term:
-    """A column of numbers of the regression: a product of factors, of which there are none for the intercept."""
+    """One column of the design matrix: a product of factors. The intercept has no factors."""
 
     factors: tuple[Factor, ...]
 
@@ -104,7 +104,7 @@ class Term:
 
     @property
     def told(self) -> str:
-        """Return its name for people, with the unit or what it is compared with."""
+        """Return the term's label in the results table, with its unit or reference level."""
         text = TIMES.join(factor.name for factor in self.factors) or "intercept"
         amount = TIMES.join(factor.amount for factor in self.factors if factor.amount)
         if len(self.factors) == 1 and self.factors[0].against:
@@ -122,7 +122,7 @@ class Term:
 
 @dataclass(frozen=True)
 class Predictors:
-    """The columns of numbers of a regression, in their order."""
+    """The columns of a design matrix, in order."""
 
     terms: tuple[Term, ...]
 
@@ -131,11 +131,11 @@ class Predictors:
 
     @property
     def columns(self) -> tuple[Column, ...]:
-        """Return the table's columns of which they are made, each once."""
+        """Return the table columns from which the predictors are made, each once."""
         return tuple({factor.column.name: factor.column for term in self.terms for factor in term.factors}.values())
 
     def matrix(self, table: Table, rows: slice = slice(None)) -> Float64:
-        """Return the numbers of some records, `[records, terms]`."""
+        """Return the design matrix for a slice of the records, `[records, terms]`."""
         known: dict[str, Float64] = {}
         count = len(table.rows[rows])
         design = np.ones((count, len(self.terms)))
@@ -147,7 +147,7 @@ class Predictors:
         return design
 
     def in_units(self) -> Float64:
-        """Return what leads from coefficients of scaled columns to those of the schema's units, `[terms, terms]`.
+        """Return the matrix that converts coefficients of scaled predictors to the schema's units, `[terms, terms]`.
 
         (a - c)·(b - d) is a·b - d·a - c·b + c·d: the coefficient of a product goes to its parts as well.
         """
@@ -156,13 +156,13 @@ class Predictors:
         for index, term in enumerate(self.terms):
             for size in range(len(term.factors) + 1):
                 for kept in combinations(range(len(term.factors)), size):
-                    share = math.prod(
+                    weight = math.prod(
                         (1 if place in kept else -factor.center) / factor.scale
                         for place, factor in enumerate(term.factors)
                     )
                     place = places.get(Term(tuple(term.factors[place] for place in kept)).key)
-                    if place is not None and share:  # a Cox model has no intercept
-                        factors[place, index] += share
+                    if place is not None and weight:  # a Cox model has no intercept
+                        factors[place, index] += weight
         return factors
 
 
@@ -173,7 +173,7 @@ def in_units(column: Column, values: npt.NDArray[Any]) -> Float64:
 
 
 def level_name(column: Column, level: int) -> str:
-    """Return what a level, or yes or no, is called."""
+    """Return the name of the level with this index, which may be "yes" or "no"."""
     return column.answers[level]
 
 
@@ -190,24 +190,24 @@ def predictors(
     intercept: bool = True,
     without: Sequence[str] = (),
 ) -> Predictors:
-    """Make the columns of numbers that a regression reads.
+    """Return the predictors for these column names and interactions.
 
     Args:
-        terms: Of the task.
+        terms: The task's data specification.
         names: Columns, and products such as ``age:sex`` or ``age:age``.
-        reference: With which level of a category the others are compared; the first that was counted otherwise.
+        reference: Reference level by category; by default, the first level that occurs in the initial counts.
         intercept: Whether a column of ones comes first.
         without: Columns that cannot be predictors, such as the target.
 
     Raises:
-        StudyError: A name stands for no column, or a product without its parts.
+        StudyError: A name is not a column, or an interaction lacks one of its main effects.
     """
     chosen: dict[str, list[Factor]] = {}
     predictors = [Term(())] if intercept else []
     products: list[tuple[str, str]] = []
     known = {column.name: column for column in terms.schema.columns}
     for name in names:
-        parts = (name,) if name in known else _parts(name, known)
+        parts = (name,) if name in known else _split_interaction(name, known)
         for part in parts:
             if part in without:
                 raise StudyError(f"{part} cannot be a predictor: it is the outcome")
@@ -238,7 +238,7 @@ def predictors(
     return Predictors(tuple(predictors))
 
 
-def _parts(name: str, known: Mapping[str, Column]) -> tuple[str, ...]:
+def _split_interaction(name: str, known: Mapping[str, Column]) -> tuple[str, ...]:
     for place, letter in enumerate(name):
         parts = name[:place].strip(), name[place + 1 :].strip()
         if letter == ":" and all(part in known for part in parts):
@@ -252,14 +252,14 @@ def _factors(terms: DataSpec, column: Column, reference: str | None) -> Iterator
         yield Factor(column, "number", center=center, scale=scale)
         against = f"{round(center, column.decimals):,.{column.decimals}f}"
     else:
-        base = _reference(terms, column, reference)
+        base = _reference_level(terms, column, reference)
         against = level_name(column, base)
         yield from (Factor(column, "level", against, level) for level in range(levels(column)) if level != base)
     if column.flagged:
         yield Factor(column, "missing", against)
 
 
-def _reference(terms: DataSpec, column: Column, wanted: str | None) -> int:
+def _reference_level(terms: DataSpec, column: Column, wanted: str | None) -> int:
     names = [level_name(column, level) for level in range(levels(column))]
     if wanted is not None:
         if wanted not in names:
@@ -270,24 +270,24 @@ def _reference(terms: DataSpec, column: Column, wanted: str | None) -> int:
 
 
 def complete(table: Table, columns: Sequence[Column], needed: Sequence[str] = ()) -> Mask:
-    """Return which records have a value in each of these columns, unless the column tells that it is missing."""
-    whole = np.ones(len(table), np.bool_)
+    """Return a mask of the records that have a value in all `needed` columns and all unflagged `columns`."""
+    is_complete = np.ones(len(table), np.bool_)
     for name in (*needed, *(column.name for column in columns if not column.flagged)):
-        whole &= table.given(name)
-    return whole
+        is_complete &= table.given(name)
+    return is_complete
 
 
 def in_large_groups(table: Table, columns: Sequence[Column], kept: Mask, *, missing: bool = False) -> Mask:
-    """Leave out records of groups with fewer than the schema's `least`, until there are none.
+    """Return `kept` without the records of groups smaller than the schema's `least`, repeated until none is left.
 
-    A group are the records with the same level, with yes, with no, or without a value: its sums would tell of a few
-    people. The answer makes no groups, because leaving out by it would bias the result.
+    A group is the records with the same level, with yes, with no, or without a value. The totals of a small group would
+    disclose its members. The outcome defines no groups, because excluding by it would bias the result.
 
     Args:
-        table: An organisation's.
-        columns: Whose values make groups.
-        kept: Which records are left so far.
-        missing: Whether it is told of every column where it has no value, not only of those that the schema flags.
+        table: An organisation's records.
+        columns: The columns whose values define groups.
+        kept: Mask of the records that are included so far.
+        missing: Whether missing values form a group in every column, not only in those that the schema flags.
     """
     least = table.schema.least
     groups = [_group_of_each(table, column) for column in columns if missing or column.flagged or levels(column)]
@@ -323,6 +323,10 @@ def chosen_columns(schema: Schema, names: Sequence[str] | None) -> tuple[Column,
 
 
 def how_many(counts: Counts, factor: Factor) -> int:
-    """Return how many were counted who have a level, or lack a value."""
-    told = counts[factor.column.name]
-    return told[0] if factor.kind == "missing" else told[len(told) - levels(factor.column) + factor.level]
+    """Return the initial count of a factor's level, or of its missing values."""
+    column_counts = counts[factor.column.name]
+    return (
+        column_counts[0]
+        if factor.kind == "missing"
+        else column_counts[len(column_counts) - levels(factor.column) + factor.level]
+    )

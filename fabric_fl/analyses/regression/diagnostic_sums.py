@@ -1,11 +1,11 @@
-"""What a regression opens at its end beside the table: does it hold everywhere, at all times, and for single people?
+"""An organisation's totals for regression diagnostics: heterogeneity, proportional hazards and calibration.
 
-At home each organisation looks at its own records once more, at the final coefficients:
+In the last round, each organisation computes these from its records, at the final coefficients:
 
-- One more step of Newton's method leads to its own estimates. How far they are from the common ones, in standard errors
-  and squared, adds up to Cochran's Q.
-- Of a Cox model the score of each column times the time says whether its ratio stays the same.
-- In version 3 of a logistic regression, it counts yes and no in 50 ranges of risk, of which each has enough people.
+- One more Newton step gives its local estimates. Their squared distances from the common estimates, in standard errors,
+  add up to Cochran's Q.
+- In a Cox model, the score of each predictor multiplied by time tests for proportional hazards.
+- In version 3 of a logistic regression, it counts outcomes in 50 ranges of risk, and merges ranges that are small.
 
 References:
     Cochran 1954, The Combination of Estimates from Different Experiments.
@@ -27,19 +27,19 @@ from fabric_fl.analyses.regression.local_sums import Records, added_up, checked,
 from fabric_fl.analyses.stats.sweep import sweep
 
 RANGES = 50
-"""Of risk, each as wide as the others."""
+"""The number of equally wide ranges of predicted risk."""
 
 
 @dataclass(frozen=True)
 class Examined:
-    """What all organisations, or one of them, add up.
+    """The diagnostic totals of one organisation, or of all combined.
 
     Attributes:
-        spread: For each row that people read the robust variance of its crude value, in squared standard errors.
-        apart: How far the own estimates are from the common one, in squared standard errors.
-        able: How many organisations have an estimate of their own.
-        time: Of a Cox model Σ t·(x - x̄) over deaths, where x̄ is the mean of who is at risk.
-        first: Σ t·V, where V is the variance of who is at risk.
+        spread: Per table row, the robust variance of the crude estimate.
+        apart: Per table row, Cochran's Q: the squared standardised distances of local from common estimates.
+        able: Per table row, the number of organisations that have a local estimate.
+        time: In a Cox model, Σ t·(x - x̄) over events, where x̄ is the mean of the risk set.
+        first: Σ t·V, where V is the covariance matrix of the risk set.
         second: Σ t²·V.
         ranges: In version 3 of a logistic regression, yes and no by range of risk, `[ranges, 2]`.
     """
@@ -54,21 +54,21 @@ class Examined:
 
     @classmethod
     def nothing(cls, family: str, rows: int, columns: int, *, has_ranges: bool = False) -> Examined:
-        """Return zeros for so many rows and columns."""
+        """Return totals of zero for this number of table rows and predictors."""
         of_time, risks = columns * (family == COX), RANGES * has_ranges
         square = np.zeros((of_time, of_time))
-        none = np.zeros(rows)
-        return cls(none, none, none, np.zeros(of_time), square, square.copy(), np.zeros((risks, 2)))
+        zeros = np.zeros(rows)
+        return cls(zeros, zeros, zeros, np.zeros(of_time), square, square.copy(), np.zeros((risks, 2)))
 
     def numbers(self) -> Float64:
-        """Return them as one list of numbers."""
+        """Return the totals as a flat vector."""
         upper = np.triu_indices(len(self.time))
         parts = [self.spread, self.apart, self.able, self.time, self.first[upper], self.second[upper]]
-        whole: Float64 = np.concatenate([*parts, self.ranges.reshape(-1)])
-        return whole
+        vector: Float64 = np.concatenate([*parts, self.ranges.reshape(-1)])
+        return vector
 
     def read(self, reader: Reader) -> Examined:
-        """Return what such a list holds, with as many rows and columns as this."""
+        """Return totals of the same shape as these, read from a flat vector."""
         rows, columns = len(self.spread), len(self.time)
         upper = np.triu_indices(columns)
         spread, apart, able = (reader.take(rows) for _ in range(3))
@@ -84,61 +84,63 @@ class Examined:
 def examined(
     records: Records, beta: Float64, scale: Float64, forms: Float64, *, robust: bool, measure: Float64 | None
 ) -> Examined:
-    """Return what an organisation adds; the spread of crude values is left to `crude_spread`.
+    """Return an organisation's diagnostic totals, except `spread`, which `crude_spread` computes.
 
     Args:
-        records: Its records.
+        records: The organisation's records.
         beta: The final coefficients.
-        scale: By what the columns are divided.
-        forms: Which coefficients each row adds up, `[rows, columns]`.
-        robust: Whether errors hold without the model's spread.
-        measure: The time of each record as a Cox model is tested by it; None where it is not.
+        scale: Divisor of each predictor.
+        forms: Contrast of each table row, `[rows, columns]`.
+        robust: Whether to use robust (sandwich) standard errors.
+        measure: Each record's scaled time for the proportional hazards test; None to skip the test.
     """
-    nothing = Examined.nothing(records.family, len(forms), len(beta))
+    zeros = Examined.nothing(records.family, len(forms), len(beta))
     if not records.tell or not len(beta):
-        return nothing
-    apart, able = _own_estimates(records, beta, scale, forms, robust=robust)
-    made = replace(nothing, apart=apart, able=able)
+        return zeros
+    cochran_q, has_estimate = _own_estimates(records, beta, scale, forms, robust=robust)
+    totals = replace(zeros, apart=cochran_q, able=has_estimate)
     if records.family == COX and measure is not None:
         x = np.concatenate([x for _, x in records.stretches(scale)])
         time, first, second = over_time(x, records.time, records.answers > 0, x @ beta, measure, records.start)
-        return replace(made, time=time, first=first, second=second)
-    return made
+        return replace(totals, time=time, first=first, second=second)
+    return totals
 
 
 def _own_estimates(
     records: Records, beta: Float64, scale: Float64, forms: Float64, *, robust: bool
 ) -> tuple[Float64, Float64]:
-    """Return how far the own estimates are from the common ones in squared standard errors, and where there are any."""
+    """Return each row's contribution to Cochran's Q, and 1 for each row that has a local estimate."""
     own = added_up(records, beta, scale)
-    inverse, step, _, there = sweep(own.matrix, own.slope, 0.0)
-    able = ((forms != 0) <= there).all(axis=1) & (forms != 0).any(axis=1)
+    inverse, step, _, has_coefficient = sweep(own.matrix, own.slope, 0.0)
+    has_estimate = ((forms != 0) <= has_coefficient).all(axis=1) & (forms != 0).any(axis=1)
     if records.family == LINEAR:
-        left = len(records.answers) - int(there.sum()) - 1
-        if left < 1:
+        freedom = len(records.answers) - int(has_coefficient.sum()) - 1
+        if freedom < 1:
             return np.zeros(len(forms)), np.zeros(len(forms))
-        variance = max(-2 * own.likelihood - float(own.slope @ step), 0.0) / left
+        variance = max(-2 * own.likelihood - float(own.slope @ step), 0.0) / freedom
     else:
         variance = 1.0
-    spreads = ((forms @ inverse) * forms).sum(axis=1) * variance
+    variances = ((forms @ inverse) * forms).sum(axis=1) * variance
     if robust:
-        spreads = checked(records, beta, scale, inverse, forms).robust
-    able = able & (spreads > 0)
-    moved = forms @ step
-    return np.where(able, moved * moved / np.where(able, spreads, 1.0), 0.0), able.astype(np.float64)
+        variances = checked(records, beta, scale, inverse, forms).robust
+    has_estimate = has_estimate & (variances > 0)
+    distances = forms @ step
+    return np.where(
+        has_estimate, distances * distances / np.where(has_estimate, variances, 1.0), 0.0
+    ), has_estimate.astype(np.float64)
 
 
 def risk_ranges(records: Records, beta: Float64, scale: Float64) -> Float64:
-    """Return yes and no by range of risk; ranges with few people are told with their neighbours."""
+    """Return the counts of yes and no by range of risk. Ranges with few people are merged with their neighbours."""
     if not records.tell:
         return np.zeros((RANGES, 2))
     risk = expected(records, beta, scale).mean
-    places = np.clip((risk * RANGES).astype(np.int64), 0, RANGES - 1)
+    indices = np.clip((risk * RANGES).astype(np.int64), 0, RANGES - 1)
     counts = np.zeros((1, RANGES, 3), np.int64)
     for part, chosen in enumerate((records.answers > 0, records.answers <= 0, np.ones(len(risk), np.bool_))):
-        counts[0, :, part] = np.bincount(places[chosen], minlength=RANGES)
-    told: Float64 = joined(counts, records.table.schema.least)[0, :, :2].astype(np.float64)
-    return told
+        counts[0, :, part] = np.bincount(indices[chosen], minlength=RANGES)
+    merged: Float64 = joined(counts, records.table.schema.least)[0, :, :2].astype(np.float64)
+    return merged
 
 
 def crude_spread(
@@ -148,24 +150,24 @@ def crude_spread(
     scale: Float64,
     forms: Float64,
 ) -> Float64:
-    """Return for each row what each person moves its crude value by, squared and added up.
+    """Return an organisation's part of the robust variance of each row's crude estimate.
 
     Args:
-        records: The organisation's, with the columns that are kept.
-        found: What the regressions of single columns have found.
-        kept: Which columns of numbers are kept.
-        scale: By what all columns are divided.
-        forms: Which coefficients each row adds up, `[rows, all columns]`.
+        records: The organisation's records, with the kept predictors.
+        found: Results of the univariable regressions; see `Alone.found`.
+        kept: Mask of the kept predictors.
+        scale: Divisor of each predictor, kept or not.
+        forms: Contrast of each table row, `[rows, all columns]`.
     """
-    moved = np.zeros(len(forms))
+    variances = np.zeros(len(forms))
     for block, own, (places, beta, inverse) in _blocks(records, [each for each in found if each is not None], kept):
         rows = (forms[:, list(block)] != 0).any(axis=1)
         inside = np.ix_(places, places)
-        told = forms[np.ix_(rows, [block[place] for place in places])]
-        moved[rows] = checked(
-            own, beta[places], scale[[block[place] for place in places]], inverse[inside], told
+        contrasts = forms[np.ix_(rows, [block[place] for place in places])]
+        variances[rows] = checked(
+            own, beta[places], scale[[block[place] for place in places]], inverse[inside], contrasts
         ).robust
-    return moved
+    return variances
 
 
 def _blocks(
@@ -173,7 +175,7 @@ def _blocks(
     found: Sequence[tuple[tuple[int, ...], Float64, Float64]],
     kept: np.ndarray[tuple[int], np.dtype[np.bool_]],
 ) -> Iterator[tuple[tuple[int, ...], Records, tuple[list[int], Float64, Float64]]]:
-    """Yield the columns of each regression, the records as it reads them, and which of its columns are kept."""
+    """Yield for each univariable regression its predictors, its records, and its kept indices, coefficients and A⁻¹."""
     order = {place: index for index, place in enumerate(np.flatnonzero(kept).tolist())}
     for block, beta, inverse in found:
         places = [place for place, column in enumerate(block) if column in order]
@@ -182,5 +184,5 @@ def _blocks(
 
 
 def only(records: Records, columns: Sequence[int]) -> Records:
-    """Return records as a regression reads them that has these columns alone."""
+    """Return the records with only the predictors at these indices."""
     return replace(records, predictors=Predictors(tuple(records.predictors.terms[column] for column in columns)))

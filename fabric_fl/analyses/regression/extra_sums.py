@@ -56,7 +56,7 @@ def _timeline(study: SharedRegression) -> Timeline:
 
 @dataclass(frozen=True)
 class Additions:
-    """What a regression compares and predicts, once its columns are counted."""
+    """The comparisons and predictions that a regression adds to its fit, once its predictors are selected."""
 
     study: SharedRegression
     course: NewtonState
@@ -119,7 +119,7 @@ class Additions:
 
     @property
     def predictions(self) -> Predictions:
-        """Return the predictions of a settled logistic or Poisson regression."""
+        """Return the predictions of a converged logistic or Poisson regression."""
         return Predictions(self.study.kind, self.course, self.study.common)
 
     def totals(self, records: Records, known: Known, fit: OwnFit | None) -> dict[str, Any]:
@@ -128,7 +128,7 @@ class Additions:
         Args:
             records: Its records; at least one.
             known: The combined totals of the earlier stages.
-            fit: The same records at the final coefficients, once there are any.
+            fit: The same records at the final coefficients; None before convergence.
         """
         study, table, due = self.study, records.table, self.study.stages.due(known)
         if not known:

@@ -1,4 +1,4 @@
-"""The four regressions by the names that task files have for them."""
+"""The regression families (linear, logistic, Poisson and Cox) and their options in task files."""
 
 from __future__ import annotations
 
@@ -18,27 +18,27 @@ _INTERCEPT = {
 
 
 class Linear(FederatedRegression):
-    """Differences of a number."""
+    """Linear regression, which estimates differences in a numeric outcome."""
 
     options = _REGRESSION | _INTERCEPT
 
 
 class Logistic(FederatedRegression):
-    """Odds ratios of yes and no."""
+    """Logistic regression, which estimates odds ratios for a yes-no outcome."""
 
     options = _REGRESSION | _INTERCEPT
     iterates = True
 
 
 class Poisson(FederatedRegression):
-    """Rate ratios of a count."""
+    """Poisson regression, which estimates rate ratios for a count."""
 
     options = _REGRESSION | _INTERCEPT | {"time": "the column with the time over which the events were counted"}
     iterates = True
 
 
 class Cox(FederatedRegression):
-    """Hazard ratios."""
+    """Cox proportional hazards regression, which estimates hazard ratios."""
 
     options = _REGRESSION | {"time": "the column with the time until the event, or the end of observation"}
     iterates = True

@@ -1,4 +1,4 @@
-"""What the coefficients of a regression are called, and its prediction as a formula for spreadsheets."""
+"""The name of a regression's effect measure, and its prediction as a spreadsheet formula."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ _SPECIAL, _ESCAPED = re.compile(r"([][#@'])"), r"'\1"
 
 
 def effect(kind: str, target: Column) -> str:
-    """Return what a coefficient of a kind of regression is called, with the target's unit where it has one."""
+    """Return the name of the effect measure, such as "odds ratio"; a difference includes the outcome's unit."""
     unit = target.unit if isinstance(target, Number) and kind == LINEAR else None
     return f"{_EFFECTS[kind]}, {unit}" if unit else _EFFECTS[kind]
 
 
 def exponential(value: float) -> float:
-    """Return e to this power, or the largest one that is a number."""
+    """Return exp(value), capped so that it cannot overflow."""
     return math.exp(min(value, 700.0))
 
 
 def prediction(kind: str, time: str | None, parts: Iterable[str]) -> str:
-    """Return the formula that predicts from a sum, whose parts begin with their signs."""
+    """Return the spreadsheet formula for a prediction. `parts` are the signed terms of the linear predictor."""
     text = "".join(parts).removeprefix("+") or "0"
     if kind == LINEAR:
         return f"={text}"
@@ -36,9 +36,9 @@ def prediction(kind: str, time: str | None, parts: Iterable[str]) -> str:
 
 
 def cell(factor: Factor) -> str:
-    """Return a factor as a spreadsheet computes it; in names it wants an apostrophe before some letters."""
-    place = f"[@[{_SPECIAL.sub(_ESCAPED, factor.column.name)}]]"
+    """Return the spreadsheet expression for a factor. Special characters in names are escaped by an apostrophe."""
+    reference = f"[@[{_SPECIAL.sub(_ESCAPED, factor.column.name)}]]"
     if factor.kind == "number":
-        return f'IF({place}="",{factor.center:.12g},{place})' if factor.column.flagged else place
+        return f'IF({reference}="",{factor.center:.12g},{reference})' if factor.column.flagged else reference
     level = "" if factor.kind == "missing" else level_name(factor.column, factor.level).replace('"', '""')
-    return f'({place}="{level}")'
+    return f'({reference}="{level}")'

@@ -21,7 +21,7 @@ from fabric_fl.data.values import missing_in
 
 NO_GROUP = -1
 
-_TENTH = 1.2816  # A tenth of a normal distribution is this many standard deviations below its mean.
+_Z_90TH_PERCENTILE = 1.2816  # A tenth of a normal distribution is this many standard deviations below its mean.
 
 
 @dataclass(frozen=True)
@@ -39,7 +39,7 @@ class Setting:
     number: float | None = None
 
     def value(self, factor: Factor) -> float:
-        """Return what a factor of the column is with this setting."""
+        """Return the value of one of the column's factors under this setting."""
         if factor.kind == "number" and self.number is not None:
             return (self.number - factor.center) / factor.scale
         return float(factor.kind == "level" and factor.level == self.code)
@@ -47,13 +47,13 @@ class Setting:
 
 @dataclass(frozen=True)
 class Compared:
-    """The levels or values of one column.
+    """The levels or values at which one column is compared.
 
     Attributes:
-        column: None for a single group of all people.
-        settings: The reference first.
+        column: The compared column; None for a single group of all people.
+        settings: The levels or values, with the reference first.
         largest: The index of the setting with which levels that are too small are counted.
-        has_unknown: Whether people without a value are enough to be kept apart from that setting.
+        has_unknown: Whether enough people lack a value to be kept separate from that setting.
     """
 
     column: Column | None = None
@@ -117,8 +117,8 @@ def levels_of(design: Design, verdicts: Verdicts, column: Column, *, with_unknow
     """Return the levels of a column that have enough people; None if fewer than two have.
 
     Args:
-        design: The analysis's columns.
-        verdicts: Which of them are kept.
+        design: The candidate predictors.
+        verdicts: Status of each predictor.
         column: A category or a yes-or-no column.
         with_unknown: Whether people without a value are a group, too.
     """
@@ -147,7 +147,7 @@ def percentiles_of(terms: DataSpec, column: Number, mean: float, deviation: floa
     """
     low, high, step = float(column.low), float(column.high), 10.0**-column.decimals
     cells = np.zeros(CELLS) if terms.counts is None else np.array(terms.counts[column.name][1:], np.float64)
-    values = mean + _TENTH * deviation * np.array([-1.0, 0.0, 1.0])
+    values = mean + _Z_90TH_PERCENTILE * deviation * np.array([-1.0, 0.0, 1.0])
     if cells.any() and deviation > (high - low) / CELLS / 2:
         below = np.append(0, np.cumsum(cells)) / cells.sum()
         values = np.interp([0.1, 0.5, 0.9], below, np.linspace(low, high, CELLS + 1))
@@ -163,8 +163,8 @@ class Means:
     """The mean outcome in each setting, for one or more sets of people.
 
     Attributes:
-        values: `[sets, settings]`.
-        covariance: Of the values in this order, `[sets * settings, sets * settings]`; None if it is not known.
+        values: Mean outcomes, `[sets, settings]`.
+        covariance: Covariance of the flattened values, `[sets * settings, sets * settings]`; None if it is not known.
         noise: The variance that the organisations' rounding adds to each value, `[sets]`.
     """
 
@@ -192,8 +192,8 @@ class Means:
 
         Args:
             compared: The settings.
-            index: Of the set.
-            people: How many it has.
+            index: Index of the set.
+            people: Number of people in the set.
             highest: The highest possible value: 1 for a risk.
         """
         values = self.values[index]
@@ -208,7 +208,7 @@ class Means:
         return Comparison(groups, round(people), difference, ratio)
 
     def differences_p(self, first: int) -> float | None:
-        """Return the test of whether the settings differ by the same amounts in all sets from `first` on."""
+        """Return the p-value of a Wald test that the settings differ equally in all sets from `first` on."""
         if self.covariance is None:
             return None
         sets, settings = (np.eye(count) for count in self.values.shape)

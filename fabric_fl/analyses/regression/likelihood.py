@@ -1,12 +1,12 @@
-"""What a regression's next step needs of an organisation's records: sums over them, and nothing of any single one.
+"""Log-likelihood, score and information matrix for IRLS (iteratively reweighted least squares) and Cox models.
 
-With the columns x of a record, its answer y and its prediction from the coefficients so far, every family gives a
-weight w and a slope s. The sums are the information A = Σ w·x·xᵀ, the slope g = Σ s·x and the log-likelihood.
+From a record's predictors x, its outcome y and its prediction at the current coefficients, each family gives a weight w
+and a residual s. The sums over records are the information A = Σ w·x·xᵀ, the score g = Σ s·x and the log-likelihood.
 
 References:
     McCullagh and Nelder 1989, Generalized Linear Models, 2.5: iteratively reweighted least squares.
-    Efron 1977, The Efficiency of Cox's Likelihood Function for Censored Data: several deaths at one time.
-    White 1980; Lin and Wei 1989: the spread of each record's slope, for robust standard errors.
+    Efron 1977, The Efficiency of Cox's Likelihood Function for Censored Data: tied event times.
+    White 1980; Lin and Wei 1989: the outer products of the records' scores, for robust standard errors.
 """
 
 from __future__ import annotations
@@ -25,19 +25,19 @@ Float64 = npt.NDArray[np.float64]
 
 LINEAR, LOGISTIC, POISSON, COX = "linear", "logistic", "poisson", "cox"
 
-_ROWS = 1 << 16  # whose columns are in memory at a time
+_CHUNK_ROWS = 1 << 16  # records whose design matrix is in memory at a time
 
 
 @dataclass(frozen=True)
 class Sums:
-    """Sums over some records, which add up.
+    """The likelihood sums of some records. The sums of disjoint sets of records can be added.
 
     Attributes:
-        information: A, `[columns, columns]`.
-        slope: g, `[columns]`.
-        spread: Σ s²·x·xᵀ, `[columns, columns]`.
-        log_likelihood: Of the coefficients so far.
-        constant: The part of it that no coefficient changes: -Σ ln(y!) for Poisson; for Cox that of no effect at all.
+        information: Information matrix A, `[columns, columns]`.
+        slope: Score g, `[columns]`.
+        spread: Σ s²·x·xᵀ, the middle of the sandwich estimator, `[columns, columns]`.
+        log_likelihood: Log-likelihood at the current coefficients.
+        constant: For Poisson, the term -Σ ln(y!) of the log-likelihood; for Cox, the null model's log-likelihood.
     """
 
     information: Float64
@@ -57,74 +57,74 @@ class Sums:
 
 
 def parts(records: int) -> Iterator[slice]:
-    """Cut records into parts that go into memory as columns of numbers."""
-    yield from (slice(start, start + _ROWS) for start in range(0, records, _ROWS))
+    """Yield slices of the records that are small enough for their design matrix to fit in memory."""
+    yield from (slice(start, start + _CHUNK_ROWS) for start in range(0, records, _CHUNK_ROWS))
 
 
 def generalised(family: str, x: Float64, y: Float64, predicted: Float64, offset: Float64, *, first: bool) -> Sums:
-    """Return the sums of a linear, logistic or Poisson regression.
+    """Return the sums for one IRLS step of a linear, logistic or Poisson regression.
 
     Args:
-        family: One of them.
-        x: Columns, `[records, columns]`.
-        y: Answers, `[records]`: of logistic regression 0 and 1, of Poisson's counts.
-        predicted: x times the coefficients so far, and the offset.
-        offset: What is added to every prediction without a coefficient: the logarithm of a time.
-        first: Whether there are no coefficients yet. The slope is then Σ x·(w·η + s) with predictions η that follow
-            from the answers, so that A⁻¹g are the first coefficients.
+        family: `LINEAR`, `LOGISTIC` or `POISSON`.
+        x: Design matrix, `[records, columns]`.
+        y: Outcomes, `[records]`: 0 and 1 for logistic regression, counts for Poisson.
+        predicted: Linear predictor at the current coefficients, including the offset.
+        offset: Term of the linear predictor that has no coefficient: the logarithm of the exposure time.
+        first: Whether there are no coefficients yet. The score is then Σ x·(w·η + s), with starting values η derived
+            from the outcomes, so that A⁻¹g gives the first coefficients.
     """
     if first and family != LINEAR:
         predicted = np.log((y + 0.5) / (1.5 - y)) if family == LOGISTIC else np.log(y + 0.1)
     likelihood = constant = 0.0
     weight: Float64
-    slope: Float64
+    residual: Float64
     if family == LINEAR:
-        weight, slope = np.ones(len(y)), y - predicted
+        weight, residual = np.ones(len(y)), y - predicted
     elif family == LOGISTIC:
         mean = 0.5 * (1 + np.tanh(0.5 * predicted))
-        weight, slope = mean * (1 - mean), y - mean
-        # ln(1 + exp(z)) without an overflow, of what speaks against the answer
+        weight, residual = mean * (1 - mean), y - mean
+        # ln(1 + exp(z)) without overflow, where z is the log-odds against the observed outcome
         likelihood = -math.fsum(np.logaddexp(0.0, np.where(y > 0, -predicted, predicted)).tolist())
     else:
         mean = np.exp(predicted)
-        weight, slope = mean, y - mean
+        weight, residual = mean, y - mean
         constant = -math.fsum(math.lgamma(count + 1) for count in y.tolist())
         likelihood = math.fsum((y * predicted - mean).tolist()) + constant
     if first:
-        slope, likelihood = weight * (predicted - offset) + slope, 0.0
+        residual, likelihood = weight * (predicted - offset) + residual, 0.0
     weighted = x * weight[:, np.newaxis]
-    slopes: Float64 = x * slope[:, np.newaxis]
-    return Sums(weighted.T @ x, slopes.sum(axis=0), slopes.T @ slopes, likelihood, constant)
+    scores: Float64 = x * residual[:, np.newaxis]
+    return Sums(weighted.T @ x, scores.sum(axis=0), scores.T @ scores, likelihood, constant)
 
 
 def partial(
     x: Float64, time: Float64, event: npt.NDArray[np.bool_], predicted: Float64, start: Float64 | None = None
 ) -> Sums:
-    """Return the sums of a Cox model's partial likelihood, in which an organisation's records compare among themselves.
+    """Return the sums of a Cox model's partial likelihood, with one organisation's records as a stratum.
 
     Args:
-        x: Columns, `[records, columns]`.
-        time: Until the event, or the end of what is known.
-        event: Whether there was one.
-        predicted: x times the coefficients so far.
+        x: Design matrix, `[records, columns]`.
+        time: Time until the event or censoring.
+        event: Whether each record ended with an event.
+        predicted: Linear predictor at the current coefficients.
         start: The time after which each record is at risk; None if all are from the beginning.
     """
     order = np.argsort(-time, kind="stable")
     x, time, event, predicted = x[order], time[order], event[order], predicted[order]
     start = None if start is None else start[order]
-    sums, _ = _partial(x, time, event, predicted, start)
-    nothing = _partial(x[:, :0], time, event, np.zeros_like(predicted), start)[0].log_likelihood
-    return Sums(sums.information, sums.slope, sums.spread, sums.log_likelihood, nothing)
+    sums, _ = _efron_sums(x, time, event, predicted, start)
+    null_likelihood = _efron_sums(x[:, :0], time, event, np.zeros_like(predicted), start)[0].log_likelihood
+    return Sums(sums.information, sums.slope, sums.spread, sums.log_likelihood, null_likelihood)
 
 
 def score_residuals(
     x: Float64, time: Float64, event: npt.NDArray[np.bool_], predicted: Float64, start: Float64 | None = None
 ) -> Float64:
-    """Return each record's part of a Cox model's slope, `[records, columns]`; the arguments are those of `partial`."""
+    """Return the score residuals of a Cox model, `[records, columns]`. The arguments are those of `partial`."""
     order = np.argsort(-time, kind="stable")
     residuals = np.empty_like(x)
     start = None if start is None else start[order]
-    residuals[order] = _partial(x[order], time[order], event[order], predicted[order], start)[1]
+    residuals[order] = _efron_sums(x[order], time[order], event[order], predicted[order], start)[1]
     return residuals
 
 
@@ -136,19 +136,19 @@ def over_time(
     measure: Float64,
     start: Float64 | None = None,
 ) -> tuple[Float64, Float64, Float64]:
-    """Return by how much deaths differ from who is at risk as time goes on: whether ratios of hazards stay the same.
+    """Return the sums for the score test of proportional hazards, from time-weighted Schoenfeld residuals.
 
     Args:
-        x: Columns, `[records, columns]`.
-        time: Until the event, or the end of what is known.
-        event: Whether there was one.
-        predicted: x times the coefficients.
-        measure: t, a number that grows with the time, of each record.
+        x: Design matrix, `[records, columns]`.
+        time: Time until the event or censoring.
+        event: Whether each record ended with an event.
+        predicted: Linear predictor at the final coefficients.
+        measure: Each record's t, an increasing function of its time.
         start: As for `partial`.
 
     Returns:
-        Σ t·(x - x̄) over deaths, `[columns]`; Σ t·V and Σ t²·V, `[columns, columns]`, where x̄ and V are mean and
-        variance of who is at risk.
+        Σ t·(x - x̄) over events, `[columns]`; Σ t·V and Σ t²·V, `[columns, columns]`, where x̄ and V are the mean and
+            covariance of the risk set.
     """
     columns = x.shape[1]
     total, first, second = np.zeros(columns), np.zeros((columns, columns)), np.zeros((columns, columns))
@@ -176,7 +176,7 @@ def over_time(
             )
         of_dead = risk[now][dead].sum(), weighed[dead].sum(axis=0), weighed[dead].T @ here[dead]
         total += t * here[dead].sum(axis=0)
-        share = np.arange(deaths) / deaths  # as Efron
+        share = np.arange(deaths) / deaths  # Efron's correction for ties
         at_risk = weight - share * of_dead[0]
         means = (sums - share[:, np.newaxis] * of_dead[1]) / at_risk[:, np.newaxis]
         variance = squares * (1 / at_risk).sum() - of_dead[2] * (share / at_risk).sum() - means.T @ means
@@ -186,22 +186,22 @@ def over_time(
     return total, first, second
 
 
-def _partial(
+def _efron_sums(
     x: Float64, time: Float64, event: npt.NDArray[np.bool_], predicted: Float64, start: Float64 | None
 ) -> tuple[Sums, Float64]:
-    """Return the sums, and each record's part of the slope.
+    """Return the partial likelihood sums and the score residuals, for records sorted by descending time.
 
-    Go through the deaths, the latest first. Of d at one time the l-th counts the others of them 1 - l/d times.
+    Ties are handled by Efron's method: for the l-th of d events at one time, the tied records have the weight 1 - l/d.
     """
     columns = x.shape[1]
     if not event.any():
         return Sums(np.zeros((columns, columns)), np.zeros(columns), np.zeros((columns, columns))), np.zeros_like(x)
-    highest = float(predicted.max())  # taken off everywhere: only ratios count
+    highest = float(predicted.max())  # subtracted against overflow; only ratios matter
     risk = np.exp(predicted - highest)
     weighed = x * risk[:, np.newaxis]
     deaths = np.flatnonzero(event)
     times, first, place, ties = np.unique(-time[deaths], return_index=True, return_inverse=True, return_counts=True)
-    last = np.searchsorted(-time, times, side="right") - 1  # of those at risk, by distinct time of death
+    last = np.searchsorted(-time, times, side="right") - 1  # last record at risk, per distinct event time
     here = np.arange(len(deaths)) - first[place]
     share = here / ties[place]  # l/d
     at_risk = np.cumsum(risk)[last][place] - share * np.add.reduceat(risk[deaths], first)[place]
@@ -214,18 +214,18 @@ def _partial(
         late = np.cumsum(late, axis=0)[place]
         at_risk, sums = at_risk - late[:, 0], sums - late[:, 1:]
     means = sums / at_risk[:, np.newaxis]
-    # what each record is counted with in all sets at risk to which it belongs
+    # each record's cumulative hazard, over all risk sets that contain it
     hazards = np.add.reduceat(1 / at_risk, first)
     tied = np.add.reduceat(share / at_risk, first)
-    later = np.cumsum(hazards[::-1])[::-1]  # up to and with a time of death, from the earliest on
+    later = np.cumsum(hazards[::-1])[::-1]  # from the earliest event time up to each one, inclusive
     since = np.searchsorted(times, -time, side="left")  # the latest death that a record has lived to see
     exposure = np.append(later, 0.0)[since] - np.append(later, 0.0)[entry]
     exposure[deaths] -= tied[place]
     weight = risk * exposure
     information = (x * weight[:, np.newaxis]).T @ x - means.T @ means
-    slope = x[deaths].sum(axis=0) - means.sum(axis=0)
+    score = x[deaths].sum(axis=0) - means.sum(axis=0)
     likelihood = math.fsum(predicted[deaths].tolist()) - math.fsum((np.log(at_risk) + highest).tolist())
-    # score residuals: each record's part of the slope
+    # score residuals: each record's contribution to the score
     mean_hazards = np.add.reduceat(means / at_risk[:, np.newaxis], first, axis=0)
     mean_tied = np.add.reduceat(share[:, np.newaxis] * means / at_risk[:, np.newaxis], first, axis=0)
     means_later = np.vstack([np.cumsum(mean_hazards[::-1], axis=0)[::-1], np.zeros(columns)])
@@ -233,14 +233,14 @@ def _partial(
     means_later[deaths] -= mean_tied[place]
     residual = risk[:, np.newaxis] * means_later - x * weight[:, np.newaxis]
     residual[deaths] += x[deaths] - np.add.reduceat(means, first, axis=0)[place] / ties[place][:, np.newaxis]
-    return Sums(information, slope, residual.T @ residual, likelihood), residual
+    return Sums(information, score, residual.T @ residual, likelihood), residual
 
 
 def check_answer(kind: str, target: Column, time: str | None, schema: Schema) -> None:
-    """Refuse a target or a time that a kind of regression cannot have.
+    """Reject an outcome or time column that does not suit this kind of regression.
 
     Raises:
-        StudyError: It says what the kind needs.
+        StudyError: A column is unsuitable. The message says what the regression needs.
     """
     wanted = {LINEAR: Number, POISSON: Number}.get(kind, YesNo)
     if not isinstance(target, wanted):

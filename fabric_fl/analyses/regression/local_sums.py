@@ -1,9 +1,9 @@
-"""What an organisation adds up at home for a regression: sums over its own records, with a level of its own.
+"""An organisation's local IRLS sums for a regression, with its own intercept profiled out.
 
-Patients of different hospitals die at different rates for many reasons. So each organisation finds the level (the
-intercept) that fits its own records best, in each round and whatever the other coefficients are, and nobody else reads
-it. That makes Σ (y - μ) = 0. With the weights w, and x̃ = x - Σ w·x / Σ w, the sums are A = Σ w·x̃·x̃ᵀ and
-g = Σ x̃·(y - μ): those of the pooled records with a column for each organisation.
+Patients of different hospitals die at different rates for many reasons. So in each round, each organisation finds the
+intercept that fits its records best at the current coefficients, and does not publish it. That makes Σ (y - μ) = 0.
+With the weights w, and x̃ = x - Σ w·x / Σ w, the information is A = Σ w·x̃·x̃ᵀ and the score g = Σ x̃·(y - μ). They
+equal those of the pooled records with an indicator for each organisation.
 """
 
 from __future__ import annotations
@@ -22,21 +22,21 @@ from fabric_fl.analyses.regression.likelihood import COX, LINEAR, LOGISTIC, POIS
 from fabric_fl.analyses.regression.newton import LikelihoodSums
 from fabric_fl.data.table import Table
 
-_FURTHEST = 40.0  # from all predictions: the level of records that nearly all answer alike
-_MOST = 2.0**55  # larger sums are not sent: everybody repeats the total of 32 organisations
+_MAX_LOGIT = 40.0  # bounds the search for an intercept if nearly all outcomes are the same
+_MAX_SUM = 2.0**55  # Larger sums are not sent: each of 32 organisations must be able to repeat the combined total.
 
 
 @dataclass(frozen=True)
 class Records:
-    """An organisation's records as a regression reads them.
+    """An organisation's records, prepared for a regression.
 
     Attributes:
         family: One of linear, logistic, poisson and cox.
-        table: The records that take part.
-        predictors: The columns of numbers that are left.
-        answers: One each; 0 and 1 for no and yes.
-        time: Until the event or the end of observation, or in which was counted.
-        common: Whether all organisations have one level, which is then the first column.
+        table: The included records.
+        predictors: The kept predictors.
+        answers: Outcome of each record; 0 and 1 for no and yes.
+        time: Time until the event or censoring, or the exposure time of a count.
+        common: Whether all organisations share one intercept, which is then the first predictor.
         start: In a Cox model, the time after which each record is at risk; None if all are from time 0.
     """
 
@@ -50,7 +50,10 @@ class Records:
 
     @property
     def tell(self) -> bool:
-        """Return whether the sums hold anything: not where all answer alike, unless there is one level for all."""
+        """Return whether these records affect the fit.
+
+        With a separate intercept they do not if no record has an event, or in a logistic regression if all have one.
+        """
         if not len(self.answers):
             return False
         if self.common or self.family == LINEAR:
@@ -58,10 +61,9 @@ class Records:
         return bool(self.answers.any()) and not (self.family == LOGISTIC and bool(self.answers.all()))
 
     def stretches(self, scale: Float64) -> Iterator[tuple[slice, Float64]]:
-        """Yield the columns of some records after the other, divided by `scale`.
+        """Yield the design matrix in chunks, divided by `scale`, each with its slice of the records.
 
-        Without a common level the first record's values are taken off, so that a column that is the same for all is
-        exactly 0.
+        Without a common intercept, the first record's values are subtracted, so that a constant predictor is exactly 0.
         """
         first = 0.0 if self.common else self.predictors.matrix(self.table, slice(0, 1))[0]
         for rows in parts(len(self.table)):
@@ -79,13 +81,13 @@ class Records:
 
 @dataclass(frozen=True)
 class Fitted:
-    """What is expected of an organisation's records at some coefficients.
+    """The fitted values of an organisation's records at given coefficients.
 
     Attributes:
-        ahead: The columns times their coefficients, `[records]`, as `stretches` has them.
-        level: The own level, beside `ahead`.
-        mean: The expected answers.
-        weight: How much a record's prediction says about its answer.
+        ahead: Linear predictor without intercept, from the predictors of `Records.stretches`, `[records]`.
+        level: The organisation's intercept, to be added to `ahead`.
+        mean: Expected outcome of each record.
+        weight: IRLS weight of each record.
     """
 
     ahead: Float64
@@ -99,11 +101,11 @@ class Fitted:
 
 
 def expected(records: Records, beta: Float64, scale: Float64) -> Fitted:
-    """Return what these coefficients expect, with the level that fits best here."""
-    ahead = np.concatenate([x @ beta for _, x in records.stretches(scale)] or [np.zeros(0)])
-    y, offset = records.answers, np.log(records.time) if records.family == POISSON else np.zeros(len(ahead))
-    level = 0.0 if records.common else own_level(records.family, ahead + offset, y)
-    return Fitted(ahead, level, *mean_and_weight(records.family, ahead + level + offset))
+    """Return the fitted values at these coefficients, with the intercept that best fits these records."""
+    linear = np.concatenate([x @ beta for _, x in records.stretches(scale)] or [np.zeros(0)])
+    y, offset = records.answers, np.log(records.time) if records.family == POISSON else np.zeros(len(linear))
+    intercept = 0.0 if records.common else own_level(records.family, linear + offset, y)
+    return Fitted(linear, intercept, *mean_and_weight(records.family, linear + intercept + offset))
 
 
 def mean_and_weight(family: str, predicted: Float64) -> tuple[Float64, Float64]:
@@ -120,14 +122,14 @@ def expit(logits: Float64) -> Float64:
 
 
 def own_level(family: str, ahead: Float64, answers: Float64) -> float:
-    """Return the level at which as much is expected as was answered.
+    """Return the intercept at which the expected outcomes add up to the observed ones.
 
-    Where all answer alike there is none. Then half an answer more of each kind is taken.
+    If all outcomes are the same, there is no finite solution, so half an outcome of each kind is added.
 
     Args:
-        family: Of the regression.
-        ahead: What is predicted without a level.
-        answers: One each.
+        family: Linear, logistic or Poisson.
+        ahead: Linear predictor of each record, without intercept.
+        answers: Outcome of each record.
     """
     total, count = float(answers.sum()), len(answers)
     if family == LINEAR:
@@ -137,52 +139,52 @@ def own_level(family: str, ahead: Float64, answers: Float64) -> float:
         return math.log(total or 0.5) - top - math.log(float(np.exp(ahead - top).sum()))
     if total in (0, count):
         return math.log((total + 0.5) / (count - total + 0.5)) - float(ahead.mean())
-    low, high = -top - _FURTHEST, _FURTHEST - float(ahead.min())
-    level = min(max(math.log(total / (count - total)) - float(ahead.mean()), low), high)
-    for _ in range(200):  # Newton's method between bounds that close in
-        mean = expit(level + ahead)
-        more = float((answers - mean).sum())
-        low, high = (level, high) if more > 0 else (low, level)
-        step = more / max(float((mean * (1 - mean)).sum()), 1e-300)
-        if abs(step) < 1e-14 * (1 + abs(level)):
+    low, high = -top - _MAX_LOGIT, _MAX_LOGIT - float(ahead.min())
+    intercept = min(max(math.log(total / (count - total)) - float(ahead.mean()), low), high)
+    for _ in range(200):  # Newton's method, safeguarded by bisection
+        mean = expit(intercept + ahead)
+        score = float((answers - mean).sum())
+        low, high = (intercept, high) if score > 0 else (low, intercept)
+        step = score / max(float((mean * (1 - mean)).sum()), 1e-300)
+        if abs(step) < 1e-14 * (1 + abs(intercept)):
             break
-        level = level + step if low < level + step < high else (low + high) / 2
-    return level
+        intercept = intercept + step if low < intercept + step < high else (low + high) / 2
+    return intercept
 
 
 def added_up(records: Records, beta: Float64, scale: Float64) -> LikelihoodSums:
-    """Return an organisation's sums at these coefficients; zeros where they hold nothing."""
+    """Return an organisation's likelihood sums at these coefficients; zeros if its records do not affect the fit."""
     columns = len(beta)
-    nothing = LikelihoodSums(np.zeros((columns, columns)), np.zeros(columns), 0.0)
+    zeros = LikelihoodSums(np.zeros((columns, columns)), np.zeros(columns), 0.0)
     if not records.tell:
-        return nothing
-    with np.errstate(all="ignore"), suppress(ArithmeticError, ValueError):  # of coefficients that have gone astray
-        made = _partial(records, beta, scale) if records.family == COX else _generalised(records, beta, scale)
-        numbers = np.concatenate([made.matrix.reshape(-1), made.slope, [made.likelihood]])
-        if (np.abs(numbers) < _MOST).all():  # which no NaN is
-            return made
-    return replace(nothing, failed=1)
+        return zeros
+    with np.errstate(all="ignore"), suppress(ArithmeticError, ValueError):  # Diverging coefficients can overflow.
+        sums = _cox_sums(records, beta, scale) if records.family == COX else _glm_sums(records, beta, scale)
+        numbers = np.concatenate([sums.matrix.reshape(-1), sums.slope, [sums.likelihood]])
+        if (np.abs(numbers) < _MAX_SUM).all():  # also false for NaN
+            return sums
+    return replace(zeros, failed=1)
 
 
-def _partial(records: Records, beta: Float64, scale: Float64) -> LikelihoodSums:
+def _cox_sums(records: Records, beta: Float64, scale: Float64) -> LikelihoodSums:
     x = np.concatenate([x for _, x in records.stretches(scale)])
     sums = partial(x, records.time, records.answers > 0, x @ beta, records.start)
     return LikelihoodSums(sums.information, sums.slope, sums.log_likelihood)
 
 
-def _generalised(records: Records, beta: Float64, scale: Float64) -> LikelihoodSums:
+def _glm_sums(records: Records, beta: Float64, scale: Float64) -> LikelihoodSums:
     fitted, y = expected(records, beta, scale), records.answers
     center = _center(records, fitted, scale)
-    matrix, slope = np.zeros((len(beta), len(beta))), np.zeros(len(beta))
+    matrix, score = np.zeros((len(beta), len(beta))), np.zeros(len(beta))
     for rows, x in records.stretches(scale):
-        apart = x - center
-        matrix += (apart * fitted.weight[rows, np.newaxis]).T @ apart
-        slope += apart.T @ (y[rows] - fitted.mean[rows])
-    return LikelihoodSums(matrix, slope, log_likelihood(records, fitted))
+        centred = x - center
+        matrix += (centred * fitted.weight[rows, np.newaxis]).T @ centred
+        score += centred.T @ (y[rows] - fitted.mean[rows])
+    return LikelihoodSums(matrix, score, log_likelihood(records, fitted))
 
 
 def _center(records: Records, fitted: Fitted, scale: Float64) -> Float64:
-    """Return the weighted mean of each column; 0 where all organisations have one level."""
+    """Return the weighted mean of each predictor; zeros with a common intercept."""
     center = np.zeros(len(records.predictors))
     if not records.common:
         for rows, x in records.stretches(scale):
@@ -192,7 +194,7 @@ def _center(records: Records, fitted: Fitted, scale: Float64) -> Float64:
 
 
 def log_likelihood(records: Records, fitted: Fitted) -> float:
-    """Return the log-likelihood of the answers; of a linear regression half the sum of squares that is left."""
+    """Return the log-likelihood of the outcomes; for a linear regression, minus half the residual sum of squares."""
     y = records.answers
     if records.family == LINEAR:
         return -math.fsum(((y - fitted.mean) ** 2).tolist()) / 2
@@ -208,10 +210,10 @@ class OwnFit:
     """An organisation's records at the final coefficients.
 
     Attributes:
-        records: At least one.
-        beta: The coefficients of the divided columns that are kept.
-        scale: By what the columns are divided.
-        inverse: A⁻¹.
+        records: The organisation's records; at least one.
+        beta: Coefficients of the kept predictors, on the standardised scale.
+        scale: Divisor of each predictor.
+        inverse: Inverse information matrix A⁻¹.
     """
 
     records: Records
@@ -221,12 +223,12 @@ class OwnFit:
 
     @cached_property
     def fitted(self) -> Fitted:
-        """Return what is expected of each record; not in a Cox model."""
+        """Return the fitted value of each record. Not for a Cox model."""
         return expected(self.records, self.beta, self.scale)
 
     @property
     def origin(self) -> Float64:
-        """Return the divided columns that `Records.stretches` takes off."""
+        """Return the scaled predictor values that `Records.stretches` subtracts."""
         first = self.records.predictors.matrix(self.records.table, slice(0, 1))[0] / self.scale
         return np.zeros_like(first) if self.records.common else first
 
@@ -240,11 +242,11 @@ class OwnFit:
         return _center(self.records, self.fitted, self.scale)
 
     def centred(self) -> Iterator[tuple[slice, Float64]]:
-        """Yield the divided columns of some records after the other, less their weighted means."""
+        """Yield the scaled design matrix in chunks, centred on its weighted means."""
         return ((rows, x - self._mean) for rows, x in self.records.stretches(self.scale))
 
     def scores(self, directions: Float64) -> Float64:
-        """Return each record's part of the slope g, times `directions`: `[records, directions]`."""
+        """Return each record's contribution to the score g, times `directions`: `[records, directions]`."""
         records = self.records
         if not records.tell:
             return np.zeros((len(records.answers), directions.shape[1]))
@@ -257,13 +259,13 @@ class OwnFit:
 
 @dataclass(frozen=True)
 class Checks:
-    """What the last round opens.
+    """The last round's totals for robust standard errors, dispersion, the mean intercept and the link test.
 
     Attributes:
-        robust: For each row that people read the sum of squares of what each person moves it by, in standard errors.
-        pearson: Σ (y - μ)² / variance.
-        level: The own level times the records.
-        link: For the link test, the square of the prediction as one more column: its part of A, and of g.
+        robust: Per table row, the sum of each person's squared influence on it, in model-based standard errors.
+        pearson: Pearson's statistic, Σ (y - μ)² / variance.
+        level: The organisation's intercept times its number of records.
+        link: The entries of A and g for the squared linear predictor, which the link test adds as a predictor.
     """
 
     robust: Float64
@@ -273,54 +275,55 @@ class Checks:
 
 
 def checked(records: Records, beta: Float64, scale: Float64, inverse: Float64, rows_told: Float64) -> Checks:
-    """Return an organisation's checks at the final coefficients.
+    """Return an organisation's `Checks` at the final coefficients.
 
     Args:
-        records: Its records.
+        records: The organisation's records.
         beta: The coefficients.
-        scale: By what the columns are divided.
-        inverse: A⁻¹.
-        rows_told: What leads from coefficients to the rows that people read, in their standard errors,
-            `[rows, columns]`.
+        scale: Divisor of each predictor.
+        inverse: Inverse information matrix A⁻¹.
+        rows_told: Contrast of each table row, divided by its standard error, `[rows, columns]`.
     """
     columns, total = len(beta), len(records.answers)
     link = np.zeros(columns + 2)
-    nothing = Checks(np.zeros(len(rows_told)), 0.0, 0.0, link)
+    zeros = Checks(np.zeros(len(rows_told)), 0.0, 0.0, link)
     if not total:
-        return nothing
+        return zeros
     to_rows = inverse @ rows_told.T
     if records.family == COX:
         if not records.tell:
-            return nothing
+            return zeros
         x = np.concatenate([x for _, x in records.stretches(scale)])
-        ahead = x @ beta
-        residuals = score_residuals(x, records.time, records.answers > 0, ahead, records.start)
-        square = (ahead - ahead.mean()) ** 2
-        sums = partial(np.column_stack([x, square]), records.time, records.answers > 0, ahead, records.start)
+        linear = x @ beta
+        residuals = score_residuals(x, records.time, records.answers > 0, linear, records.start)
+        square = (linear - linear.mean()) ** 2
+        sums = partial(np.column_stack([x, square]), records.time, records.answers > 0, linear, records.start)
         link = np.append(sums.information[-1], sums.slope[-1])
-        return Checks(_squares(records.table, residuals @ to_rows), 0.0, 0.0, link)
+        return Checks(_clustered_squares(records.table, residuals @ to_rows), 0.0, 0.0, link)
     fitted = expected(records, beta, scale)
     first = 0.0 if records.common else records.predictors.matrix(records.table, slice(0, 1))[0] / scale
-    level = total * (fitted.level - float(np.sum(first * beta)))
+    intercept_sum = total * (fitted.level - float(np.sum(first * beta)))
     if not records.tell:
-        return Checks(nothing.robust, 0.0, level, link)
-    left = records.answers - fitted.mean
+        return Checks(zeros.robust, 0.0, intercept_sum, link)
+    response_residuals = records.answers - fitted.mean
     center = _center(records, fitted, scale)
     square = fitted.predicted**2
     square_center = 0.0 if records.common else float(fitted.weight @ square / fitted.weight.sum())
-    moved = []
+    influence = []
     for rows, x in records.stretches(scale):
-        apart, more = x - center, square[rows] - square_center
-        moved.append((apart * left[rows, np.newaxis]) @ to_rows)
-        weighed = fitted.weight[rows] * more
-        link += np.concatenate([weighed @ apart, [weighed @ more, left[rows] @ more]])
-    sure = fitted.weight <= 0  # beyond what float64 tells from certain
-    pearson = math.fsum((left**2 / np.where(sure, 1.0, fitted.weight)).tolist())
-    return Checks(_squares(records.table, np.concatenate(moved)), pearson, level, link)
+        centred, centred_square = x - center, square[rows] - square_center
+        influence.append((centred * response_residuals[rows, np.newaxis]) @ to_rows)
+        weighed = fitted.weight[rows] * centred_square
+        link += np.concatenate(
+            [weighed @ centred, [weighed @ centred_square, response_residuals[rows] @ centred_square]]
+        )
+    is_certain = fitted.weight <= 0  # The fitted probability is 0 or 1 in float64.
+    pearson = math.fsum((response_residuals**2 / np.where(is_certain, 1.0, fitted.weight)).tolist())
+    return Checks(_clustered_squares(records.table, np.concatenate(influence)), pearson, intercept_sum, link)
 
 
-def _squares(table: Table, moved: Float64) -> Float64:
-    """Return the sums of squares of what each person moves, who may have several records, `[rows]`."""
+def _clustered_squares(table: Table, moved: Float64) -> Float64:
+    """Return the sum of squared influences on each table row, clustered by person, `[rows]`."""
     if table.groups is not None:
         moved = by_person(table.by_group(), moved)
     return np.asarray((moved**2).sum(axis=0))
@@ -331,9 +334,9 @@ def by_person(people: npt.NDArray[np.int64], values: Float64) -> Float64:
 
     Args:
         people: For each record, the number of its person; see `Table.by_group`.
-        values: `[records, columns]`.
+        values: Values to add, `[records, columns]`.
     """
     sums = np.zeros((people.max(initial=-1) + 1, values.shape[1]))
-    for place, column in enumerate(values.T):
-        sums[:, place] = np.bincount(people, weights=column)
+    for index, column in enumerate(values.T):
+        sums[:, index] = np.bincount(people, weights=column)
     return sums

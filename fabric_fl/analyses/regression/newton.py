@@ -1,7 +1,7 @@
-"""How a regression goes on from one committed model to the next: Newton's method with half steps.
+"""Newton's method with step halving (IRLS): how a regression advances from one committed model to the next.
 
-Nothing but the committed model decides, so everybody writes the same course into the next one, bit by bit. Each
-operation is elementwise float64 in a fixed order. Sums are those of `math.fsum`, and logarithms those of `decimal`.
+The next state depends only on the committed model, so all organisations compute it identically, bit for bit. Each
+operation is elementwise float64 in a fixed order. Sums use `math.fsum`, and logarithms use `decimal`.
 
 References:
     Greenland and Mansournia 2015, Penalization, bias reduction, and default priors in logistic and related categorical
@@ -21,48 +21,51 @@ from fabric_fl.analyses.regression.design_matrix import Float64
 from fabric_fl.analyses.stats.sweep import sweep
 
 COUNTS, FIRST, FIT, CHECKS, AGAIN, STOPPED = range(6)
-"""What a round opens: counts; the sums without any column; those of a further point; checks. AGAIN repeats the last
-ones, and STOPPED opens nothing, because there will be no table."""
+"""The phases of a regression, by what a round reveals.
+
+COUNTS: group sizes. FIRST: the null model's likelihood sums. FIT: the sums at further coefficients. CHECKS:
+diagnostics. AGAIN: the same totals as before. STOPPED: nothing, because there will be no results table.
+"""
 
 MATRICES = 9
-"""A study opens so many at most: each one tells more of single people."""
+"""The maximum number of information matrices that an analysis reveals. Each discloses more about individuals."""
 ROUNDS = MATRICES + 2
 SETTLED = 1e-5
-"""By so many standard errors the last step moves the coefficients at most."""
+"""The convergence tolerance: the largest final step, in standard errors."""
 
-_FALLEN = 1e-8  # of the log-likelihood, for each record: less is rounding
+_LIKELIHOOD_TOLERANCE = 1e-8  # A smaller fall in log-likelihood per record is rounding error.
 _DIGITS = 30
 
 
 @dataclass(frozen=True)
 class NewtonState:
-    """Where a study stands, and at which coefficients a round adds up: at `good` + `step` / 2^`halved`.
+    """The shared state of a regression's fit. A round computes its sums at `good` + `step` / 2^`halved`.
 
     Attributes:
-        phase: What the round opens.
-        matrices: How many were opened with this round.
-        records: How many take part.
-        answers: The sum of their answers; of a linear regression of scaled ones.
-        squares: The sum of their squares; of rates the time in which was counted.
-        several: How many people have several records, in threes.
+        phase: The round's phase, such as `COUNTS` or `FIT`.
+        matrices: Number of information matrices revealed, including this round's.
+        records: Number of included records.
+        answers: Sum of the outcomes, which are scaled in a linear regression.
+        squares: In a linear regression, the sum of the squared outcomes; otherwise the total time.
+        several: Number of people with several records, rounded to base 3.
         best: The log-likelihood at `good`, with prior and penalty.
-        null: The log-likelihood without any column.
-        halved: How often the step was halved.
-        moved: By how many standard errors the last whole step moves the coefficients.
-        why: What became of each column of numbers; see `column_selection.py`.
-        about: More of that.
-        sizes: How many people have it, in threes.
-        apart: Whether all who have it answer alike, or all who do not.
-        held: Whether the prior holds its coefficient.
-        yes: How many who have it answer yes, in threes.
-        no: How many answer no.
-        mean: Of the column.
-        deviation: Of the column, by which it is divided after the first sums.
-        good: Coefficients of the divided columns.
-        step: To the next ones.
-        missing: How many records were left out, in threes: for lack of a value, by column of the table; because their
-            organisation has too few others; and in all.
-        unknown: In how many records that take part it is not known, by column of the table, in threes.
+        null: Log-likelihood of the model without predictors.
+        halved: Number of times that the step was halved.
+        moved: Length of the last full Newton step, in standard errors.
+        why: Status of each predictor; see `Verdicts.why`.
+        about: Detail of each status; see `Verdicts.about`.
+        sizes: Per predictor, the number of people in its group, rounded to base 3.
+        apart: Per predictor, whether the outcome is constant among people with it, or among those without it.
+        held: Per predictor, whether the log-F(1,1) prior applies to its coefficient.
+        yes: Per indicator, the rounded number of people who have it and the outcome.
+        no: Per indicator, the rounded number of people who have it but not the outcome.
+        mean: Mean of each predictor.
+        deviation: Standard deviation of each predictor, by which it is divided after the first iteration.
+        good: Last accepted coefficients, on the standardised scale.
+        step: Newton step from `good`, before halving.
+        missing: Rounded numbers of excluded records: per table column, for a missing value; then because their
+            organisation has too few complete records; then in all.
+        unknown: Per table column, the number of included records without a value, rounded to base 3.
     """
 
     phase: float
@@ -91,37 +94,37 @@ class NewtonState:
 
     @classmethod
     def start(cls, columns: int, of_table: int) -> NewtonState:
-        """Return the course before anything was counted.
+        """Return the state before the first round.
 
         Args:
-            columns: Columns of numbers.
-            of_table: Columns of the table.
+            columns: Number of predictors.
+            of_table: Number of table columns that the regression reads.
         """
         lengths = {"missing": of_table + 2, "unknown": of_table}
         values: dict[str, Any] = dict.fromkeys(_SCALARS, 0.0)
         return cls(**values | {name: np.zeros(lengths.get(name, columns)) for name in _ARRAYS})
 
     def numbers(self) -> Float64:
-        """Return it as one list of numbers."""
+        """Return the state as a flat vector."""
         scalars = np.array([getattr(self, name) for name in _SCALARS])
         arrays: list[Float64] = [getattr(self, name) for name in _ARRAYS]
-        whole: Float64 = np.concatenate([scalars, *arrays])
-        return whole
+        vector: Float64 = np.concatenate([scalars, *arrays])
+        return vector
 
     def read(self, numbers: Float64) -> NewtonState:
-        """Return the course that such a list describes, with as many columns as this one."""
+        """Return a state of the same shape as this one, read from a flat vector."""
         values: dict[str, Any] = dict(zip(_SCALARS, numbers.tolist(), strict=False))
         ends = np.cumsum([len(_SCALARS), *(len(getattr(self, name)) for name in _ARRAYS)])
         return NewtonState(**values | dict(zip(_ARRAYS, np.split(numbers, ends)[1:], strict=False)))
 
     @property
     def point(self) -> Float64:
-        """Return the coefficients at which the round adds up."""
+        """Return the coefficients at which this round computes its sums."""
         return self.good + self.step * float(0.5**self.halved)
 
     @property
     def scale(self) -> Float64:
-        """Return by what the columns are divided in this round's sums."""
+        """Return the divisor of each predictor in this round's sums."""
         return self.deviation if self.matrices > 1 else np.ones_like(self.deviation)
 
     @property
@@ -136,13 +139,13 @@ _ARRAYS = tuple(field.name for field in fields(NewtonState) if field.type != "fl
 
 @dataclass(frozen=True)
 class LikelihoodSums:
-    """What all organisations add up to at a point.
+    """The information matrix, score and log-likelihood at given coefficients.
 
     Attributes:
-        matrix: A, `[columns, columns]`.
-        slope: g, `[columns]`.
+        matrix: Information matrix A, `[columns, columns]`.
+        slope: Score g, `[columns]`.
         likelihood: The log-likelihood.
-        failed: How many organisations could not add up.
+        failed: Number of organisations whose sums overflowed or were not finite.
     """
 
     matrix: Float64
@@ -151,57 +154,57 @@ class LikelihoodSums:
     failed: int = 0
 
     def divided(self, scale: Float64) -> LikelihoodSums:
-        """Return the sums of columns that are divided by `scale`."""
+        """Return the sums as they would be with each predictor divided by `scale`."""
         return replace(self, matrix=self.matrix / scale[:, np.newaxis] / scale, slope=self.slope / scale)
 
     def drawn(self, course: NewtonState, penalty: float, first: int) -> LikelihoodSums:
-        """Return the sums with prior and penalty.
+        """Return the sums with the log-F(1,1) prior and the ridge penalty added.
 
         Args:
-            course: Where the sums were added up.
-            penalty: Of ridge regression.
-            first: The first column that it draws to 0; the common level is none.
+            course: The state at which the sums were computed.
+            penalty: The ridge penalty.
+            first: Index of the first penalised predictor. A common intercept is not penalised.
         """
-        matrix, slope, likelihood = self.matrix.copy(), self.slope.copy(), [self.likelihood]
+        matrix, score, likelihood = self.matrix.copy(), self.slope.copy(), [self.likelihood]
         point = course.point
         if penalty:
-            for column in range(first, len(slope)):
+            for column in range(first, len(score)):
                 matrix[column, column] += penalty
-                slope[column] -= penalty * point[column]
+                score[column] -= penalty * point[column]
                 likelihood.append(-penalty / 2 * float(point[column]) ** 2)
         with localcontext() as context:
             context.prec = _DIGITS
             for column in np.flatnonzero(course.held).tolist():
                 scale = float(course.deviation[column])
                 value = Decimal(float(point[column]) / scale)
-                more = 1 + value.exp()
-                share = float(1 - 1 / more)
-                likelihood.append(float(value / 2 - more.ln()))
-                slope[column] += (0.5 - share) / scale
-                matrix[column, column] += share * (1 - share) / scale / scale
-        return LikelihoodSums(matrix, slope, math.fsum(likelihood), self.failed)
+                denominator = 1 + value.exp()
+                probability = float(1 - 1 / denominator)
+                likelihood.append(float(value / 2 - denominator.ln()))
+                score[column] += (0.5 - probability) / scale
+                matrix[column, column] += probability * (1 - probability) / scale / scale
+        return LikelihoodSums(matrix, score, math.fsum(likelihood), self.failed)
 
 
 def following(course: NewtonState, opened: LikelihoodSums, *, one_step: bool) -> NewtonState:
-    """Return where the next round adds up.
+    """Return the next round's state: take a Newton step, or halve the last one if the likelihood fell.
 
     Args:
-        course: Of this round.
-        opened: Its sums, of divided columns, with prior and penalty.
-        one_step: Whether one step leads to the end, as in a linear regression.
+        course: This round's state.
+        opened: This round's combined sums, on the standardised scale, with prior and penalty.
+        one_step: Whether one step reaches the optimum, as in a linear regression.
     """
-    if opened.failed or opened.likelihood < course.best - _FALLEN * course.records:
-        return _ended(replace(course, phase=FIT, halved=course.halved + 1))
+    if opened.failed or opened.likelihood < course.best - _LIKELIHOOD_TOLERANCE * course.records:
+        return _advance_or_stop(replace(course, phase=FIT, halved=course.halved + 1))
     _, step, _, _ = sweep(opened.matrix, opened.slope, 0.0)
-    moved = math.sqrt(max(0.0, math.fsum((opened.slope * step).tolist())))
-    here = replace(course, phase=FIT, best=opened.likelihood, halved=0.0, moved=moved)
-    if one_step or moved <= SETTLED:
-        return replace(here, phase=CHECKS, good=course.point + step, step=np.zeros_like(step))
-    return _ended(replace(here, good=course.point, step=step))
+    step_length = math.sqrt(max(0.0, math.fsum((opened.slope * step).tolist())))
+    accepted = replace(course, phase=FIT, best=opened.likelihood, halved=0.0, moved=step_length)
+    if one_step or step_length <= SETTLED:
+        return replace(accepted, phase=CHECKS, good=course.point + step, step=np.zeros_like(step))
+    return _advance_or_stop(replace(accepted, good=course.point, step=step))
 
 
-def _ended(course: NewtonState) -> NewtonState:
-    """Return the next point, or the end where no further matrix may be opened."""
+def _advance_or_stop(course: NewtonState) -> NewtonState:
+    """Return the state with one more matrix counted, or stopped if no further matrix may be revealed."""
     if course.matrices >= MATRICES:
         return replace(course, phase=STOPPED)
     return replace(course, matrices=course.matrices + 1)

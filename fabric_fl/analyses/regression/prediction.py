@@ -1,4 +1,4 @@
-"""What a regression predicts for a person from any organisation, and how well.
+"""A regression's predictions for a person from any organisation: common intercept, AUC and calibration.
 
 Each organisation has its own intercept in the fit. The calculator needs one for all: the intercept with which as many
 outcomes are predicted as occurred. The range of predictions and the calibration are those of the calculator. The AUC
@@ -34,7 +34,7 @@ _TENTHS = 10
 
 
 def prediction_sizes(family: str) -> tuple[dict[str, int], ...]:
-    """Return the totals of a logistic or Poisson regression in the first round, at the fit, and after it."""
+    """Return the sizes of the prediction totals, by name: in the first round, at the fit, and after it."""
     if family != LOGISTIC:
         return {}, {"predicted": 1}, {}
     return {"outcome sizes": 2}, {"predicted": _INTERCEPTS, "logits": _CELLS, "auc": 3}, {"calibration": 3 * _RANGES}
@@ -48,14 +48,14 @@ def outcome_sizes(records: Records) -> tuple[int, int]:
 
 @dataclass(frozen=True)
 class Predictions:
-    """The predictions of a settled logistic or Poisson regression.
+    """The predictions of a converged logistic or Poisson regression.
 
     A record's score is its linear predictor, shifted so that the mean score is the logit or the logarithm of the
     overall risk or rate.
 
     Attributes:
         family: Logistic or Poisson.
-        course: Of the regression.
+        course: Final state of the regression.
         is_common: Whether it was fitted with one intercept for all, which is then its first coefficient.
     """
 
@@ -119,14 +119,14 @@ class Predictions:
         return self._shift(known) + self._centre - self._mean
 
     def intercept_uncertainty(self, known: Known, matrix: Float64) -> tuple[float, Float64]:
-        """Return the variance of a logistic calculator's score where it is smallest, and the divided columns there.
+        """Return the smallest variance of a logistic calculator's score, and the standardised predictors at that point.
 
         That is at the mean of the columns, weighted by p·(1 - p). No round publishes this mean, so it is estimated from
         the distribution of the scores, as if each column were a straight line in the score.
 
         Args:
             known: The combined totals.
-            matrix: A, of divided columns.
+            matrix: Information matrix A, on the standardised scale.
         """
         scores, beta = (self._edges[:-1] + self._edges[1:]) / 2, self.course.good
         risks = expit(scores + self._shift(known))
@@ -155,7 +155,7 @@ class Predictions:
         return np.asarray(joined(np.rint(sums).astype(np.int64), least), np.float64)
 
     def summary(self, known: Known) -> Prediction:
-        """Return what the combined totals of a logistic regression say."""
+        """Return a logistic regression's range of predicted risks, AUC and calibration, from the combined totals."""
         people = known["logits"]
         low, high = (None, None)
         if people.any():

@@ -1,4 +1,4 @@
-"""What a regression found (`findings.py`), from its committed totals."""
+"""Build a regression's `Findings` (effects, tests, comparisons and curves) from its committed totals."""
 
 from __future__ import annotations
 
@@ -34,11 +34,11 @@ from fabric_fl.analyses.stats.inference import Coefficients, as_ratio, holm, inf
 
 
 def findings_of(study: SharedRegression, fit: Fit, facts: Mapping[str, float]) -> Findings:
-    """Return what a settled regression found.
+    """Return the findings of a converged regression.
 
     Args:
         study: The regression.
-        fit: Its coefficients.
+        fit: The fitted model.
         facts: The tests of the whole model, as its report has them.
     """
     results, course = _Results(study, fit), fit.course
@@ -91,7 +91,7 @@ class _Results:
         return not row.why and not lost.any()
 
     def _forms(self, *columns: str) -> list[Float64]:
-        """Return the forms of the rows that are made of exactly these columns, without "not known"."""
+        """Return the contrasts of the rows that are made of exactly these columns, without "not known"."""
         rows = (row for row in self._rows if {factor.column.name for factor in row.term.factors} == set(columns))
         return [self._form(row) for row in rows if self._has_estimate(row) and row.term.factors[0].kind != "missing"]
 
@@ -110,12 +110,12 @@ class _Results:
         return self._fit.checks.pearson / study.freedom(course, self._fit.rank) if is_estimated else 1.0
 
     def joint_p(self) -> float | None:
-        """Return the Wald test of all columns."""
+        """Return the p-value of the joint Wald test of all columns."""
         test = self._coefficients.test([self._form(row) for row in self._rows if self._has_estimate(row)])
         return test and test.p
 
     def inflation(self) -> tuple[dict[str, float], tuple[str, str] | None]:
-        """Return the VIF of each column, without interactions and squares, and the two that are most alike."""
+        """Return the VIF of each column, without interactions and squares, and the two most correlated columns."""
         matrix, first, blocks = self._fit.matrix, int(self._study.common), dict[str, list[int]]()
         if self._study.common:  # centre the columns
             matrix = matrix - np.outer(matrix[0], matrix[0]) / matrix[0, 0]
@@ -164,9 +164,9 @@ class _Results:
         if not self._has_estimate(row):
             return replace(effect, why=row.why or self._fit.why.get(-1 if index is None else index, "no estimate"))
         form = self._form(row) * per
-        alike = np.flatnonzero((form != 0) & (self._course.apart > 0))
-        if len(alike):
-            people = round(self._course.yes[alike[0]]), round(self._course.no[alike[0]])
+        separated = np.flatnonzero((form != 0) & (self._course.apart > 0))
+        if len(separated):
+            people = round(self._course.yes[separated[0]]), round(self._course.no[separated[0]])
             return replace(effect, estimate=self._shown(Estimate(float(form @ self._course.good))), same_outcome=people)
         test = self._coefficients.test([form])
         effect = replace(effect, estimate=self._shown(self._coefficients.estimate(form)), p=test and test.p)
@@ -185,7 +185,7 @@ class _Results:
         return bool(about and about.column and has_totals and self._forms(about.column.name))
 
     def _completed(self, comparison: Comparison) -> Comparison:
-        """Return a comparison with what all kinds share. Where it is of all records, it is of all people, too."""
+        """Return a comparison with `is_adjusted` set. If it covers all records, it counts people instead of records."""
         is_of_all = self._study.kind != COX and comparison.people == self._course.records and self._known
         people = round(self._known["people"][0]) if is_of_all else comparison.people
         return replace(comparison, people=people, is_adjusted=self._additions.has_other_columns)

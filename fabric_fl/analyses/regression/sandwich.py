@@ -1,6 +1,6 @@
 """The robust covariance of all coefficients, for joint tests. The results table needs only its diagonal.
 
-With A⁻¹ = L·Lᵀ, an organisation adds the squares of each patient's Lᵀ·u, where u is the patient's part of the slope.
+With A⁻¹ = L·Lᵀ, an organisation adds the squares of each patient's Lᵀ·u, where u is the patient's score.
 The unit is such that a record adds about 1 to the diagonal if the model holds, and the sums are whole numbers.
 
 References:
@@ -21,7 +21,7 @@ from fabric_fl.analyses.regression.stages import symmetric, triangle
 
 
 def own_squares(own: OwnFit, course: NewtonState) -> Float64:
-    """Return what an organisation adds."""
+    """Return an organisation's rounded upper triangle of Σ (Lᵀ·u)·(Lᵀ·u)ᵀ over its patients."""
     directions = _root(own.inverse) * np.sqrt(_units(own.records.family, course))
     influence = by_person(own.records.table.by_group(), own.scores(directions))
     return np.rint(triangle(influence.T @ influence))
@@ -35,14 +35,14 @@ def robust_covariance(squares: Float64, inverse: Float64, family: str, course: N
 
 
 def _units(family: str, course: NewtonState) -> float:
-    """Return how many units the model's own variance has."""
+    """Return the factor by which the squares are multiplied before they are rounded."""
     if family != LINEAR:
         return course.records
     return course.records**2 / max(-2 * course.best - course.moved**2, 1e-9 * course.records)
 
 
 def _root(inverse: Float64) -> Float64:
-    """Return L, `[columns, coefficients]`; zeros if the columns are too much alike to compute it."""
+    """Return the Cholesky factor L, `[columns, coefficients]`; zeros if the predictors are too collinear."""
     has_coefficient = inverse.diagonal() > 0
     root, inner = np.zeros((len(inverse), has_coefficient.sum())), inverse[np.ix_(has_coefficient, has_coefficient)]
     with suppress(np.linalg.LinAlgError):

@@ -1,7 +1,7 @@
-"""What all organisations compute alike of a regression's committed models: no record is needed for it.
+"""The part of a federated regression that needs no records: options, shared state and decoding of combined totals.
 
-Everybody writes the course alike (`newton.py`). What a round opens are counts first, then the sums of Newton's method,
-and checks at last.
+All organisations derive the same state from the committed model (`newton.py`). The rounds reveal counts first, then the
+sums for Newton's method, and finally diagnostics.
 """
 
 from __future__ import annotations
@@ -44,25 +44,25 @@ from fabric_fl.data.schema import Column
 from fabric_fl.data.values import Mask
 
 VERSION = 2
-"""Of the options in a task's record. A release that changes the bytes of a round raises it, and keeps this class."""
+"""The oldest version of the options that this class reads. A release that changes a round's bytes adds a version."""
 STAGED = 4
 """From this version on, a regression also adds totals in stages. Version 3 added crude ratios and checks."""
 NEWEST = 4
 """The version that new regressions get."""
-_ROOM = 7
-"""So many matrices a Cox model may have opened before the test of its ratios over time, which opens two more."""
+_MAX_MATRICES_BEFORE_TIME_TEST = 7
+"""The most matrices that a Cox model may have revealed before the proportional hazards test, which adds two."""
 COMMON = "common"
 
 
 class SharedRegression(MultiRoundStudy):
-    """A regression without anybody's records.
+    """A regression as any member can compute it from committed models, without records.
 
     Its options are `columns`, `reference`, `penalty`, `robust`, `level`, `within`, and `time` of a Cox or Poisson
     regression; see docs/statistics.md.
 
     Attributes:
-        design: The columns of numbers that it may have.
-        common: Whether all organisations have one level.
+        design: The candidate predictors.
+        common: Whether all organisations share one intercept.
     """
 
     def _read(self, options: Options) -> None:
@@ -112,9 +112,9 @@ class SharedRegression(MultiRoundStudy):
             self.fields["robust"] = self._robust
 
     def is_robust(self, course: NewtonState) -> bool:
-        """Return whether errors hold without the model's spread.
+        """Return whether the standard errors are robust (sandwich) errors.
 
-        Unless people say it, they do so for rates, and where somebody has several records.
+        By default they are for Poisson regression, and if any person has several records.
         """
         return self.kind == POISSON or course.several > 0 if self._robust is None else self._robust
 
@@ -125,7 +125,7 @@ class SharedRegression(MultiRoundStudy):
 
     @property
     def levels(self) -> int:
-        """Return how many levels the study has found: one for each organisation, or one for all."""
+        """Return the number of intercepts: one for each organisation, or one for all."""
         return 1 if self.common else self.organisations
 
     def freedom(self, course: NewtonState, rank: int) -> float:
@@ -152,12 +152,12 @@ class SharedRegression(MultiRoundStudy):
         return self.stages.known(alike[self._fit_length :], opened[self.fit_room :])
 
     def is_adding(self, course: NewtonState, known: Known) -> bool:
-        """Return whether the round with this course adds a stage."""
+        """Return whether the round with this state adds the totals of a stage."""
         can_go_on = course.settled if self.stages.needs_fit(known) else course.phase != STOPPED
         return bool(self.stages.due(known)) and can_go_on
 
     def written(self, course: NewtonState, crude: Crude, known: Known) -> Float64:
-        """Return what all write alike in the round with this course."""
+        """Return the shared state that every organisation writes in this round, as a flat vector."""
         stages = self.stages.alike(known, is_adding=self.is_adding(course, known))
         return np.concatenate([course.numbers(), crude.numbers(), stages])
 
@@ -173,7 +173,7 @@ class SharedRegression(MultiRoundStudy):
         return tuple(name for name in self.of_table if name not in flagged)
 
     def flow(self, model: Model, records: int) -> Flow:
-        """Return who is in a committed model. Earlier versions have counted missing values and small organisations."""
+        """Return the participant flow. Earlier versions counted only missing values and small organisations."""
         if self.has_flow:
             return super().flow(model, records)
         *lacking, few, _ = (round(number) for number in self.read(model)[0].missing)
@@ -191,9 +191,9 @@ class SharedRegression(MultiRoundStudy):
 
     @cached_property
     def alone(self) -> Alone:
-        """Return the regressions of single columns, whose ratios are the crude ones.
+        """Return the univariable regressions, which give the crude estimates.
 
-        There are none where all organisations have one level, and where ratios are drawn to 1.
+        There are none with a common intercept or a penalty.
         """
         by_column: dict[str, list[int]] = {}
         for index, term in enumerate(self.design.terms.terms):
@@ -211,42 +211,42 @@ class SharedRegression(MultiRoundStudy):
 
     @property
     def columns(self) -> int:
-        """Return how many columns the sums have: with a common level one more, the first."""
+        """Return the number of predictors in the totals, including a common intercept, which comes first."""
         return len(self.design) + self.common
 
     @property
     def fitted(self) -> int:
-        """Return how many totals a matrix, a slope, a likelihood and the number of failures are."""
+        """Return the number of totals that encode information matrix, score, log-likelihood and failure count."""
         return self.columns * (self.columns + 3) // 2 + 2
 
     @property
     def room(self) -> int:
-        """Return how many totals a round opens at most: those of the fit, then those of a stage."""
+        """Return the maximum number of totals in a round: those of the fit, then those of a stage."""
         return self.fit_room + self.stages.room
 
     @cached_property
     def fit_room(self) -> int:
-        """Return how many totals a round opens at most for the fit."""
+        """Return the maximum number of totals that a round has for the fit."""
         first = 4 + 2 * len(self.of_table) + 2 + self.design.groups + 4 * len(self.design.marks)
         checks = len(self.rows(self._start)) + self.columns + 4 + len(self.examined(self._start).numbers())
         return max(first, self.fitted + max(2 * self.columns, self.alone.count, checks))
 
     def examined(self, course: NewtonState) -> Examined:
-        """Return zeros for what the last round opens beside the table."""
+        """Return diagnostic totals of zero, in the shape that the last round has."""
         if not self.is_examined:
             return Examined.nothing("", 0, 0)
         has_ranges = self.kind == LOGISTIC and self.version < STAGED
         return Examined.nothing(self.kind, len(self.rows(course)), self.columns, has_ranges=has_ranges)
 
     def tests_time(self, course: NewtonState) -> bool:
-        """Return whether it is tested that ratios of hazards stay the same: a study opens nine matrices at most."""
-        return self.kind == COX and self.is_examined and course.matrices <= _ROOM
+        """Return whether proportional hazards are tested, which must not exceed the limit of nine matrices."""
+        return self.kind == COX and self.is_examined and course.matrices <= _MAX_MATRICES_BEFORE_TIME_TEST
 
     def read(self, model: Model) -> tuple[NewtonState, encoding.Integers]:
-        """Return the course of a committed model, and what its round has opened.
+        """Return the state of a committed model, and its round's combined totals for the fit.
 
         Raises:
-            StudyError: The organisations did not write the course alike (FL-MODEL-STATE).
+            StudyError: The organisations wrote different states (FL-MODEL-STATE).
         """
         alike, opened = self.parts_of(model)
         course, opened = self._start.read(alike), opened[: self.fit_room]
@@ -255,15 +255,15 @@ class SharedRegression(MultiRoundStudy):
         return course, opened
 
     def following(self, before: Model | None) -> tuple[NewtonState, encoding.Integers]:
-        """Return the course of the next round, and what the round before has opened.
+        """Return the next round's state, and the combined totals of the round before.
 
         Raises:
-            StudyError: The organisations did not write the course alike (FL-MODEL-STATE).
+            StudyError: The organisations wrote different states (FL-MODEL-STATE).
         """
         return self.after(before)[::2]
 
     def after(self, before: Model | None) -> tuple[NewtonState, Crude, encoding.Integers]:
-        """Return the same, with where the regressions of single columns stand."""
+        """Return the next round's state, that of the univariable regressions, and the previous combined totals."""
         if before is None:
             return self._start, self.alone.start(), np.zeros(0, object)
         (course, opened), crude = self.read(before), self.crude(before)
@@ -273,52 +273,54 @@ class SharedRegression(MultiRoundStudy):
             is_first = course.phase == FIRST
             if is_first:
                 course = self._scaled(course, opened)
-            made = self.opened(course, opened)
+            sums = self.opened(course, opened)
             if self.alone.blocks:
-                more = opened[self.fitted : self.fitted + self.alone.count]
-                parts = self.alone.first(made) if is_first else self.alone.opened(encoding.from_steps(more, BITS))
+                crude_totals = opened[self.fitted : self.fitted + self.alone.count]
+                parts = (
+                    self.alone.first(sums) if is_first else self.alone.opened(encoding.from_steps(crude_totals, BITS))
+                )
                 crude = self.alone.following(crude, course, parts)
-            made = made.drawn(course, self.penalty, int(self.common))
-            return following(course, made, one_step=self.kind == LINEAR), crude, opened
+            sums = sums.drawn(course, self.penalty, int(self.common))
+            return following(course, sums, one_step=self.kind == LINEAR), crude, opened
         return (replace(course, phase=AGAIN) if course.phase == CHECKS else course), crude, opened
 
     def crude(self, model: Model) -> Crude:
-        """Return where the regressions of single columns stood in a committed model's round."""
+        """Return the state of the univariable regressions in a committed model."""
         alike, _ = self.parts_of(model)
         return self.alone.start().read(alike[len(self._start.numbers()) : self._fit_length])
 
     def expected(self, before: Model | None) -> Float64:
-        """Return the course after the model before, which everybody writes alike."""
+        """Return the shared state that every organisation must write after the model `before`."""
         course, crude, _ = self.after(before)
         return self.written(course, crude, self.known(before))
 
     def _counted(self, opened: encoding.Integers) -> NewtonState:
-        """Return the course after the counts: which columns are left, and which the prior holds."""
+        """Return the state after the counting round: which predictors are kept, and which get the prior."""
         reader = Reader(opened)
         records, several = (int(number) for number in reader.take(2))
         answers, second = encoding.from_steps(reader.take(2), BITS).tolist()
         missing, unknown = (reader.take(len(self.of_table) + more).astype(np.float64) for more in (2, 0))
         verdicts = self.design.judge(reader.take(self.design.groups), self.terms.schema.least)
-        marks = list(self.design.marks)
-        cells = reader.take(4 * len(marks)).astype(np.float64).reshape(-1, 4)
-        yes, no, apart = (np.zeros(len(self.design)) for _ in range(3))
-        yes[marks], no[marks] = cells[:, 0], cells[:, 1]
+        indicators = list(self.design.marks)
+        cells = reader.take(4 * len(indicators)).astype(np.float64).reshape(-1, 4)
+        yes, no, separated = (np.zeros(len(self.design)) for _ in range(3))
+        yes[indicators], no[indicators] = cells[:, 0], cells[:, 1]
         if self.kind != LINEAR:
-            apart[marks] = (cells if self.kind == LOGISTIC else cells[:, ::2]).min(axis=1) == 0
+            separated[indicators] = (cells if self.kind == LOGISTIC else cells[:, ::2]).min(axis=1) == 0
         kept = verdicts.kept
-        apart = apart * kept
-        held = np.zeros(len(self.design))
-        held[marks] = apart.any()
+        separated = separated * kept
+        has_prior = np.zeros(len(self.design))
+        has_prior[indicators] = separated.any()
         columns: dict[str, Any] = {
             "why": verdicts.why.astype(np.float64),
             "about": verdicts.about.astype(np.float64),
             "sizes": verdicts.sizes.astype(np.float64),
-            "apart": apart,
-            "held": held * kept,
+            "apart": separated,
+            "held": has_prior * kept,
             "yes": yes,
             "no": no,
         }
-        if self.common:  # the level comes first
+        if self.common:  # The intercept comes first.
             columns = {name: np.append(0.0, values) for name, values in columns.items()}
         course = replace(
             self._start,
@@ -339,7 +341,7 @@ class SharedRegression(MultiRoundStudy):
         return course
 
     def _common_start(self, records: int, answers: float, time: float) -> float:
-        """Return the level of all records without any column."""
+        """Return the common intercept of the model without predictors."""
         if self.kind == LINEAR:
             return answers / records
         if self.kind == POISSON:
@@ -347,7 +349,7 @@ class SharedRegression(MultiRoundStudy):
         return logarithm((answers or 0.5) / (records - answers or 0.5))
 
     def _scaled(self, course: NewtonState, opened: encoding.Integers) -> NewtonState:
-        """Return the course with mean and deviation of each column, and the likelihood without any."""
+        """Return the state with each predictor's mean and standard deviation, and the null log-likelihood."""
         reader = Reader(opened[self.fitted :])
         mean, squares = (encoding.from_steps(reader.take(self.columns), BITS) / course.records for _ in range(2))
         variance = squares - mean * mean
@@ -358,61 +360,61 @@ class SharedRegression(MultiRoundStudy):
         return replace(course, mean=mean, deviation=deviation, null=float(null))
 
     def opened(self, course: NewtonState, opened: encoding.Integers) -> LikelihoodSums:
-        """Return the sums of a round, of divided columns."""
+        """Decode a round's combined totals into likelihood sums on the standardised scale."""
         numbers = Reader(encoding.from_steps(opened[: self.fitted], BITS))
         matrix = np.zeros((self.columns, self.columns))
         upper = np.triu_indices(self.columns)
         matrix[upper] = numbers.take(len(upper[0]))
         matrix = matrix + np.triu(matrix, 1).T
-        slope = numbers.take(self.columns)
+        score = numbers.take(self.columns)
         likelihood, failed = numbers.take(2).tolist()
-        made = LikelihoodSums(matrix, slope, likelihood, round(failed))
-        return made.divided(course.deviation) if course.matrices == 1 else made
+        sums = LikelihoodSums(matrix, score, likelihood, round(failed))
+        return sums.divided(course.deviation) if course.matrices == 1 else sums
 
     def kept(self, course: NewtonState) -> Mask:
-        """Return which columns the sums have."""
+        """Return a mask of the predictors that are in the model."""
         return np.asarray(course.why == KEPT)
 
     def predictors(self, course: NewtonState) -> Predictors:
-        """Return the columns that are left."""
+        """Return the kept predictors."""
         all_ = (*([Term(())] if self.common else []), *self.design.terms.terms)
         return Predictors(tuple(term for term, kept in zip(all_, self.kept(course), strict=True) if kept))
 
     def verdicts(self, course: NewtonState) -> Verdicts:
-        """Return what became of each column of numbers."""
+        """Return the status of each candidate predictor."""
         first = int(self.common)
         return Verdicts(*(part[first:].astype(np.int64) for part in (course.why, course.about, course.sizes)))
 
     def rows(self, course: NewtonState, *, by_subgroup: bool = True) -> tuple[Row, ...]:
         """Return the rows of the results table; with `by_subgroup` false, as if `within` were not given."""
         first, least = int(self.common), self.terms.schema.least
-        made = Contrasts(self.design, self.verdicts(course), course.mean[first:], course.deviation[first:], least)
-        return tuple(made.rows(self.within if by_subgroup else None))
+        contrasts = Contrasts(self.design, self.verdicts(course), course.mean[first:], course.deviation[first:], least)
+        return tuple(contrasts.rows(self.within if by_subgroup else None))
 
     def form(self, row: Row, course: NewtonState) -> Float64:
-        """Return which coefficients of divided columns a row adds up, in the unit of the answer."""
+        """Return a row's contrast for the standardised coefficients, in the outcome's unit."""
         form = np.append(np.zeros(int(self.common)), row.form)
         return form / course.deviation * self.scale
 
     @property
     def is_examined(self) -> bool:
-        """Return whether the last round opens how well the model holds, too."""
+        """Return whether the last round includes diagnostic totals, as it does from version 3 on."""
         return self.version > VERSION
 
     def crude_row(self, row: Row) -> Float64:
-        """Return which coefficients the crude value of a row adds up, as `Row.form` does; none where it has none."""
+        """Return the contrast of a row's crude estimate, in the units of `Row.form`; zeros if it has none."""
         if len(row.term.factors) > 1 or row.where or row.why or not self.alone.blocks:
             return np.zeros(len(self.design))
         return np.asarray(row.form * [len(term.factors) == 1 for term in self.design.terms.terms])
 
     def crude_form(self, row: Row, course: NewtonState) -> Float64:
-        """Return the same of divided columns, in the unit of the answer."""
+        """Return a row's crude contrast for the standardised coefficients, in the outcome's unit."""
         return self.form(replace(row, form=self.crude_row(row)), course)
 
     def errors(self, course: NewtonState, opened: LikelihoodSums, rows: tuple[Row, ...]) -> tuple[Float64, Float64]:
-        """Return A⁻¹, and each row's standard error as far as it follows from that."""
-        drawn = opened.drawn(course, self.penalty, int(self.common))
-        inverse, _, _, _ = sweep(drawn.matrix, drawn.slope, 0.0)
+        """Return A⁻¹, and each row's model-based standard error for a dispersion of 1."""
+        penalised = opened.drawn(course, self.penalty, int(self.common))
+        inverse, _, _, _ = sweep(penalised.matrix, penalised.slope, 0.0)
         forms = np.array([self.form(row, course) for row in rows])
         return inverse, np.sqrt(np.maximum(((forms @ inverse) * forms).sum(axis=1), 0.0))
 
@@ -425,7 +427,7 @@ class SharedRegression(MultiRoundStudy):
         return float(self.terms.scaling[self.target.name][1]) if self.kind == LINEAR else 1.0
 
     def evaluate(self, model: Model) -> dict[str, float]:
-        """Return by how much the last step moves the coefficients, once the analysis is complete: 1 before."""
+        """Return the length of the last Newton step once the analysis is complete, and 1 before that."""
         course, _ = self.read(model)
         if course.phase == STOPPED and not course.matrices:
             return {STEP: 0.0}  # no column is left, and nothing will follow

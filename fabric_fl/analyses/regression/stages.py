@@ -1,7 +1,7 @@
 """Totals that are added in stages, one stage a round, because each depends on those before it.
 
-Every later model repeats the totals of earlier stages in the part that all organisations write alike
-(`multiround.py`). So the newest model holds all of them.
+Every later model repeats the totals of earlier stages in its shared state (`multiround.py`). So the newest model holds
+all of them.
 """
 
 from __future__ import annotations
@@ -33,14 +33,14 @@ class Stages:
         self.room = max(sizes, default=0)
         """How many totals a round adds at most."""
         self.length = 2 + sum(sizes) if sizes else 0
-        """How many numbers all write alike: the stages finished, whether this round adds one, and their totals."""
+        """The length of the shared state: the count of finished stages, whether this round adds one, and the totals."""
 
     def known(self, alike: Float64, opened: encoding.Integers) -> Known:
         """Return the totals that a committed model holds.
 
         Args:
-            alike: Its `length` numbers that all have written alike.
-            opened: Its `room` totals.
+            alike: The model's shared state for the stages, `length` numbers.
+            opened: The model's combined totals for the stages, `room` numbers.
         """
         if not self.stages:
             return {}
@@ -59,7 +59,7 @@ class Stages:
         return self.due(known) in self._later
 
     def alike(self, known: Known, *, is_adding: bool) -> Float64:
-        """Return what all write alike in the next round."""
+        """Return the stages' part of the next round's shared state."""
         if not self.stages:
             return np.zeros(0)
         finished = [stage for stage in self.stages if stage.keys() <= known.keys()]

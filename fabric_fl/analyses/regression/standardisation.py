@@ -31,7 +31,7 @@ ROUNDING = 1 / 12
 
 
 def risk_sizes(settings: int, subgroups: int, columns: int) -> tuple[dict[str, int], ...]:
-    """Return the totals before the fit, at the fit, and for robust errors."""
+    """Return the sizes of the totals, by name: before the fit, at the fit, and for robust errors."""
     cells = settings * (1 + subgroups)
     at_fit = {"risk people": 1 + subgroups, "risks": cells, "gradients": cells * columns}
     return (
@@ -85,7 +85,7 @@ class Risks:
         sets = self._contributed(own.records.table, known)
         risks, derivatives, gradients = [], [], []
         for setting in self.compared.settings:
-            risk, derivative, places, changes = _as_if(own, self.compared, setting, self.unit)
+            risk, derivative, places, changes = _counterfactual(own, self.compared, setting, self.unit)
             weighted = sets * derivative
             gradient = np.sum([weighted[:, rows] @ x for rows, x in own.centred()], axis=0)
             gradient[:, places] += weighted @ changes
@@ -104,7 +104,9 @@ class Risks:
     def squares(self, own: OwnFit, known: Known) -> Float64:
         """Return the squares of each patient's influence on the risks."""
         sets = self._contributed(own.records.table, known)
-        derivatives = [sets @ _as_if(own, self.compared, setting, self.unit)[1] for setting in self.compared.settings]
+        derivatives = [
+            sets @ _counterfactual(own, self.compared, setting, self.unit)[1] for setting in self.compared.settings
+        ]
         through_intercept = np.stack(derivatives, axis=1).reshape(-1) * own.intercept_variance
         influence = own.scores(own.inverse @ self._gradients(known, len(own.beta)).T)
         influence += np.outer(own.records.answers - own.fitted.mean, through_intercept)
@@ -121,7 +123,7 @@ class Risks:
         Args:
             known: The totals.
             inverse: The covariance of the coefficients; None if there are to be no intervals.
-            organisations: How many have rounded.
+            organisations: Number of organisations, each of which adds rounding error.
             is_robust: Whether the errors are to be robust.
         """
         cells, squares = self.sets * len(self.compared.settings), None
@@ -136,10 +138,12 @@ class Risks:
 
 def column_risks(own: OwnFit, columns: Sequence[Compared], unit: float) -> Float64:
     """Return the sum of the risks of all records in each setting of each column."""
-    return np.rint([_as_if(own, each, setting, unit)[0].sum() for each in columns for setting in each.settings])
+    return np.rint(
+        [_counterfactual(own, each, setting, unit)[0].sum() for each in columns for setting in each.settings]
+    )
 
 
-def _as_if(
+def _counterfactual(
     own: OwnFit, compared: Compared, setting: Setting, unit: float
 ) -> tuple[Float64, Float64, list[int], Float64]:
     """Return each record's prediction in a setting and its derivative, and which columns change by how much."""

@@ -1,4 +1,4 @@
-"""The means of a linear regression if everyone had been in each group. They need no further total."""
+"""Standardised means of a linear regression: the mean if everyone had been in each group. No extra total is needed."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from fabric_fl.analyses.stats.inference import Coefficients
 
 @dataclass(frozen=True)
 class LinearMeans:
-    """The standardised means of a settled linear regression. Columns that are not set keep everyone's values."""
+    """The standardised means of a converged linear regression. Columns that are not set keep their observed values."""
 
     study: SharedRegression
     course: NewtonState
@@ -30,7 +30,7 @@ class LinearMeans:
         return Comparison(groups, round(self.course.records), difference)
 
     def form(self, settings: Mapping[str, Setting]) -> Float64:
-        """Return the form by which these settings change the overall mean."""
+        """Return the contrast of coefficients by which these settings change the overall mean."""
         design, first = self.study.design, int(self.study.common)
         means = self.course.mean.copy()
         for place, term in enumerate(design.terms.terms, first):

@@ -1,8 +1,8 @@
-"""How well a model does on records that somebody else has: whom it ranks rightly, and how many it expects.
+"""External validation of a model: discrimination (AUC, Harrell's C) and predicted against observed risk.
 
 References:
-    Hanley and McNeil 1982: the area under the ROC curve is the share of pairs that are ranked rightly.
-    Harrell et al. 1982: the same where some are no longer watched before the answer is known.
+    Hanley and McNeil 1982: the area under the ROC curve is the proportion of correctly ranked pairs.
+    Harrell et al. 1982: the concordance index, for censored times.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from fl_chaincode.training.model_validations import FEWEST, PAIRS, SHARES
 
 
 class Signed(TypedDict):
-    """What of a check goes on the ledger; see `Validation` of the contract."""
+    """The rounded validation result that is published on the ledger; see the contract's `Validation`."""
 
     records: int
     cases: int
@@ -32,13 +32,13 @@ class Signed(TypedDict):
 
 @dataclass(frozen=True)
 class Checked:
-    """What came out of a check.
+    """The result of validating a model on an organisation's records.
 
     Attributes:
-        records: How many had all that the model needs, and an answer.
-        cases: How many of them had the answer yes.
-        pairs: Of 100 pairs of a patient with it and one without, or with it later, how many the model ranks rightly.
-        said: Of 100 patients, how many it expected to have it; None of a model that only ranks.
+        records: Number of records with an outcome and all values that the model needs.
+        cases: Number of these records with the outcome yes.
+        pairs: Concordance (AUC or Harrell's C), as a percentage.
+        said: Mean predicted risk, as a percentage; None for a model that only ranks.
     """
 
     records: int
@@ -48,12 +48,12 @@ class Checked:
 
     @property
     def seen(self) -> float | None:
-        """Return how many of 100 had it; None of a model that only ranks."""
+        """Return the observed risk as a percentage; None for a model that only ranks."""
         return None if self.said is None else 100 * self.cases / self.records
 
     @property
     def sentence(self) -> str:
-        """Return it for people."""
+        """Return the result in words."""
         text = f"Of 100 pairs of your patients the model ranks {self.pairs:.0f} correctly."
         if self.said is None:
             return text
@@ -61,30 +61,30 @@ class Checked:
 
     @property
     def signed(self) -> Signed:
-        """Return what goes on the ledger: told so roughly that nobody is found in it."""
+        """Return the values for the ledger, rounded to limit what they reveal about one record."""
         return {
             "records": two_digits(self.records),
             "cases": two_digits(self.cases),
-            "pairs": _stepped(self.pairs, PAIRS),
-            "said": None if self.said is None else _stepped(self.said, SHARES),
-            "seen": None if self.seen is None else _stepped(self.seen, SHARES),
+            "pairs": _round_to_multiple(self.pairs, PAIRS),
+            "said": None if self.said is None else _round_to_multiple(self.said, SHARES),
+            "seen": None if self.seen is None else _round_to_multiple(self.seen, SHARES),
         }
 
 
-def _stepped(value: float, step: int) -> int:
+def _round_to_multiple(value: float, step: int) -> int:
     return step * math.floor(value / step + 0.5)
 
 
 def checked(scores: Float64, yes: Mask, time: Float64 | None = None) -> Checked:
-    """Return how well scores go with what was seen.
+    """Return the concordance and mean predicted risk of scores, given the observed outcomes.
 
     Args:
-        scores: Probabilities of yes; with `time` anything that is larger the sooner it is expected.
-        yes: Whether each record had the answer.
-        time: Until then, or until the record was no longer watched; None for answers without a time.
+        scores: Probabilities of yes; with `time`, any risk score that is higher for an earlier event.
+        yes: Whether each record had the outcome.
+        time: Time until the event or censoring; None for outcomes without a time.
 
     Raises:
-        StudyError: There are too few of one answer to tell anything (FL-CHECK-FEW), or no pair to rank.
+        StudyError: Too few records have one of the outcomes (FL-CHECK-FEW), or no pair is comparable.
     """
     cases, records = int(np.count_nonzero(yes)), len(yes)
     for count, word in ((cases, "yes"), (records - cases, "no")):
@@ -100,45 +100,45 @@ def checked(scores: Float64, yes: Mask, time: Float64 | None = None) -> Checked:
 
 
 def ranked(scores: Float64, yes: Mask) -> float:
-    """Return the share of pairs of a yes and a no in which the yes has the higher score; equal ones count half."""
+    """Return the AUC: the proportion of yes-no pairs in which the yes has the higher score. Ties count half."""
     order = np.sort(scores[~yes])
     below = np.searchsorted(order, scores[yes], "left") + np.searchsorted(order, scores[yes], "right")
     return float(below.sum()) / 2 / (len(order) * int(np.count_nonzero(yes)))
 
 
 def ranked_in_time(scores: Float64, yes: Mask, time: Float64) -> float:
-    """Return the share of comparable pairs in which who had the answer first has the higher score.
+    """Return Harrell's C: the proportion of comparable pairs in which the earlier event has the higher score.
 
-    A pair is comparable where one had the answer while the other was still watched and had not.
+    A pair is comparable if one person had the event while the other was still at risk.
 
     Raises:
         StudyError: There is no such pair.
     """
-    places = np.unique(scores, return_inverse=True)[1] + 1
-    tree = _Tally(int(places.max(initial=0)))
-    right = pairs = 0.0
-    order = np.lexsort((yes, -time)).tolist()  # the latest first; at one time those first who had no answer
+    ranks = np.unique(scores, return_inverse=True)[1] + 1
+    tree = _FenwickTree(int(ranks.max(initial=0)))
+    concordant = pairs = 0.0
+    order = np.lexsort((yes, -time)).tolist()  # latest first; at equal times, censored records first
     waiting: list[int] = []
     for position, record in enumerate(order):
-        place = int(places[record])
+        rank = int(ranks[record])
         if yes[record]:
-            below, upto = tree.below(place), tree.below(place + 1)
-            right += (below + upto) / 2
+            below, upto = tree.below(rank), tree.below(rank + 1)
+            concordant += (below + upto) / 2
             pairs += tree.total
-            waiting.append(place)
+            waiting.append(rank)
         else:
-            tree.add(place)
+            tree.add(rank)
         if position + 1 == len(order) or time[order[position + 1]] != time[record]:
-            for place in waiting:
-                tree.add(place)
+            for rank in waiting:
+                tree.add(rank)
             waiting.clear()
     if not pairs:
         raise StudyError("nobody was observed for longer than the people who had the outcome", code="FL-CHECK-FEW")
-    return right / pairs
+    return concordant / pairs
 
 
-class _Tally:
-    """Count how many scores are below one, while more are added.
+class _FenwickTree:
+    """A Fenwick tree that counts the added ranks below a given rank.
 
     References:
         Fenwick 1994, A New Data Structure for Cumulative Frequency Tables.
@@ -155,7 +155,7 @@ class _Tally:
             place += place & -place
 
     def below(self, place: int) -> int:
-        """Return how many were added at places before this one."""
+        """Return the number of added ranks that are lower than `place`."""
         place, count = place - 1, 0
         while place > 0:
             count += self._sums[place]

@@ -11,35 +11,35 @@ import math
 from statistics import NormalDist
 
 _TINY = 1e-300
-_EXACT = 1e-16
-_MOST_TERMS = 10_000
+_TOLERANCE = 1e-16
+_MAX_TERMS = 10_000
 
 LEVEL = 0.95
 """The confidence level of all intervals."""
 
 
 def normal_p(z: float) -> float:
-    """Return how probable a normal deviation of at least |z| is, to both sides."""
+    """Return the two-sided p-value of a standard normal statistic."""
     return math.erfc(abs(z) / math.sqrt(2))
 
 
 def t_p(t: float, freedom: float) -> float:
-    """Return the same for Student's t."""
+    """Return the two-sided p-value of Student's t."""
     return 1.0 if t == 0 else _beta(freedom / 2, 0.5, freedom / (freedom + t * t))
 
 
 def chi_squared_p(value: float, freedom: float) -> float:
-    """Return how probable at least this value is."""
+    """Return the upper tail probability of the chi-squared distribution."""
     return 1.0 if value <= 0 or freedom <= 0 else _upper_gamma(freedom / 2, value / 2)
 
 
 def f_p(value: float, upper: float, lower: float) -> float:
-    """Return how probable at least this value is, with these degrees of freedom."""
+    """Return the upper tail probability of F with `upper` (numerator) and `lower` degrees of freedom."""
     return 1.0 if value <= 0 else _beta(lower / 2, upper / 2, lower / (lower + upper * value))
 
 
 def quantile(freedom: float | None = None) -> float:
-    """Return how many standard errors a 95 % interval reaches to each side: normal, or of Student's t."""
+    """Return the critical value for a 95% confidence interval: of Student's t, or normal if `freedom` is None."""
     low = NormalDist().inv_cdf((1 + LEVEL) / 2)
     if freedom is None:
         return low
@@ -55,12 +55,12 @@ def quantile(freedom: float | None = None) -> float:
 
 
 def wilson(yes: float, people: float) -> tuple[float, float]:
-    """Return the 95% interval of a share (Wilson 1927)."""
+    """Return the 95% Wilson score interval of a proportion (Wilson 1927)."""
     z = quantile()
-    share, more = yes / people, z * z / people
-    middle = (share + more / 2) / (1 + more)
-    reach = z * math.sqrt(share * (1 - share) / people + more / people / 4) / (1 + more)
-    return max(0.0, middle - reach), min(1.0, middle + reach)
+    proportion, correction = yes / people, z * z / people
+    middle = (proportion + correction / 2) / (1 + correction)
+    margin = z * math.sqrt(proportion * (1 - proportion) / people + correction / people / 4) / (1 + correction)
+    return max(0.0, middle - margin), min(1.0, middle + margin)
 
 
 def _beta(a: float, b: float, x: float) -> float:
@@ -76,7 +76,7 @@ def _beta(a: float, b: float, x: float) -> float:
 def _beta_fraction(a: float, b: float, x: float) -> float:
     c, d = 1.0, 1 / _away_from_zero(1 - (a + b) * x / (a + 1))
     fraction = d
-    for m in range(1, _MOST_TERMS):
+    for m in range(1, _MAX_TERMS):
         for factor in (
             m * (b - m) * x / ((a + 2 * m - 1) * (a + 2 * m)),
             -(a + m) * (a + b + m) * x / ((a + 2 * m) * (a + 2 * m + 1)),
@@ -84,7 +84,7 @@ def _beta_fraction(a: float, b: float, x: float) -> float:
             d = 1 / _away_from_zero(1 + factor * d)
             c = _away_from_zero(1 + factor / c)
             fraction *= c * d
-        if abs(c * d - 1) < _EXACT:
+        if abs(c * d - 1) < _TOLERANCE:
             break
     return fraction
 
@@ -94,22 +94,22 @@ def _upper_gamma(a: float, x: float) -> float:
     front = math.exp(a * math.log(x) - x - math.lgamma(a))
     if x < a + 1:
         term = total = 1 / a
-        for n in range(1, _MOST_TERMS):
+        for n in range(1, _MAX_TERMS):
             term *= x / (a + n)
             total += term
-            if term < total * _EXACT:
+            if term < total * _TOLERANCE:
                 break
         return max(0.0, 1 - front * total)
     b = x + 1 - a
     c, d = 1 / _TINY, 1 / b
     fraction = d
-    for n in range(1, _MOST_TERMS):
+    for n in range(1, _MAX_TERMS):
         factor = -n * (n - a)
         b += 2
         d = 1 / _away_from_zero(factor * d + b)
         c = _away_from_zero(b + factor / c)
         fraction *= c * d
-        if abs(c * d - 1) < _EXACT:
+        if abs(c * d - 1) < _TOLERANCE:
             break
     return front * fraction
 

@@ -1,4 +1,4 @@
-"""Estimates and Wald tests for sums of a regression's coefficients, and what is computed from several tests.
+"""Wald tests and confidence intervals for contrasts, Holm's correction, and variance inflation factors (VIF).
 
 References:
     Holm 1979, A Simple Sequentially Rejective Multiple Test Procedure.
@@ -22,7 +22,7 @@ from fabric_fl.analyses.stats.sweep import sweep
 
 
 class Wald(NamedTuple):
-    """The result of a test."""
+    """The result of a Wald test."""
 
     chi_squared: float
     freedom: int
@@ -31,13 +31,13 @@ class Wald(NamedTuple):
 
 @dataclass(frozen=True)
 class Coefficients:
-    """The coefficients of a regression. A form is a vector that says which of them to add up, and how often.
+    """The coefficients of a regression. A form is a contrast: a vector with a weight for each coefficient.
 
     Attributes:
-        values: `[columns]`.
-        covariance: Of the values; None if only `errors` are known.
+        values: The coefficients, `[columns]`.
+        covariance: Covariance matrix of the coefficients; None if only `errors` are known.
         forms: The forms of the results table, `[rows, columns]`.
-        errors: Their standard errors. If these are robust, they are more precise than the covariance.
+        errors: Standard error of each form. If these are robust, they are more precise than the covariance.
         freedom: The residual degrees of freedom of a linear regression; None for the others.
     """
 
@@ -73,7 +73,7 @@ class Coefficients:
 
 
 def wald(values: Float64, covariance: Float64, freedom: float | None = None) -> Wald | None:
-    """Return the test of whether all values are 0, without those that follow from the others."""
+    """Return the Wald test that all values are 0, ignoring those that are linearly dependent on the others."""
     variances = covariance.diagonal()
     scale = np.sqrt(np.where(variances > 0, variances, 1.0))
     _, solved, _, kept = sweep(covariance / scale / scale[:, np.newaxis], values / scale, 0.0)
@@ -89,8 +89,8 @@ def with_interval(value: float, error: float | None, freedom: float | None = Non
     """Return a value with the interval that follows from its standard error."""
     if error is None:
         return Estimate(value)
-    reach = quantile(freedom) * error
-    return Estimate(value, value - reach, value + reach, error)
+    margin = quantile(freedom) * error
+    return Estimate(value, value - margin, value + margin, error)
 
 
 def as_ratio(logarithm: Estimate) -> Estimate:
@@ -113,7 +113,7 @@ def inflation(matrix: Float64, blocks: Mapping[str, Sequence[int]]) -> tuple[dic
 
     Args:
         matrix: The information matrix of centred columns.
-        blocks: For each column of the table, its places in the matrix. No place follows from the others.
+        blocks: For each table column, its indices in the matrix. These must be linearly independent.
     """
     names = [name for name, places in blocks.items() for _ in places]
     order = [place for places in blocks.values() for place in places]

@@ -1,10 +1,10 @@
-"""Whether a column tells enough people apart for a sum to tell of them, and how an organisation counts them.
+"""The minimum cell size rule (statistical disclosure control), and the rounded group counts that it needs.
 
-The rule: whatever a column tells apart has 20 patients in all (twice the schema's `least`), and 5 at each of three
-organisations or 10 at each of two. An organisation where a column is the same for all counts nobody for it, because
-its sums hold nothing of that column.
+The rule: each group that a predictor defines has 20 patients in all (twice the schema's `least`), and 5 at each of
+three organisations or 10 at each of two. An organisation in which a predictor is constant reports zero for it, because
+its totals contain nothing about that predictor.
 
-People are counted, and not their records, and each organisation tells its counts in threes (`data/random_rounding.py`).
+The counts are of people, not records, and are randomly rounded to base 3 (`data/random_rounding.py`).
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from fabric_fl.data.random_rounding import Chance, nobody_or_three, round_to_bas
 from fabric_fl.data.table import Table
 from fabric_fl.data.values import Mask
 
-_SOME, _MANY = 32, 40  # the bits from which a number for a group holds how many organisations have enough people
+_SOME, _MANY = 32, 40  # bit offsets of the two `size_flags` in an encoded group count
 
 
 def size_flags(size: int, least: int) -> tuple[int, int]:
@@ -44,12 +44,12 @@ def of_enough_people(table: Table) -> Table:
 
 
 class People:
-    """Count the people of an organisation's records.
+    """Counts the people in groups of an organisation's records, and rounds the counts.
 
     Args:
-        table: Its records.
-        least: Of the schema.
-        chance: The organisation's own.
+        table: The organisation's records.
+        least: The schema's minimum cell size.
+        chance: The organisation's keyed random function, for rounding counts.
     """
 
     def __init__(self, table: Table, least: int, chance: Chance) -> None:
@@ -62,17 +62,17 @@ class People:
         return int(np.count_nonzero(members)) if self._groups is None else len(np.unique(self._groups[members]))
 
     def with_several(self) -> int:
-        """Return how many people have several records, in threes; 0 only for nobody."""
+        """Return the number of people with several records, rounded to base 3; 0 only if there are none."""
         several = 0 if self._groups is None else int(np.count_nonzero(np.bincount(self._groups) > 1))
         return nobody_or_three(several, "several records", self._chance)
 
     def told(self, members: Mask, label: str, *, exactly_none: bool = False) -> int:
-        """Return one number for a group, which adds up with those of other organisations; see `GroupCounts`.
+        """Return a group's rounded count and size flags as one integer that organisations can add; see `GroupCounts`.
 
         Args:
-            members: Which records are theirs.
-            label: What they have in common.
-            exactly_none: Whether 0 is told only for nobody.
+            members: Mask of the group's records.
+            label: Identifies the group. The same label and count always round the same way.
+            exactly_none: Whether only an empty group may round to 0.
         """
         size = self.count(members)
         some, many = size_flags(size, self._least)
@@ -80,22 +80,22 @@ class People:
         return count // 3 + (some << _SOME) + (many << _MANY)
 
     def anybody(self, members: Mask, label: str) -> int:
-        """Return a count in threes that is 0 only for nobody."""
+        """Return the number of people, rounded to base 3; 0 only if there are none."""
         return nobody_or_three(self.count(members), label, self._chance)
 
     def about(self, members: Mask, label: str) -> int:
-        """Return a count in threes."""
+        """Return the number of people, randomly rounded to base 3."""
         return round_to_base_3(self.count(members), label, self._chance)
 
 
 @dataclass(frozen=True)
 class GroupCounts:
-    """What all organisations together have told of some groups.
+    """The combined counts of some groups, decoded.
 
     Attributes:
-        sizes: How many people, in threes, `[groups]`.
-        some: How many organisations have half of `least`.
-        many: How many have `least`.
+        sizes: Number of people in each group, as a sum of counts rounded to base 3, `[groups]`.
+        some: Number of organisations with at least half of `least` people in the group.
+        many: Number of organisations with at least `least` people in the group.
     """
 
     sizes: npt.NDArray[np.int64]
@@ -109,5 +109,5 @@ class GroupCounts:
         return cls(3 * (numbers % (1 << _SOME)), (numbers >> _SOME) % (1 << (_MANY - _SOME)), numbers >> _MANY)
 
     def enough(self, least: int) -> Mask:
-        """Return of which groups sums may tell."""
+        """Return a mask of the groups that are large enough for their totals to be published."""
         return np.asarray((self.sizes >= 2 * least) & are_enough(self.some, self.many))

@@ -1,7 +1,7 @@
-"""How much nearer one model is than another, by sums over people of whom neither has learnt.
+"""Paired t-test of the squared errors of a local and the common model on held-out records.
 
-For each held-out record d = (y - own)² - (y - common)², where y is the truth: of yes or no as 1 or 0. A few sums give
-the mean of d with its interval, also of several organisations together.
+For each held-out record, d = (y - own)² - (y - common)², where y is the outcome, with yes and no as 1 and 0. A few sums
+give the mean of d with its confidence interval, also for several organisations together.
 
 References:
     Brier 1950, for the error of a probability.
@@ -24,26 +24,26 @@ Float64 = npt.NDArray[np.float64]
 Verdict = Literal["common", "own", "none", "few"]
 
 LEAST = 10
-"""How many people there must be, and how many of either answer, before a difference is told."""
-_MANY = 100_000  # people: whoever would need more need not know how many
+"""The minimum number of people, in all and without the commonest outcome, for a difference to be reported."""
+_MAX_SAMPLE_SIZE = 100_000  # A larger required sample size is not reported.
 
 
 @dataclass(frozen=True)
 class Differences:
-    """Sums over held-out people. Those of several organisations add up.
+    """Sums of squared errors over held-out people. Those of several organisations can be added.
 
     Attributes:
-        people: How many there are.
-        records: How many records they have.
-        nearer: Σ d, where d of somebody with several records is the sum of theirs.
+        people: Number of held-out people.
+        records: Number of held-out records.
+        nearer: Σ d, where the d of a person with several records is the sum over those records.
         squares: Σ d².
         own: Σ (y - own)².
         common: Σ (y - common)².
         guess: Σ (y - guess)², where the guess is the mean of the records that were trained on.
-        right_own: Of classes, in how many records the own model is right.
-        right_common: In how many the common one is.
-        right_guess: In how many the commonest answer is.
-        others: How many people have another answer than the commonest one; of numbers how many there are.
+        right_own: Number of records that the local model classifies correctly.
+        right_common: Number of records that the common model classifies correctly.
+        right_guess: Number of records that have the commonest outcome.
+        others: Number of people without the commonest outcome; for a numeric outcome, all people.
     """
 
     people: float
@@ -66,13 +66,13 @@ class Differences:
         guess: Float64,
         people: npt.NDArray[np.int64] | None = None,
     ) -> Self:
-        """Add up squared errors, one a record.
+        """Return the sums for these squared errors, of which there is one per record.
 
         Args:
-            own: Of the own model, `[records]`.
-            common: Of the common model.
-            guess: Of the simplest guess.
-            people: Whose record each is, as numbers from 0; None where everybody has one.
+            own: Squared errors of the local model, `[records]`.
+            common: Squared errors of the common model.
+            guess: Squared errors of the constant guess.
+            people: Index of each record's person, from 0; None if each person has one record.
         """
         nearer: Float64 = own - common
         if people is not None:
@@ -94,22 +94,22 @@ class Differences:
 
     @property
     def p(self) -> float:
-        """Return how often models that are equally good would differ so much or more."""
+        """Return the two-sided p-value for the hypothesis that both models are equally good."""
         if not self.error:
             return float(not self.nearer)
         return 1.0 if self.people < 2 else t_p(self.nearer / self.error, self.people - 1)
 
     @property
     def interval(self) -> tuple[float, float]:
-        """Return between what Σ d lies, with 95 %."""
+        """Return the 95% confidence interval of Σ d."""
         if self.people < 2:
             return -math.inf, math.inf
-        reach = quantile(self.people - 1) * self.error
-        return self.nearer - reach, self.nearer + reach
+        margin = quantile(self.people - 1) * self.error
+        return self.nearer - margin, self.nearer + margin
 
     @property
     def verdict(self) -> Verdict:
-        """Return which model is better; none where no difference can be told, and few where too few are held out."""
+        """Return which model is better; "none" if the data show no difference, and "few" if too few are held out."""
         if min(self.people, self.others) < LEAST:
             return "few"
         low, high = self.interval
@@ -117,45 +117,45 @@ class Differences:
 
     @property
     def needed(self) -> int | None:
-        """Return how many people would show such a difference in 4 of 5 cases; None if they are too many to name."""
+        """Return the sample size that detects this difference with 80% power; None if it is too large to report."""
         if not self.nearer or self.people < 2:
             return None
         number = self.people * (SEEN * self.error / self.nearer) ** 2
-        return None if number > _MANY else max(math.ceil(number), LEAST)
+        return None if number > _MAX_SAMPLE_SIZE else max(math.ceil(number), LEAST)
 
     def sentence(self, whose: str, who: str) -> str:
-        """Return it in words.
+        """Return the comparison in words.
 
         Args:
-            whose: "your own model's", or "those of their own models".
-            who: What people are called: records, patients.
+            whose: Phrase for the errors compared with: "your own model's", or "those of their own models".
+            who: Plural noun for the counted units, such as "records" or "patients".
         """
-        told = f"the common model's errors are {self._compared(whose)}"
+        comparison = f"the common model's errors are {self._compared(whose)}"
         if self.verdict == "few":
-            return f"{told}. Too few are held out to detect a difference."
+            return f"{comparison}. Too few are held out to detect a difference."
         if self.verdict != "none":
-            return f"{told}."
+            return f"{comparison}."
         if self.needed is None:
-            return f"{told}. The data do not show a difference."
-        needed = f"about {_rounded(self.needed):,} {who} would show one of this size in 4 of 5 cases"
-        return f"{told}. The data do not show a difference; {needed}."
+            return f"{comparison}. The data do not show a difference."
+        needed = f"about {_two_significant_digits(self.needed):,} {who} would show one of this size in 4 of 5 cases"
+        return f"{comparison}. The data do not show a difference; {needed}."
 
     def _compared(self, whose: str) -> str:
         if not self.own:
             return f"as small as {whose}: there are none" if not self.common else f"larger than {whose}, which are none"
         share, (low, high) = self.nearer / self.own, (end / self.own for end in self.interval)
         size = _percent(share)
-        middle = f"as large as {whose}" if size == "0 %" else f"{size} {_word(share)} than {whose}"
+        middle = f"as large as {whose}" if size == "0 %" else f"{size} {_direction(share)} than {whose}"
         ends = _percent(low), _percent(high)
         if not math.isfinite(low) or ends[0] == ends[1] == size:
             return middle
         if (low < 0) == (high < 0):
             smaller, larger = sorted((abs(low), abs(high)))
             return f"{middle} (between {_percent(smaller).removesuffix(' %')} and {_percent(larger)})"
-        return f"{middle} (between {ends[0]} {_word(low)} and {ends[1]} {_word(high)})"
+        return f"{middle} (between {ends[0]} {_direction(low)} and {ends[1]} {_direction(high)})"
 
 
-def _word(share: float) -> str:
+def _direction(share: float) -> str:
     return "smaller" if share > 0 else "larger"
 
 
@@ -163,7 +163,6 @@ def _percent(share: float) -> str:
     return f"{100 * abs(share):,.0f} %" if math.isfinite(share) else "any"
 
 
-def _rounded(number: int) -> int:
-    """Return a number with two digits that count."""
+def _two_significant_digits(number: int) -> int:
     power = 10 ** max(0, len(str(number)) - 2)
     return int(round(number / power) * power)

@@ -1,7 +1,7 @@
-"""The smallest difference that a question would show in 4 of 5 cases, before anybody has asked it.
+"""Power analysis: the minimum detectable effect of a planned regression, at 80% power.
 
-Only how many there are goes in, and how the column that is asked about lies among the others: never how the answer
-differs by it, so that nobody chooses a question by its answer.
+It uses the sample size, the outcome's variance and the distribution of the column in question given the others. It
+never uses that column's association with the outcome, so that analysts cannot choose a question by its result.
 
 References:
     D. A. Schoenfeld, Sample-size formula for the proportional-hazards regression model, Biometrics 39 (1983).
@@ -20,7 +20,7 @@ import numpy.typing as npt
 from fabric_fl.analyses.regression.likelihood import COX, LINEAR, LOGISTIC, POISSON
 
 SEEN = 1.959964 + 0.841621
-"""How many standard errors a difference has that is seen in 4 of 5 cases: an interval of 95 % then lacks 0."""
+"""The effect, in standard errors, that a two-sided test at the 5% level detects with 80% power."""
 
 Float64 = npt.NDArray[np.float64]
 Integers = npt.NDArray[np.int64]
@@ -35,26 +35,26 @@ _VARIANCES: Mapping[str, Callable[[Float64], float]] = {
 
 
 def smallest(kind: str, answers: Float64, asked: Float64, others: Float64, patients: Integers | None = None) -> float:
-    """Return the smallest coefficient of a column that would be seen: a logarithm of a ratio, or a difference.
+    """Return the minimum detectable coefficient of a column: the logarithm of a ratio, or a difference.
 
     Args:
         kind: cox, logistic, poisson or linear.
-        answers: Of each record, `[n]`: 1 for yes, or a number.
-        asked: The column, `[n]`.
-        others: What is held equal, `[n, columns]`.
+        answers: Outcome of each record, `[n]`: 1 for yes, or a number.
+        asked: The column in question, `[n]`.
+        others: The columns that are adjusted for, `[n, columns]`.
         patients: The number of each record's patient, from 0, `[n]`; None if each has one record.
 
     Returns:
-        Infinity where the column is always the same, or follows from the others.
+        The coefficient; infinity if the column is constant, or collinear with the others.
     """
     design = np.column_stack([np.ones(len(asked)), others])
-    left = asked - design @ np.linalg.lstsq(design, asked, rcond=None)[0]
-    spread = float(np.mean(left**2))  # of the column within who is equal otherwise
-    if spread <= 1e-9 * max(1.0, float(np.var(asked))):
+    residuals = asked - design @ np.linalg.lstsq(design, asked, rcond=None)[0]
+    residual_variance = float(np.mean(residuals**2))  # of the column, given the others
+    if residual_variance <= 1e-9 * max(1.0, float(np.var(asked))):
         return math.inf
     variance = _VARIANCES[kind](answers)
     information = len(answers) / max(variance, 1e-12) if kind == LINEAR else len(answers) * variance
     # Counts often vary more than their mean, and so do the totals of patients with several records.
     totals = np.bincount(np.arange(len(answers)) if patients is None else patients, answers - answers.mean())
     dispersion = max(1.0, float(totals @ totals) / max(len(answers) * variance, 1e-12))
-    return SEEN * math.sqrt(dispersion / (max(information, 1e-12) * spread))
+    return SEEN * math.sqrt(dispersion / (max(information, 1e-12) * residual_variance))

@@ -1,4 +1,4 @@
-"""The p-value below which a difference counts if an analysis is repeated as more patients arrive.
+"""Pocock's group sequential boundary: the significance level for an analysis that is repeated as patients arrive.
 
 After look k of an analysis whose records grow evenly, z is a random walk divided by √k. The probability that it stays
 within ±c at all looks follows from integrating over the walk's positions, one look at a time.
@@ -20,8 +20,8 @@ from fabric_fl.analyses.stats.distributions import normal_p, quantile
 
 SIGNIFICANT = 0.05
 """A difference counts if its p-value is below this, unless the analysis is repeated."""
-_USUAL = 8
-_POINTS = 120
+_DEFAULT_LOOKS = 8
+_QUADRATURE_POINTS = 120
 
 
 @dataclass(frozen=True)
@@ -39,7 +39,7 @@ class Look:
     @property
     def total(self) -> int:
         """Return how many runs the limit allows for."""
-        return max(self.number, self.planned or (_USUAL if self.number > 1 else 1))
+        return max(self.number, self.planned or (_DEFAULT_LOOKS if self.number > 1 else 1))
 
     @property
     def limit(self) -> float:
@@ -56,7 +56,7 @@ class Look:
 
 @cache
 def pocock(looks: int) -> float:
-    """Return the limit for p at which, without a true difference, 5 in 100 series have a look with a smaller p."""
+    """Return Pocock's significance level per look, which keeps the overall type I error at 5%."""
     low, high = quantile(), 4.0
     for _ in range(24):
         middle = (low + high) / 2
@@ -65,10 +65,10 @@ def pocock(looks: int) -> float:
 
 
 def _stays_within(bound: float, looks: int) -> float:
-    nodes, weights = np.polynomial.legendre.leggauss(_POINTS)  # type: ignore[no-untyped-call, unused-ignore]
-    places, mass = np.zeros(1), np.ones(1)
+    nodes, weights = np.polynomial.legendre.leggauss(_QUADRATURE_POINTS)  # type: ignore[no-untyped-call, unused-ignore]
+    positions, mass = np.zeros(1), np.ones(1)
     for look in range(1, looks + 1):
         edge = bound * math.sqrt(look)
-        density = np.exp(-0.5 * (edge * nodes[:, np.newaxis] - places) ** 2) @ mass / math.sqrt(2 * math.pi)
-        places, mass = edge * nodes, density * edge * weights
+        density = np.exp(-0.5 * (edge * nodes[:, np.newaxis] - positions) ** 2) @ mass / math.sqrt(2 * math.pi)
+        positions, mass = edge * nodes, density * edge * weights
     return float(mass.sum())

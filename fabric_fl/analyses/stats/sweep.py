@@ -1,4 +1,4 @@
-"""Solve normal equations with the same bytes on every machine.
+"""The sweep operator: solve normal equations with bit-identical results on every machine.
 
 References:
     Goodnight 1979, A Tutorial on the Sweep Operator.
@@ -12,28 +12,28 @@ import numpy.typing as npt
 from fabric_fl.analyses.regression.design_matrix import Float64
 
 DEPENDENT = 1e-12
-"""What remains of a column that follows from the others, as a share of its own square."""
+"""A column is collinear if its pivot has shrunk to this fraction of its original diagonal element."""
 NOTHING = 1e-8
-"""What rounding can leave of such a column, however small its square is."""
+"""A pivot up to this size is treated as rounding error, however small the diagonal element was."""
 FOLLOWS = "follows from the others"
-"""Why such a column has no coefficient."""
+"""The reason that is shown for a collinear column without a coefficient."""
 
 
 def sweep(
     information: Float64, moved: Float64, squares: float, wanted: npt.NDArray[np.bool_] | None = None
 ) -> tuple[Float64, Float64, float, npt.NDArray[np.bool_]]:
-    """Solve A·β = b, without the columns that follow from those before them.
+    """Solve A·β = b, dropping each column that is linearly dependent on earlier ones.
 
-    Each operation is elementwise float64, rounded by itself, so that every machine gets the same bytes.
+    Each operation is elementwise float64 and rounded separately, so that every machine gets the same bytes.
 
     Args:
         information: A, `[columns, columns]`.
         moved: b, `[columns]`.
-        squares: The sum of squared answers.
+        squares: The sum of squared outcomes.
         wanted: Which columns to use, `[columns]`; all if None.
 
     Returns:
-        A⁻¹, β, the sum of squares that is left, and which columns were kept; the others have zeros.
+        A⁻¹, β, the residual sum of squares, and a mask of the kept columns. Dropped columns have zeros.
     """
     columns = len(moved)
     m = np.zeros((columns + 1, columns + 1))

@@ -1,4 +1,4 @@
-"""Kaplan-Meier curves and the log-rank test from counts: how many events, and how many ends without one, in each step.
+"""Kaplan-Meier curves and the log-rank test, from the numbers of events and censored records in each time step.
 
 References:
     Kaplan and Meier 1958; Greenwood 1926 for the variance; Kalbfleisch and Prentice 1980 for intervals of ln(-ln S).
@@ -25,23 +25,23 @@ from fabric_fl.data.values import missing_in
 
 NOT_KNOWN = "not known"
 
-_SHOWN = 6  # times in the table for people
+_MAX_TIMES_SHOWN = 6  # time columns in the results table
 
 Counts = npt.NDArray[np.int64]
 
 
 @dataclass(frozen=True)
 class Curve:
-    """The share without an event over time, in one group.
+    """The Kaplan-Meier curve of one group.
 
     Attributes:
-        group: Its name; "" for everybody.
+        group: Name of the group; "" for all people.
         time: The end of each step, in the unit of the time's column; the first is 0.
-        at_risk: How many were still watched before it.
-        events: In the step.
-        survival: The share without an event after it.
-        low: The lower end of its 95 % interval.
-        high: The upper end.
+        at_risk: Number at risk at the start of each step.
+        events: Number of events in each step.
+        survival: Survival probability after each step.
+        low: Lower limit of the 95% confidence interval.
+        high: Upper limit of the 95% confidence interval.
     """
 
     group: str
@@ -54,12 +54,12 @@ class Curve:
 
     @property
     def median(self) -> float:
-        """Return when half have had an event; infinity where that is not seen."""
+        """Return the median survival time; infinity if it is not reached."""
         reached = np.flatnonzero(self.survival <= 0.5)
         return float(self.time[reached[0]]) if len(reached) else math.inf
 
     def at(self, time: float) -> int:
-        """Return the place of the last step that has ended by then."""
+        """Return the index of the last step that has ended by `time`."""
         return int(np.searchsorted(self.time, time, side="right")) - 1
 
 
@@ -67,7 +67,7 @@ def time_and_groups(terms: DataSpec, time: str | None, by: str | None) -> tuple[
     """Return the column of the time, and the one whose groups are compared.
 
     Raises:
-        StudyError: One of them is none, or the target is not yes or no.
+        StudyError: One of the columns is unknown or unsuitable, or the target is not yes or no.
     """
     schema = terms.schema
     known, target = {column.name: column for column in schema.features}, schema.column(schema.target)
@@ -82,12 +82,12 @@ def time_and_groups(terms: DataSpec, time: str | None, by: str | None) -> tuple[
 
 
 def cells_told(target: str) -> str:
-    """Return what the cells of a table of curves say."""
+    """Return the note that explains the cells of a survival table."""
     return f"Each cell: the share without {event_of(target)} by then, and how many were watched until then."
 
 
 def names_of(by: Column | None) -> tuple[str, ...]:
-    """Return the names of the groups of a column; one empty name for everybody."""
+    """Return the names of a column's groups; without a column, one empty name for all people."""
     if by is None:
         return ("",)
     names = [f"{by.name}: {level_name(by, level)}" for level in range(levels(by))]
@@ -95,7 +95,7 @@ def names_of(by: Column | None) -> tuple[str, ...]:
 
 
 def group_of(by: Column | None, table: Table) -> Counts:
-    """Return the place of each record's group among these names."""
+    """Return the index of each record's group in `names_of(by)`."""
     if by is None:
         return np.zeros(len(table), np.int64)
     values = table.values[by.name]
@@ -103,60 +103,62 @@ def group_of(by: Column | None, table: Table) -> Counts:
 
 
 def shares(events: Counts, at_risk: npt.NDArray[Any]) -> tuple[Float64, Float64, Float64]:
-    """Return the share without an event after each step, and the ends of its 95 % interval."""
-    watched, left = (np.where(number > 0, number, 1) for number in (at_risk, at_risk - events))
-    survival = np.cumprod(1 - events / watched)
-    variance = np.cumsum(events / (watched * left))  # Greenwood's, of ln S
+    """Return the Kaplan-Meier estimate after each step, and the limits of its 95% log-log confidence interval."""
+    denominator, survivors = (np.where(number > 0, number, 1) for number in (at_risk, at_risk - events))
+    survival = np.cumprod(1 - events / denominator)
+    variance = np.cumsum(events / (denominator * survivors))  # Greenwood's variance of ln S
     with np.errstate(all="ignore"):
         log = np.log(survival)
-        reach = quantile() * np.sqrt(variance) / np.abs(log)
-        low, high = survival ** np.exp(reach), survival ** np.exp(-reach)
-    open_ = (survival > 0) & (survival < 1)
-    return survival, np.where(open_, low, survival), np.where(open_, high, survival)
+        margin = quantile() * np.sqrt(variance) / np.abs(log)
+        low, high = survival ** np.exp(margin), survival ** np.exp(-margin)
+    has_interval = (survival > 0) & (survival < 1)
+    return survival, np.where(has_interval, low, survival), np.where(has_interval, high, survival)
 
 
 def log_rank(counts: Counts) -> tuple[float, int]:
     """Return chi-squared and its degrees of freedom for the hypothesis that all groups have the same curve.
 
     Args:
-        counts: `[group, step, (event, end without)]`.
+        counts: Numbers of records, `[group, step, (event, censored)]`.
     """
     counts = counts[counts.any(axis=(1, 2))]
-    more, covariance, expected = differences(counts)
-    compared = np.flatnonzero(expected > 0)  # others had left before the first event
+    excess, covariance, expected = differences(counts)
+    compared = np.flatnonzero(expected > 0)  # Other groups had left before the first event.
     freedom = len(compared) - 1
     if freedom < 1:
         return 0.0, 0
     rest = compared[:-1]
-    return float(more[rest] @ np.linalg.solve(covariance[np.ix_(rest, rest)], more[rest])), freedom
+    return float(excess[rest] @ np.linalg.solve(covariance[np.ix_(rest, rest)], excess[rest])), freedom
 
 
 def differences(counts: Counts) -> tuple[Float64, Float64, Float64]:
-    """Return how many more events each group had than with the curve of all.
+    """Return the observed minus expected events of each group, as the log-rank test uses them.
 
     Args:
         counts: As for `log_rank`.
 
     Returns:
-        These numbers, `[group]`; their covariance, `[group, group]`; how many events were expected, `[group]`.
+        The differences, `[group]`; their covariance, `[group, group]`; the expected events, `[group]`.
     """
     events, ends = counts[:, :, 0].astype(np.float64), counts.sum(axis=2).astype(np.float64)
     at_risk = ends.sum(axis=1, keepdims=True) - np.cumsum(ends, axis=1) + ends
-    everybody, all_events = at_risk.sum(axis=0), events.sum(axis=0)
-    chosen = (all_events > 0) & (everybody > 1)
-    events, at_risk, everybody, all_events = (part[..., chosen] for part in (events, at_risk, everybody, all_events))
-    share = at_risk / everybody
-    more = (events - share * all_events).sum(axis=1)
-    factor = all_events * (everybody - all_events) / (everybody - 1)
+    all_at_risk, all_events = at_risk.sum(axis=0), events.sum(axis=0)
+    chosen = (all_events > 0) & (all_at_risk > 1)
+    events, at_risk, all_at_risk, all_events = (
+        part[..., chosen] for part in (events, at_risk, all_at_risk, all_events)
+    )
+    share = at_risk / all_at_risk
+    excess = (events - share * all_events).sum(axis=1)
+    factor = all_events * (all_at_risk - all_events) / (all_at_risk - 1)
     covariance = np.diag((share * factor).sum(axis=1)) - (share * factor) @ share.T
-    return more, covariance, share @ all_events
+    return excess, covariance, share @ all_events
 
 
 def round_times(last: float) -> list[float]:
-    """Return some round times up to the last one."""
+    """Return up to six evenly spaced round times that do not exceed `last`."""
     if last <= 0:
         return [0.0]
-    rough = last / _SHOWN
+    rough = last / _MAX_TIMES_SHOWN
     power = 10.0 ** math.floor(math.log10(rough))
     step = next(factor * power for factor in (1, 2, 2.5, 5, 10) if factor * power >= rough)
-    return [step * number for number in range(1, _SHOWN + 1) if step * number <= last] or [last]
+    return [step * number for number in range(1, _MAX_TIMES_SHOWN + 1) if step * number <= last] or [last]

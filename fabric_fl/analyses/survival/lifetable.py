@@ -1,7 +1,8 @@
-"""Curves whose steps have ten events or more, so that nobody reads on which day a single patient died.
+"""Life-table (actuarial) survival curves, with steps of ten events or more so that no patient's event day is revealed.
 
-The first round tells in threes how many events fell into each of 64 parts of the time. From that everybody derives the
-same steps. The second round opens what happened in each of them. Who leaves within a step was watched for half of it.
+The first round reveals the number of events in each of 64 time intervals, rounded to base 3. From these, all
+organisations derive the same steps. The second round reveals the events and censored records in each step. A record
+that is censored within a step counts as at risk for half of it.
 The log-rank test needs no steps: each organisation compares its groups among its own records, at their exact times.
 
 References:
@@ -44,32 +45,32 @@ from fabric_fl.data.schema import CELLS, Column
 from fabric_fl.data.table import Table
 
 VERSION = 3
-"""Of the options in a task's record."""
+"""The version of the options in a task's record."""
 
-_OPEN = 0.01
-"""How much of a curve may depend on when people leave: so much it would change if they all left at a step's end."""
+_CENSORING_TOLERANCE = 0.01
+"""The tolerated change in a curve if all records censored within a step were censored at its end instead."""
 
-_NEAR = CELLS // 8
-"""If observation goes on for so many parts of the time after the last event, or fewer, the last step has them, too."""
+_MAX_TRAILING_INTERVALS = CELLS // 8
+"""The last step is extended to the end of observation if that is at most this many intervals later."""
 
 EVENT, WITHIN, LAST = range(3)
-"""How somebody's time ends: with the event, within a step, or when his organisation's observation ended."""
+"""How a record's time ends: with the event, censored within a step, or at the end of its organisation's follow-up."""
 
 
 @dataclass(frozen=True)
 class LifeCurve:
-    """The share without an event at the ends of steps, in one group.
+    """The life-table survival curve of one group.
 
     Attributes:
-        group: Its name; "" for everybody.
+        group: Name of the group; "" for all people.
         start: Where each step starts, in the unit of the time's column.
-        end: Where it ends; what happens at that time belongs to it.
-        at_risk: How many were watched when it began.
-        ends: How their time ended in it, `[step, (event, within, last)]`.
-        survival: The share without an event after it.
-        low: The lower end of its 95 % interval.
-        high: The upper end.
-        left: How many were still watched after the last of these steps.
+        end: Where each step ends, inclusive.
+        at_risk: Number at risk at the start of each step.
+        ends: Numbers of records by how their time ended, `[step, (event, within, last)]`.
+        survival: Survival probability after each step.
+        low: Lower limit of the 95% confidence interval.
+        high: Upper limit of the 95% confidence interval.
+        left: Number still at risk after the last step.
     """
 
     group: str
@@ -84,12 +85,12 @@ class LifeCurve:
 
     @property
     def watched(self) -> Counts:
-        """Return how many were watched until the end of each step, and had no event."""
+        """Return the number who were followed to the end of each step without an event."""
         return np.asarray(self.at_risk - self.ends[:, EVENT] - self.ends[:, WITHIN])
 
     @property
     def median(self) -> float | None:
-        """Return when half have had an event, on the line between two steps; None if that is not seen."""
+        """Return the median survival time, interpolated linearly between steps; None if it is not reached."""
         times, survival = [*self.start[:1], *self.end], [1.0, *self.survival]
         at = next((at for at, share in enumerate(survival) if share <= 0.5), None)
         return (
@@ -97,34 +98,34 @@ class LifeCurve:
         )
 
     def records(self) -> Iterator[dict[str, Any]]:
-        """Yield each step with all digits."""
-        for place in range(len(self.end)):
-            event, within, last = self.ends[place].tolist()
+        """Yield a record for each step, with unrounded values."""
+        for index in range(len(self.end)):
+            event, within, last = self.ends[index].tolist()
             yield {
                 "group": self.group or "all",
-                "from": float(self.start[place]),
-                "time": float(self.end[place]),
-                "at_risk": int(self.at_risk[place]),
+                "from": float(self.start[index]),
+                "time": float(self.end[index]),
+                "at_risk": int(self.at_risk[index]),
                 "events": event,
                 "left_within": within,
                 "left_last": last,
-                "watched": int(self.watched[place]),
-                "survival": float(self.survival[place]),
-                "low": float(self.low[place]),
-                "high": float(self.high[place]),
+                "watched": int(self.watched[index]),
+                "survival": float(self.survival[index]),
+                "low": float(self.low[index]),
+                "high": float(self.high[index]),
             }
 
 
 @dataclass(frozen=True)
 class Second:
-    """What the second round has opened.
+    """The curves and the log-rank test from a life table's second round.
 
     Attributes:
-        curves: Of each group that has records, as far as they hold.
+        curves: The curve of each group that has records, up to its last reliable step.
         borders: Where the first step starts, and where each one ends.
-        events: In all steps.
+        events: Total number of events in all steps.
         log_rank: Chi-squared of the test of whether groups differ.
-        freedom: Its degrees of freedom.
+        freedom: Degrees of freedom of the test.
     """
 
     curves: Sequence[LifeCurve]
@@ -135,7 +136,7 @@ class Second:
 
 
 class LifeTable(Grouped):
-    """A survival analysis that finds its steps itself."""
+    """A life-table survival analysis that chooses its time steps from the numbers of events."""
 
     options = {  # noqa: RUF012 - nobody changes it
         "time": "the column with the time until the event, or the end of observation",
@@ -158,24 +159,24 @@ class LifeTable(Grouped):
 
     @property
     def length(self) -> int:
-        """Return how many numbers everybody writes alike: whether it was counted, and what the first round has told."""
+        """Return the length of the shared state: a flag for a finished first round, and that round's counts."""
         return 2 + (self.design.groups if self.design else 0) + CELLS
 
     @property
     def room(self) -> int:
-        """Return how many totals a round opens at most."""
+        """Return the maximum number of totals in a round."""
         groups = len(names_of(self.by))
         return max(self.length, groups * (3 * CELLS + 1) + groups * (groups + 3) // 2)
 
     def expected(self, before: Model | None) -> Float64:
-        """Return what everybody writes alike after the model before."""
+        """Return the shared state that every organisation must write after the model `before`."""
         if before is None:
             return np.zeros(self.length)
         alike, opened = self.parts_of(before)
         return alike if alike[0] else np.array([1.0, *map(float, opened[: self.length - 1].tolist())])
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
-        """Return what all write alike, and an organisation's own counts."""
+        """Return an organisation's update: the shared state, followed by its own counts."""
         alike = self.expected(before)
         if not alike[0]:
             return self.joint(alike, np.array([*self.counted(table), *self._events(table)], object))
@@ -185,24 +186,26 @@ class LifeTable(Grouped):
         if not len(steps):
             return self.joint(alike, np.zeros(0, object))
         ends = self._ends(table)
-        step = np.searchsorted(self.borders[steps + 1], self._times(table), side="left")  # one more: still watched
-        places = (group * (len(steps) + 1) + step) * 3 + np.where(step < len(steps), ends, 0)
-        counts = np.bincount(places, minlength=len(names) * (len(steps) + 1) * 3).reshape(len(names), -1)[:, :-2]
+        # past the last step: still at risk
+        step = np.searchsorted(self.borders[steps + 1], self._times(table), side="left")
+        indices = (group * (len(steps) + 1) + step) * 3 + np.where(step < len(steps), ends, 0)
+        counts = np.bincount(indices, minlength=len(names) * (len(steps) + 1) * 3).reshape(len(names), -1)[:, :-2]
         moments, moment = np.unique(self._times(table), return_inverse=True)
-        places = (group * len(moments) + moment) * 2 + (ends != EVENT)
-        exact = np.bincount(places, minlength=len(names) * len(moments) * 2).reshape(len(names), -1, 2)
-        more, covariance, _ = differences(exact)
-        test = np.concatenate([more, covariance[np.triu_indices(len(names))]])
+        indices = (group * len(moments) + moment) * 2 + (ends != EVENT)
+        exact = np.bincount(indices, minlength=len(names) * len(moments) * 2).reshape(len(names), -1, 2)
+        excess, covariance, _ = differences(exact)
+        test = np.concatenate([excess, covariance[np.triu_indices(len(names))]])
         return self.joint(alike, np.array([*counts.reshape(-1).tolist(), *encoding.steps(test, BITS).tolist()], object))
 
     def _times(self, table: Table) -> Counts:
-        """Return each record's time, in steps of the column's last decimal."""
+        """Return each record's time, in units of the column's last decimal."""
         return table.values[self.time.name].astype(np.int64)
 
     def _ends(self, table: Table) -> Counts:
         """Return how each record's time ends.
 
-        Who leaves last, together with enough others, was watched as long as his organisation looked.
+        If enough records are censored at the organisation's latest time, that time is taken as the end of its
+        follow-up.
         """
         times, died = self._times(table), table.values[self.target.name] == 1
         last = ~died & (times == times.max(initial=0))
@@ -210,40 +213,43 @@ class LifeTable(Grouped):
         return np.where(died, EVENT, np.where(last & is_end, LAST, WITHIN))
 
     def _events(self, table: Table) -> list[int]:
-        """Return how many people had their last event in each part of the time, in threes."""
+        """Return the number of people whose last event is in each time interval, rounded to base 3."""
         died = np.flatnonzero(table.values[self.target.name] == 1)
         parts = np.searchsorted(self.borders[1:], self._times(table)[died], side="left")
         people = table.by_group()[died]
         latest = np.full(people.max(initial=-1) + 1, -1)
         np.maximum.at(latest, people, parts)
-        counts = np.bincount(latest[latest >= 0], minlength=CELLS)[::-1]  # so that the last ones are not forgotten
+        # Reversed, so that rounding keeps the last ones.
+        counts = np.bincount(latest[latest >= 0], minlength=CELLS)[::-1]
         return running(counts.tolist(), f"{self.target.name} by {self.time.name}", self.chance)[::-1]
 
     def steps(self, alike: Float64) -> Counts:
-        """Return the part of the time with which each step ends."""
-        told = alike[-CELLS:].astype(np.int64)
-        steps = steps_of(told.tolist(), self.terms.schema.least, self.organisations)
+        """Return the index of each step's last time interval."""
+        event_counts = alike[-CELLS:].astype(np.int64)
+        steps = steps_of(event_counts.tolist(), self.terms.schema.least, self.organisations)
         if len(steps) == 1 and self.terms.counts is not None:
-            steps = [self._sole(told, steps[0])]
-        elif steps and (self.last - steps[-1] <= _NEAR or self._behind(steps[-1]) < 3 * self.terms.schema.least):
-            steps[-1] = max(steps[-1], self.last)  # nobody is to be alone behind the last step
+            steps = [self._sole(event_counts, steps[0])]
+        elif steps and (
+            self.last - steps[-1] <= _MAX_TRAILING_INTERVALS or self._behind(steps[-1]) < 3 * self.terms.schema.least
+        ):
+            steps[-1] = max(steps[-1], self.last)  # Do not leave only a few people after the last step.
         return np.array(steps, np.int64)
 
     def _counted_cells(self) -> tuple[Counts, Counts]:
-        """Return where the 64 cells of the time begin and where the last one ends, and how many people were in each."""
+        """Return the borders of the time column's 64 cells in the initial counts, and the people in each cell."""
         low, high = self.time.bounds
         counted = np.zeros(CELLS, np.int64) if self.terms.counts is None else self.terms.counts[self.time.name][1:]
         return low + (high - low) * np.arange(CELLS + 1) // CELLS, np.asarray(counted)
 
     def _behind(self, part: int) -> int:
-        """Return how many people, as counted before, were watched beyond a part of the time."""
+        """Return the number of people who were followed beyond a time interval, from the initial counts."""
         cells, counted = self._counted_cells()
         return int(counted[cells[:-1] >= self.borders[part + 1]].sum())
 
     def _sole(self, told: Counts, end: int) -> int:
-        """Return with which part the only step ends: the last one before which at most half have left.
+        """Return the last interval of a curve's only step: the latest one before which at most half have left.
 
-        If it has too few events, the first one until which there are enough.
+        If that gives too few events, return the first interval by which there are enough.
         """
         cells, counted = self._counted_cells()
         gone = np.array([counted[cells[1:] <= start].sum() for start in self.borders[:-1]])
@@ -252,12 +258,12 @@ class LifeTable(Grouped):
         return min(end, int(early[-1] if len(early) else enough[0]))
 
     def compared(self, alike: Float64) -> Column | None:
-        """Return the column whose groups are compared; None where only one of them is large enough."""
+        """Return the column whose groups are compared; None if fewer than two groups are large enough."""
         verdicts = self.verdicts(alike[2:-CELLS])
         return self.by if verdicts is not None and verdicts.kept.any() else None
 
     def second(self, model: Model) -> Second:
-        """Return what the second round has opened."""
+        """Return the curves and the log-rank test from the second round's combined totals."""
         alike, opened = self.parts_of(model)
         names, steps, reader = names_of(self.compared(alike)), self.steps(alike), Reader(opened)
         counts = reader.take(len(names) * (3 * len(steps) + 1)).astype(np.int64).reshape(len(names), -1)
@@ -269,13 +275,15 @@ class LifeTable(Grouped):
             if part.any() or still
         ]
         test = encoding.from_steps(reader.take(len(names) * (len(names) + 3) // 2), BITS)
-        more, covariance = test[: len(names)], np.zeros((len(names), len(names)))
+        excess, covariance = test[: len(names)], np.zeros((len(names), len(names)))
         covariance[np.triu_indices(len(names))] = test[len(names) :]
-        _, moved, _, kept = sweep(covariance + np.triu(covariance, 1).T, more, 0.0)
-        return Second(curves, borders, int(ends[:, :, EVENT].sum()), float(more @ moved), int(np.count_nonzero(kept)))
+        _, solution, _, kept = sweep(covariance + np.triu(covariance, 1).T, excess, 0.0)
+        return Second(
+            curves, borders, int(ends[:, :, EVENT].sum()), float(excess @ solution), int(np.count_nonzero(kept))
+        )
 
     def report(self, model: Model) -> Report:
-        """Return curves as a table: the share without an event at the ends of some steps, and who was still watched."""
+        """Return the survival table: survival and the number still followed, at the ends of selected steps."""
         alike, _ = self.parts_of(model)
         name, unit = self.target.name, self.time.unit or ""
         if not alike[0]:
@@ -311,7 +319,7 @@ class LifeTable(Grouped):
         )
 
     def _limits(self, second: Second, unit: str) -> Iterator[str]:
-        """Yield where curves end early, and why."""
+        """Yield a note for curves that end early, with the reason."""
         ended: dict[int, list[str]] = {}
         for curve in second.curves:
             if curve.left and len(curve.end) < len(second.borders) - 1:
@@ -321,16 +329,18 @@ class LifeTable(Grouped):
             every = len(groups) == len(second.curves)
             whose = "" if every else f" of {' and '.join(groups)}"
             curves = f"curve{whose}" if len(groups) == 1 else f"curves{whose}"
-            told = f"The {curves} end{'s' * (len(groups) == 1)} at {start}" if steps else f"There is no curve{whose}"
+            sentence = (
+                f"The {curves} end{'s' * (len(groups) == 1)} at {start}" if steps else f"There is no curve{whose}"
+            )
             shorter = "" if steps else " Shorter steps, which `step` names in a new task, would give one."
-            yield f"{told}: by {end}, more than half of those who were still watched had left observation.{shorter}"
+            yield f"{sentence}: by {end}, more than half of those who were still watched had left observation.{shorter}"
 
 
 def _borders(low: int, reached: int, high: int) -> Iterator[int]:
-    """Yield where the parts of the time begin, and where the last one ends.
+    """Yield the borders of the 64 time intervals.
 
-    Seven of eight lie where people were watched, however late a time the schema allows. The others leave room for a
-    study that is repeated when people have been watched for longer.
+    Seven eighths of them cover the observed follow-up, however late a time the schema allows. The others leave room for
+    an analysis that is repeated after longer follow-up.
     """
     parts = CELLS - CELLS // 8
     if (reached - low) * CELLS > (high - low) * parts:
@@ -340,14 +350,14 @@ def _borders(low: int, reached: int, high: int) -> Iterator[int]:
 
 
 def steps_of(told: Sequence[int], least: int, organisations: int) -> list[int]:
-    """Return the last part of each step, so that each step has enough events.
+    """Return the last time interval of each step, so that each step has enough events.
 
-    The last step is found first: at the start of the time a longer step costs least, because hardly anybody has left.
+    Steps are chosen from the end, because a long step loses least at the start, when few records are censored.
 
     Args:
-        told: Events in each part of the time, in threes.
-        least: How many events a step has for certain; where that cannot be there is none.
-        organisations: How many have told.
+        told: Events in each time interval, rounded to base 3.
+        least: Minimum true number of events per step. If it cannot be guaranteed, there are no steps.
+        organisations: Number of organisations whose rounded counts were added.
     """
     needed = events_needed(least, organisations)
     if sum(told) < needed:
@@ -363,7 +373,7 @@ def steps_of(told: Sequence[int], least: int, organisations: int) -> list[int]:
 
 
 def headings(ends: Sequence[float]) -> list[float]:
-    """Return those ends of steps that are nearest to round times, with room between them for their numbers."""
+    """Return the step ends that are nearest to round times, far enough apart for their labels."""
     last, chosen = max(ends, default=0.0), [0.0]
     for time in round_times(last) if ends else ():
         end = min(ends, key=lambda end: abs(end - time))
@@ -373,30 +383,30 @@ def headings(ends: Sequence[float]) -> list[float]:
 
 
 def _curve(group: str, borders: Float64, ends: Counts, after: int) -> LifeCurve:
-    """Return the curve of a group, as far as it holds.
+    """Return a group's curve up to its last reliable step.
 
-    It ends where more than half leave within a step, and it matters when they do.
+    The curve ends before a step in which more than half are censored, if their exact times would change it.
     """
     gone = ends.sum(axis=1)
     at_risk = after + np.cumsum(gone[::-1])[::-1]
     events, within = ends[:, EVENT], ends[:, WITHIN]
-    watched = at_risk - within / 2
-    survival, low, high = shares(events, watched)
-    with np.errstate(all="ignore"):  # nobody may be left
-        open_ = np.append(1.0, survival[:-1]) * (events / watched - events / at_risk)
-    matters = (open_ > _OPEN) | (at_risk == events + within)
-    holds = (at_risk > 0) & ((2 * within <= at_risk) | ~matters)
-    told = int(np.argmin(np.append(holds, False)))
+    effective_at_risk = at_risk - within / 2
+    survival, low, high = shares(events, effective_at_risk)
+    with np.errstate(all="ignore"):  # The risk set may be empty.
+        uncertainty = np.append(1.0, survival[:-1]) * (events / effective_at_risk - events / at_risk)
+    matters = (uncertainty > _CENSORING_TOLERANCE) | (at_risk == events + within)
+    is_reliable = (at_risk > 0) & ((2 * within <= at_risk) | ~matters)
+    length = int(np.argmin(np.append(is_reliable, False)))
     return LifeCurve(
         group,
-        borders[:-1][:told],
-        borders[1:][:told],
-        at_risk[:told],
-        ends[:told],
-        survival[:told],
-        low[:told],
-        high[:told],
-        int(np.append(at_risk, after)[told]),
+        borders[:-1][:length],
+        borders[1:][:length],
+        at_risk[:length],
+        ends[:length],
+        survival[:length],
+        low[:length],
+        high[:length],
+        int(np.append(at_risk, after)[length]),
     )
 
 

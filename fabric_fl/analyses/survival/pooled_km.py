@@ -1,7 +1,7 @@
-"""Kaplan-Meier curves of groups, in which nobody is left out because his group is small.
+"""Pooled Kaplan-Meier curves by group, in which small groups are merged instead of excluded.
 
-The first round counts the groups, the second one the events. A group that is too small counts with the largest one, as
-in a regression. Where only one group is left, there is one curve for all.
+The first round counts the groups, and the second the events. A group that is too small is merged with the largest one,
+as in a regression. If only one group is left, there is one curve for all.
 """
 
 from __future__ import annotations
@@ -33,8 +33,8 @@ class Grouped(MultiRoundStudy):
 
     Attributes:
         time: The column with the time until the event, or the end of observation.
-        by: The column whose groups are compared; None where there is one curve for all.
-        design: Its levels, as columns of numbers.
+        by: The column whose groups are compared; None if there is one curve for all.
+        design: The levels of `by`, as indicators.
     """
 
     time: Number
@@ -47,28 +47,30 @@ class Grouped(MultiRoundStudy):
         return (self.target.name, self.time.name, *([self.by.name] if self.by and not self.by.flagged else []))
 
     def usable(self, table: Table) -> Table:
-        """Return the records that take part: all that have every value, if there are enough of them."""
-        whole = complete(table, [], self.required)
-        return table.take(whole if np.count_nonzero(whole) >= self.terms.schema.least else np.zeros_like(whole))
+        """Return the complete records, or no records if there are too few of them."""
+        is_complete = complete(table, [], self.required)
+        return table.take(
+            is_complete if np.count_nonzero(is_complete) >= self.terms.schema.least else np.zeros_like(is_complete)
+        )
 
     @property
     def left_out(self) -> str:
-        """Return why an organisation's other records take no part."""
+        """Return the reason why an organisation's other records are excluded."""
         return f"others lack a value, or fewer than {self.terms.schema.least} have all values"
 
     def counted(self, table: Table) -> list[int]:
-        """Return how many records an organisation has, and what it tells of the groups."""
+        """Return an organisation's number of records, followed by its encoded group counts."""
         if self.design is None:
             return [len(table)]
         people = People(table, self.terms.schema.least, self.chance)
         return [len(table), *self.design.count(table, people, any_sums=True)]
 
     def verdicts(self, told: Float64) -> Verdicts | None:
-        """Return what becomes of each group, by what all have told; None where there is one curve for all."""
+        """Return the status of each group, given the combined counts; None if there is one curve for all."""
         return None if self.design is None else self.design.judge(told.astype(np.int64), self.terms.schema.least)
 
     def joined(self, table: Table, verdicts: Verdicts | None) -> Table:
-        """Return the records, with those of small groups in the group with which they are counted."""
+        """Return the records with each small group recoded as the group into which it is merged."""
         if self.design is None or self.by is None or verdicts is None:
             return table
         table = self.design.joined(table, verdicts.why)
@@ -84,7 +86,7 @@ class Grouped(MultiRoundStudy):
         return replace(table.in_memory(), values={**table.in_memory().values, self.by.name: codes})
 
     def notes(self, verdicts: Verdicts | None) -> Iterator[str]:
-        """Yield what became of small groups."""
+        """Yield notes on the small groups that were merged."""
         if self.design is None or self.by is None or verdicts is None:
             return
         if not verdicts.kept.any():
@@ -95,7 +97,7 @@ class Grouped(MultiRoundStudy):
 
 
 class Curves(Grouped):
-    """A survival analysis by groups; its options are those of `Survival`."""
+    """Pooled Kaplan-Meier curves by group, with steps of a fixed length. The options are those of `Survival`."""
 
     options = {  # noqa: RUF012 - nobody changes it
         "time": "the column with the time until the event, or the end of observation",
@@ -123,16 +125,16 @@ class Curves(Grouped):
 
     @property
     def length(self) -> int:
-        """Return how many numbers everybody writes alike: what the first round has counted."""
+        """Return the length of the shared state, which holds the first round's counts."""
         return 1 + self.design.groups
 
     @property
     def room(self) -> int:
-        """Return how many totals a round opens at most."""
+        """Return the maximum number of totals in a round."""
         return max(self.length, self.apart.count)
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
-        """Return what all write alike, and an organisation's own counts of groups or events."""
+        """Return an organisation's update: the shared state, followed by its counts of groups or events."""
         alike = self.expected(before)
         if before is None:
             return self.joint(alike, np.array(self.counted(table)))
@@ -143,11 +145,11 @@ class Curves(Grouped):
         return self.design.judge(alike[1:].astype(np.int64), self.terms.schema.least)
 
     def _study(self, verdicts: Verdicts) -> Survival:
-        """Return the study by groups, or that of all where only one group is large enough."""
+        """Return the analysis by groups, or that of all records if only one group is large enough."""
         return self.apart if verdicts.kept.any() else self.together
 
     def report(self, model: Model) -> Report:
-        """Return curves as a table: the share without an event at some times, and how many were watched until then."""
+        """Return the survival table: survival and the number at risk, at selected times."""
         alike, opened = self.parts_of(model)
         if not alike.any():
             return Report("The groups are counted, and not their events yet (round 1).", (), (), ())
@@ -156,16 +158,16 @@ class Curves(Grouped):
         verdicts = self._verdicts(alike)
         study = self.told_by(model)
         counts = opened[: study.count].astype(np.int64).reshape(len(study.groups), study.steps, 2)
-        told = study.told(counts)
+        report = study.told(counts)
         flow = self.flow(model, int(alike[0]))
-        title = told.title.replace(Flow.not_recorded(flow.records, self.organisations).summary, flow.summary)
-        return replace(told, title=title, notes=(*told.notes, *self.notes(verdicts), *flow.notes), flow=flow)
+        title = report.title.replace(Flow.not_recorded(flow.records, self.organisations).summary, flow.summary)
+        return replace(report, title=title, notes=(*report.notes, *self.notes(verdicts), *flow.notes), flow=flow)
 
     def told_by(self, model: Model) -> Survival:
-        """Return the study whose counts a committed model has opened: by groups, or of all."""
+        """Return the analysis whose counts a committed model holds: by groups, or of all records."""
         return self._study(self._verdicts(self.parts_of(model)[0]))
 
 
 def _code(factor: Factor, values: Integers) -> int:
-    """Return how a table writes a group."""
+    """Return the code that a table stores for a factor's group."""
     return missing_in(values) if factor.kind == "missing" else factor.level

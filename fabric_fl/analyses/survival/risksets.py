@@ -1,4 +1,4 @@
-"""Who is at risk at each event in one organisation, and the curves and tests that are sums over these risk sets.
+"""Risk sets of one organisation's records, and the Kaplan-Meier estimator and log-rank test computed from them.
 
 A record is at risk after its start and up to its stop. The influence of a record on an estimate is the derivative by
 its weight. The squares of each patient's influence add up to the variance (infinitesimal jackknife); for a Kaplan-Meier
@@ -30,13 +30,13 @@ FROM_THE_START = -1
 
 @dataclass(frozen=True)
 class Observed:
-    """The times of an organisation's records, in steps of the time column's last decimal.
+    """The times of an organisation's records, in units of the time column's last decimal.
 
     Attributes:
         start: The time after which each record is observed.
-        stop: The time of its event, or the end of its observation.
-        event: Whether it has the event.
-        people: The number of its person.
+        stop: The time of each record's event or censoring.
+        event: Whether each record ends with the event.
+        people: Index of each record's person.
     """
 
     start: Integers
@@ -59,7 +59,7 @@ class Observed:
 
 
 def check_start(schema: Schema, time: str) -> None:
-    """Reject a schema whose start and stop are not measured alike.
+    """Reject a schema whose start and stop columns are not on the same time scale.
 
     Raises:
         StudyError: They are the same column, or have different units or decimals.
@@ -110,8 +110,8 @@ class RiskSets:
     """The risk sets of some records.
 
     Attributes:
-        moments: The different times of events, in ascending order.
-        events: How many there are at each.
+        moments: The distinct event times, in ascending order.
+        events: Number of events at each of these times.
     """
 
     def __init__(self, observed: Observed) -> None:
@@ -120,16 +120,16 @@ class RiskSets:
         self._first, self._end = (self.until(times) for times in (observed.start, observed.stop))
 
     def until(self, times: npt.ArrayLike) -> Integers:
-        """Return how many moments there are up to and including each time."""
+        """Return the number of distinct event times up to and including each time."""
         return np.asarray(np.searchsorted(self.moments, times, side="right"), np.int64)
 
     def at_risk(self, values: Float64) -> Float64:
-        """Return for each moment the sum of the values of the records at risk."""
+        """Return for each event time the sum of `values` over the records at risk."""
         leaving, entering = (np.bincount(at, values, len(self.moments) + 1) for at in (self._end, self._first))
         return np.asarray(np.cumsum((leaving - entering)[:0:-1])[::-1], np.float64)
 
     def residuals(self, weights: Float64, hazards: Float64, risk: Float64 | float = 1.0) -> Float64:
-        """Return for each record its events minus its expected events, each moment with its weight."""
+        """Return each record's martingale residual: observed minus expected events, weighted by event time."""
         expected = np.append(0.0, np.cumsum(weights * hazards))
         events = self._event * np.append(0.0, weights)[self._end]
         return np.asarray(events - risk * (expected[self._end] - expected[self._first]))
@@ -146,11 +146,11 @@ class KaplanMeier:
         self._shares = np.append(1.0, np.cumprod(1 - self._hazards))
 
     def survival(self, times: npt.ArrayLike) -> Float64:
-        """Return the share without the event at these times."""
+        """Return the survival probability at these times."""
         return self._shares[self._sets.until(times)]
 
     def influence(self, time: int) -> Float64:
-        """Return each record's influence on the share at a time."""
+        """Return each record's influence on the survival probability at a time."""
         return self._influence((self._sets.moments <= time) * self.survival(time))
 
     def mean_share(self, time: int) -> tuple[float, Float64]:
@@ -169,16 +169,18 @@ def log_rank(observed: Observed, members: Integers, groups: int, *, by_patient: 
     Args:
         observed: The records.
         members: The index of each record's group.
-        groups: How many there are.
+        groups: Number of groups.
         by_patient: Whether the covariance is that of the robust score test, for patients with several records.
     """
     sets = RiskSets(observed)
     at_risk = sets.at_risk(np.ones(len(members)))
-    hazards, marks = sets.events / at_risk, (members == np.arange(1, groups)[:, np.newaxis]).astype(np.float64)
-    shares = np.array([sets.at_risk(mark) for mark in marks]) / at_risk
+    hazards, indicators = sets.events / at_risk, (members == np.arange(1, groups)[:, np.newaxis]).astype(np.float64)
+    shares = np.array([sets.at_risk(mark) for mark in indicators]) / at_risk
     residuals = sets.residuals(np.ones(len(hazards)), hazards)
     if by_patient:
-        scores = by_person(observed.people, (marks * residuals - [sets.residuals(each, hazards) for each in shares]).T)
-        return marks @ residuals, scores.T @ scores
+        scores = by_person(
+            observed.people, (indicators * residuals - [sets.residuals(each, hazards) for each in shares]).T
+        )
+        return indicators @ residuals, scores.T @ scores
     weighted = shares * sets.events * (at_risk - sets.events) / np.maximum(at_risk - 1, 1)
-    return marks @ residuals, np.diag(weighted.sum(axis=1)) - weighted @ shares.T
+    return indicators @ residuals, np.diag(weighted.sum(axis=1)) - weighted @ shares.T

@@ -1,4 +1,4 @@
-"""Survival curves in which every group has the same mix of organisations.
+"""Standardised survival curves, Kaplan-Meier or Cox-adjusted, that give every group the same mix of organisations.
 
 Pooled curves mislead if a therapy is given most often where most people die. So each organisation computes its own
 curves S and adds n·(1 - S), with the same weight n for all groups. Without other columns, S is the Kaplan-Meier curve.
@@ -37,13 +37,13 @@ from fabric_fl.data.values import Mask
 
 
 def curve_sizes(times: int, settings: int, subgroups: int = 0, columns: int = 0) -> tuple[dict[str, int], ...]:
-    """Return the totals of each stage. The third stage of adjusted curves needs the fit, and only they have a fourth.
+    """Return the sizes of each stage's totals. Adjusted curves need the fit for stage three, and add a fourth.
 
     Args:
-        times: Of the grid.
-        settings: How many curves there can be.
-        subgroups: How many there can be.
-        columns: Of the Cox model, if the curves may be adjusted.
+        times: Number of times in the grid.
+        settings: Maximum number of curves.
+        subgroups: Maximum number of subgroups.
+        columns: Number of the Cox model's predictors; 0 if the curves are not adjusted.
     """
     squares = triangle_size(settings)
     counts = {"events": settings * times, "at risk": settings * times}
@@ -61,14 +61,14 @@ def curve_sizes(times: int, settings: int, subgroups: int = 0, columns: int = 0)
 
 @dataclass(frozen=True)
 class SameMix:
-    """The curves of an analysis, as all organisations read them from the combined totals.
+    """The standardised survival curves of an analysis, as decoded from the combined totals.
 
     Attributes:
-        timeline: The grid.
-        compared: Whose curves.
+        timeline: The grid of times.
+        compared: The levels or values that each have a curve.
         within: The subgroups, in which risks at the time horizon are compared without adjustment; None if none.
         uses_model: Whether the curves come from a Cox model.
-        organisations: How many take part.
+        organisations: Number of organisations that take part.
     """
 
     timeline: Timeline
@@ -113,7 +113,7 @@ class SameMix:
         return replace(comparison, time=self.timeline.times[time])
 
     def curves(self, known: Known) -> Curves | None:
-        """Return the curves."""
+        """Return the survival curves; None if no step or no organisation qualifies."""
         steps, weight = self.steps(known), known["weight"][0]
         if not steps.ends or not weight:
             return None
@@ -165,16 +165,16 @@ class _Groups:
     """The groups of some of an organisation's records.
 
     Args:
-        observed: All its records.
+        observed: Times of all the organisation's records.
         members: The index of each record's group.
-        count: How many groups there are.
-        chosen: Which records count.
+        count: Number of groups.
+        chosen: Mask of the records to include.
 
     Attributes:
         masks: The records of each group.
         smallest: How many people the smallest group has at time 0.
-        people: How many people there are, rounded.
-        weight: Of the organisation's curves.
+        people: Number of people, rounded to a multiple of three.
+        weight: Weight of the organisation's curves.
     """
 
     def __init__(self, observed: Observed, members: Integers, count: int, chosen: Mask) -> None:
@@ -207,13 +207,13 @@ class _Groups:
 
 
 class OwnCurves:
-    """What one organisation adds to the curves.
+    """One organisation's contribution to the standardised survival curves.
 
     Args:
-        mix: The curves.
-        table: Its records.
+        mix: The specification of the curves.
+        table: The organisation's records.
         time: The name of the column with the time.
-        chance: Its own.
+        chance: The organisation's keyed random function, for rounding counts.
     """
 
     def __init__(self, mix: SameMix, table: Table, time: str, chance: Chance) -> None:
@@ -228,7 +228,7 @@ class OwnCurves:
         self._label = f"{table.schema.target} by {time}, {mix.compared.name}"
 
     def totals(self, known: Known, columns: Sequence[str], fit: OwnFit | None = None) -> dict[str, Any]:
-        """Return its totals for the first stage that is not among the known ones.
+        """Return the organisation's totals for the first unfinished stage.
 
         Args:
             known: The combined totals so far.
@@ -349,13 +349,13 @@ class OwnCurves:
 
 
 class _CoxCurve:
-    """The mean curve of some people in a Cox model.
+    """The directly adjusted survival curve: the mean of some people's curves in a Cox model.
 
     Args:
         observed: All records.
-        chosen: Those from which the baseline is estimated.
-        x: The columns of all records.
-        as_if: The columns of the people whose curves are averaged.
+        chosen: Mask of the records from which the baseline hazard is estimated.
+        x: Design matrix of all records.
+        as_if: Design matrix of the people whose curves are averaged.
         beta: The coefficients.
     """
 
@@ -375,16 +375,16 @@ class _CoxCurve:
         return np.asarray(-np.exp(-self._baseline(time) * self._ratios) * self._ratios / len(self._ratios))
 
     def survival(self, times: Integers) -> Float64:
-        """Return the share without the event at these times."""
+        """Return the mean survival probability at these times."""
         return np.array([np.exp(-baseline * self._ratios).mean() for baseline in self._baseline(times)])
 
     def gradient(self, time: int) -> Float64:
-        """Return the derivative of the share at a time by the coefficients."""
+        """Return the gradient of survival at a time with respect to the coefficients."""
         derivatives, weights = self._derivatives(time), (self._sets.moments <= time) * self._hazards / self._at_risk
         through_baseline = np.array([weights @ self._sets.at_risk(self._risk * column) for column in self._x.T])
         return np.asarray(self._baseline(time) * (derivatives @ self._as_if) - derivatives.sum() * through_baseline)
 
     def influence(self, time: int) -> Float64:
-        """Return the influence of each chosen record on the share at a time, through the baseline."""
+        """Return each chosen record's influence on survival at a time, through the baseline hazard."""
         weights = (self._sets.moments <= time) / self._at_risk
         return float(self._derivatives(time).sum()) * self._sets.residuals(weights, self._hazards, self._risk)

@@ -1,7 +1,7 @@
-"""The times at which curves are published: how far they go, their steps, and the time horizon.
+"""The time grid of survival curves: how far the curves reach, their steps, and the time horizon.
 
-All follows from two rounds of rounded counts on a grid of round times. First, each organisation says how long it has
-observed every group. Then those that can contribute to the whole curve count events and people still observed.
+These follow from two rounds of rounded counts on a grid of round times. First, each organisation reports how long it
+has observed every group. Then those that can contribute to the whole curve count events and people at risk.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from fabric_fl.data.schema import CELLS, Number
 from fabric_fl.data.spec import DataSpec
 
 _IN_A_YEAR = {"day": 365.25, "d": 365.25, "week": 365.25 / 7, "month": 12.0, "year": 1.0}
-_POINTS = 56  # The grid has at most so many times while people were observed,
-_SPARE = 8  # and so many later ones, for an analysis that is repeated after a longer observation.
+_POINTS = 56  # The grid has at most this many times within the observed follow-up,
+_SPARE = 8  # and this many later ones, for an analysis that is repeated after longer follow-up.
 _CONTRIBUTING = 0.9  # Curves end when organisations with less than this share of the people could go on.
 
 
@@ -32,7 +32,8 @@ class Steps:
 
     Attributes:
         ends: The end of each step; none if there are no curves.
-        horizon: One of them; None if too few people were observed long enough, or had the event by then.
+        horizon: The step end at which risks are compared; None if too few people were observed long enough, or had the
+            event by then.
     """
 
     ends: tuple[int, ...] = ()
@@ -40,16 +41,16 @@ class Steps:
 
 
 class Timeline:
-    """The grid of an analysis.
+    """The grid of times at which an analysis may publish its survival curves.
 
     Args:
-        terms: Of the task; its plan may set the time horizon.
+        terms: The task's data specification, whose plan may set the time horizon.
         column: The time until the event or the end of observation.
-        organisations: How many take part.
+        organisations: Number of organisations that take part.
 
     Attributes:
         times: The grid, from 0.
-        borders: The same times in steps of the column's last decimal.
+        borders: The same times in units of the column's last decimal.
     """
 
     def __init__(self, terms: DataSpec, column: Number, organisations: int) -> None:
@@ -112,12 +113,12 @@ class Timeline:
 
 
 def last_observed(low: int, high: int, counted: Sequence[int] | None) -> int:
-    """Return until about which time people were observed.
+    """Return the approximate end of follow-up, from the initial counts.
 
     Args:
         low: The earliest time that the schema allows.
-        high: The latest one.
-        counted: How many lack a time, and how many have one in each 64th of it; None without initial counts.
+        high: The latest time that the schema allows.
+        counted: The number of missing times, then the count in each of 64 cells; None without initial counts.
     """
     cells = [cell for cell, number in enumerate(counted or ()) if cell and number]
     return low + (high - low) * max(cells, default=CELLS) // CELLS
@@ -148,8 +149,8 @@ def _grid(column: Number, observed: int, high: int) -> Iterator[tuple[int, Time]
         step = next(length for length in lengths if months / length <= _POINTS and length * year * scale >= 12)
         for number in _multiples(step, months / step, high / scale / year * 12 / step):
             border = _border(number * year / 12, column)
-            said = (number / 12, "years") if number % 12 == 0 else (float(number), "months")
-            yield border, Time(border / scale, *said)
+            count_and_unit = (number / 12, "years") if number % 12 == 0 else (float(number), "months")
+            yield border, Time(border / scale, *count_and_unit)
 
 
 def _multiples(step: int, observed: float, highest: float) -> Iterator[int]:

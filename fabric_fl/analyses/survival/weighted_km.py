@@ -1,6 +1,6 @@
-"""The newest version of survival curves: each organisation's Kaplan-Meier curves, weighted alike for all groups.
+"""Kaplan-Meier survival analysis, newest version: each organisation's curves, with one weight for all its groups.
 
-The rounds count the groups, then how long they were observed, then their events, and at last add the curves
+The rounds count the groups, then their follow-up, then their events, and finally add the curves
 (`standardised_curves.py`) and the log-rank test, in which each organisation is a stratum.
 """
 
@@ -34,7 +34,7 @@ from fabric_fl.data.labels import event_of, spoken
 from fabric_fl.data.table import Table
 
 VERSION = 4
-"""Of the options in a task's record."""
+"""The version of the options in a task's record."""
 
 
 class WeightedCurves(Grouped):
@@ -79,7 +79,7 @@ class WeightedCurves(Grouped):
 
     @property
     def length(self) -> int:
-        """Return how many numbers all write alike."""
+        """Return the length of the shared state."""
         return self.stages.length
 
     @property
@@ -92,7 +92,7 @@ class WeightedCurves(Grouped):
         return {} if model is None else self.stages.known(*self.parts_of(model))
 
     def expected(self, before: Model | None) -> Float64:
-        """Return what all write alike after the model before."""
+        """Return the shared state that every organisation must write after the model `before`."""
         known = self.known(before)
         return self.stages.alike(known, is_adding=bool(self.stages.due(known)))
 
@@ -104,7 +104,7 @@ class WeightedCurves(Grouped):
         return SameMix(self.timeline, compared or Compared(), None, False, self.organisations)
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
-        """Return what all write alike, and an organisation's own totals."""
+        """Return an organisation's update: the shared state, followed by its own totals."""
         known = self.known(before)
         return self.joint(self.expected(before), self.stages.own(known, self._own(table, known) if len(table) else {}))
 
@@ -120,12 +120,12 @@ class WeightedCurves(Grouped):
         totals = OwnCurves(mix, table, self.time.name, self.chance).totals(known, self.columns_read)
         if "log-rank" in self.stages.due(known) and mix.compared.has_levels:
             members = mix.compared.members(table)
-            more, covariance = log_rank(observed, members, mix.compared.groups, by_patient=_is_robust(known))
-            totals["log-rank"] = np.append(more, triangle(covariance))
+            excess, covariance = log_rank(observed, members, mix.compared.groups, by_patient=_is_robust(known))
+            totals["log-rank"] = np.append(excess, triangle(covariance))
         return totals
 
     def report(self, model: Model) -> Report:
-        """Return the curves as a table: the share without the event at some times, and how many were still observed."""
+        """Return the survival table: survival and the number at risk, at selected times."""
         known = self.known(model)
         if self.stages.due(known):
             return Report("The curves are not complete yet.", (), (), ())
@@ -179,7 +179,7 @@ class WeightedCurves(Grouped):
         return self._name(curve), *cells, _median(times, curve)
 
     def _records(self, known: Known, findings: Findings, curves: Curves) -> Iterator[dict[str, Any]]:
-        """Yield each step of each curve with all digits. Only the time horizon has an interval."""
+        """Yield a record for each step of each curve. Only the time horizon has a confidence interval."""
         events = np.diff(
             known["events"].reshape(-1, len(self.timeline))[:, self.mix(known).steps(known).ends], prepend=0
         )
@@ -187,9 +187,9 @@ class WeightedCurves(Grouped):
             for at, time in enumerate(curves.times[1:], 1):
                 record = {"group": self._name(curve), "from": curves.times[at - 1].value, "time": time.value}
                 record |= {"at_risk": curve.at_risk[at - 1], "watched": curve.at_risk[at]}
-                had = round(events[index, at - 1])  # The counts are rounded, so that they need not add up.
-                left = max(curve.at_risk[at - 1] - curve.at_risk[at] - had, 0)
-                record |= {"events": had, "left_within": left, "left_last": 0}
+                step_events = round(events[index, at - 1])  # The counts are rounded, so that they need not add up.
+                left = max(curve.at_risk[at - 1] - curve.at_risk[at] - step_events, 0)
+                record |= {"events": step_events, "left_within": left, "left_last": 0}
                 record |= {"survival": curve.survival[at], "low": None, "high": None}
                 if findings.comparison is not None and time == findings.horizon:
                     risk = findings.comparison.groups[index].estimate

@@ -6,7 +6,7 @@ from fabric_fl.plugins import KindOptionError
 
 
 class StudyError(KindOptionError):
-    """A regression, survival analysis or set of trees cannot be what the task's `model` says."""
+    """A regression, survival analysis or set of trees cannot be computed as the task's `model` describes it."""
 
     code = "FL-MODEL-STUDY"
     remedy = "Correct the task's `model`; `fabric-fl task fields logistic`, for example, lists the fields of a kind."

@@ -118,13 +118,13 @@ def summed_rows(counts: Counted) -> list[dict[str, Any]]:
             name = column.name if level is None else f"{column.name}: {level_name(column, level)}"
             center, scale = map(float, counts.terms.scaling[column.name]) if level is None else (0.0, 1.0)
             counted_gap = place is None or bool(counts.filled[index])
-            base = None if place is not None or level is None else _kept_beside(counts, column, level)
+            base = None if place is not None or level is None else _other_level_indices(counts, column, level)
             row = {"term": name, "place": place, "sign": sign, "center": center, "scale": scale, "base": base}
             rows.append(row | {"gap": 1 + counts.design.groups + index if counted_gap else None})
     return rows
 
 
-def _kept_beside(counts: Counted, column: Column, level: int) -> list[int] | None:
+def _other_level_indices(counts: Counted, column: Column, level: int) -> list[int] | None:
     """Return the kept indicators of a category's other levels if this level is the largest, else None."""
     places = counts.design.alternatives.get(column.name, ())
     if not places or counts.verdicts.why[places[level]] != BASE:
@@ -163,7 +163,7 @@ def _variable_and_sign(counts: Counted, column: Column, level: int | None) -> tu
 
 def _base_share(counts: Counted, means: Float64, column: Column, level: int) -> float | None:
     """Return the proportion of a category's largest level, which has no indicator; None for any other level."""
-    kept = _kept_beside(counts, column, level)
+    kept = _other_level_indices(counts, column, level)
     return None if kept is None else 1 - math.fsum(float(means[place, place]) for place in kept)
 
 

@@ -1,6 +1,6 @@
-"""An organisation's part in a study: whose records take part, and what others could find out about these people.
+"""Select an organisation's records for an analysis, and warn of what the totals could disclose about these people.
 
-It reads this before it joins, and in the preview. Nothing is written down and nothing is sent for it.
+The organisation sees the warnings in the preview and before it joins. This module stores and sends no results.
 """
 
 from __future__ import annotations
@@ -34,26 +34,26 @@ from fabric_fl.learning.trainer import TrainingTask
 from fabric_fl.tabular.local_table import OwnTable
 
 WAIT = "wait"
-"""What `corrections` says where corrected values wait: those of the last study count."""
-_FEW = 2  # new patients of whom a difference can tell more
+"""The value of the `corrections` option that keeps the last analysis's values until enough have been corrected."""
+_MAX_RARE_NEWCOMERS = 2  # Warn if at most this many new patients share a level.
 
 
 @dataclass(frozen=True)
 class OwnPart:
-    """What an organisation brings to a study, and what it should know of that.
+    """An organisation's records for one analysis, with the disclosure warnings about them.
 
     Attributes:
-        study: As the organisation takes part in it.
-        whole: Its records, but for those that earlier studies keep from taking part.
-        records: Those that take part.
-        kept: Those that are held out; None where nothing is.
-        read: What the study reads of `records`.
-        alone: How many patients are unique in their combination of properties.
-        corrected: How many corrected values cost others their part.
-        told: What the organisation reads before it joins, a sentence or two each.
-        has_begun: Whether its sums have left the house in an earlier version, which kept no hashes.
-        patients: Their population, and the others with which it is compared.
-        flow: How many of its people are analysed, and why the others are not; None if the analysis does not count that.
+        study: The analysis, bound to the organisation's table.
+        whole: The organisation's records, without those that the differencing guard excludes.
+        records: The records that are analysed.
+        kept: The held-out records; None if the analysis holds none out.
+        read: Keyed hashes of the values that the analysis reads from `records`.
+        alone: Number of patients with a unique combination of levels.
+        corrected: Number of corrected values that cause records to be excluded.
+        told: Notices for the organisation to read before it joins, a sentence or two each.
+        has_begun: Whether an earlier version, which kept no hashes, has already sent totals for this analysis.
+        patients: The records' population, and the other populations with which it is compared.
+        flow: Numbers of analysed and excluded people, with reasons; None if the analysis does not count them.
     """
 
     study: Study
@@ -70,12 +70,12 @@ class OwnPart:
 
 
 def name_of(task: TrainingTask) -> str:
-    """Return a text that no other study has."""
+    """Return a key that identifies an analysis: its task ID, options and data specification."""
     return "\n".join((task.id, task.architecture, task.data or ""))
 
 
 def own_part(task: TrainingTask, table: OwnTable, private: Path, studies: DifferencingGuard | None = None) -> OwnPart:
-    """Return what an organisation would bring to a study, or what it has begun the study with.
+    """Return the records that an organisation would contribute to an analysis, or those with which it began.
 
     Raises:
         DataError: The table does not fit, or has changed since the study began (FL-DATA-CHANGED), or would differ from
@@ -86,61 +86,63 @@ def own_part(task: TrainingTask, table: OwnTable, private: Path, studies: Differ
     study, studies = study_of(task), studies or DifferencingGuard(private)
     schema, columns = study.terms.schema, _columns(study)
     try:
-        whole, kept = table.records(schema, held_out=isinstance(study, Trees))
+        whole, held_out = table.records(schema, held_out=isinstance(study, Trees))
     except TableError as error:
         raise DataError(error.message, code=error.code, remedy=error.remedy) from error
-    available, whole, told = whole, study.eligible(whole), list[str]()
-    begun, has_begun = studies.begun(name_of(task)), _has_begun(task, private)
+    available, whole, notices = whole, study.eligible(whole), list[str]()
+    begun, has_begun = studies.begun(name_of(task)), _legacy_digest(task, private)
     patients = patients_of(study.terms, table, studies)
     if begun is None:
         patients.require_answers()
     studies = studies.about(patients)
     choice: Choice | None = None
     if begun is not None:
-        whole, changed = _begun_with(begun.read, whole, study, columns, studies, name_of(task))
-        told += [changed] if changed else []
+        whole, changed = _original_records(begun.read, whole, study, columns, studies, name_of(task))
+        notices += [changed] if changed else []
     elif has_begun is not None:
         if has_begun != _digest(study.usable(whole)):
             raise changed_since()
     else:
         if table.reading is not None and table.reading.corrections == WAIT:
-            available, waits = _as_before(available, studies)
+            available, waits = _defer_corrections(available, studies)
             whole = study.eligible(available)
-            told += [waits] if waits else []
+            notices += [waits] if waits else []
         if analysis := analysis_of(task.kind, task.architecture, study.terms):
-            told += analysis.check_table(available, {} if table.reading is None else table.reading.answers)
-        whole, choice = _chosen(task, whole, study, columns, studies)
+            notices += analysis.check_table(available, {} if table.reading is None else table.reading.answers)
+        whole, choice = _apply_differencing_guard(task, whole, study, columns, studies)
     study = study.at_home(whole, chance_of(own_key(private)))
     records = study.usable(whole)
     read = RecordHashes.of_table(studies.keyed, records, columns)
     flow = None
     if study.has_flow:
-        flow = (begun and begun.flow) or study.own_flow(available, records, kept)
+        flow = (begun and begun.flow) or study.own_flow(available, records, held_out)
         study = study.with_flow(flow)
         if flow.analysed < flow.available:
-            told.insert(0, f"{flow.sentence} {_protection(choice)}".rstrip())
+            notices.insert(0, f"{flow.sentence} {_protection(choice)}".rstrip())
     elif len(records) < len(available):
-        told.insert(0, f"{len(records):,} of {len(available):,} records take part{_why(study, choice, len(available))}")
-    marks = [name for name in study.columns_read if not isinstance(schema.column(name), Number)]
-    alone = _alone(read, marks)
-    if alone:
-        told.append(_told_alone(alone, marks, study))
+        notices.insert(
+            0, f"{len(records):,} of {len(available):,} records take part{_why_excluded(study, choice, len(available))}"
+        )
+    categorical = [name for name in study.columns_read if not isinstance(schema.column(name), Number)]
+    unique = _count_unique_patients(read, categorical)
+    if unique:
+        notices.append(_uniqueness_warning(unique, categorical, study))
     if isinstance(study, Trees) and not study.strict:
-        told.append(
+        notices.append(
             "The difference of two sums of these trees can reveal something about single patients. "
             "`strict: true` in the task file prevents that, but makes the trees less accurate."
         )
     if begun is None:
-        told += _newcomers(task, records, read, marks, studies)
-    kept = None if kept is None else study.usable(study.eligible(kept))
+        notices += _newcomer_warnings(task, records, read, categorical, studies)
+    held_out = None if held_out is None else study.usable(study.eligible(held_out))
     corrected = 0 if choice is None else choice.corrected
     return OwnPart(
-        study, whole, records, kept, read, alone, corrected, tuple(told), has_begun is not None, patients, flow
+        study, whole, records, held_out, read, unique, corrected, tuple(notices), has_begun is not None, patients, flow
     )
 
 
 def changed_since() -> DataError:
-    """Return the error for another table than that with which a study began."""
+    """Return the error for a table that differs from the one with which an analysis began."""
     return DataError(
         "these are not the records with which this organisation began the task",
         code="FL-DATA-CHANGED",
@@ -157,12 +159,12 @@ def _columns(study: Study) -> tuple[str, ...]:
     return tuple(column.name for column in study.terms.schema.columns if column.name in read)
 
 
-def _chosen(
+def _apply_differencing_guard(
     task: TrainingTask, whole: Table, study: Study, columns: Sequence[str], studies: DifferencingGuard
 ) -> tuple[Table, Choice]:
-    """Return the records without those that earlier studies keep from taking part."""
+    """Return the records without those that a comparison with earlier analyses could expose, and the reason."""
     first: Choice | None = None
-    while True:  # again, because a study may leave out more where somebody is missing
+    while True:  # Repeat, because one exclusion can make the analysis exclude further records.
         records = study.usable(whole)
         read = RecordHashes.of_table(studies.keyed, records, columns)
         choice = studies.choose(name_of(task), read, study.terms.schema.least)
@@ -172,13 +174,13 @@ def _chosen(
         whole = whole.take(~np.isin(whole.rows, records.rows[~choice.taken]))
 
 
-def _begun_with(
+def _original_records(
     begun: RecordHashes, whole: Table, study: Study, columns: Sequence[str], studies: DifferencingGuard, name: str
 ) -> tuple[Table, str]:
-    """Return the records with which a study began, and what to know if the table has changed since.
+    """Return the records with which an analysis began, and a notice if the table has changed since.
 
     Raises:
-        DataError: It has, and no copy is kept (FL-DATA-CHANGED).
+        DataError: The table has changed, and no copy of it was kept (FL-DATA-CHANGED).
     """
     records = study.usable(whole)
     same = RecordHashes.of_table(studies.keyed, records, columns).again(begun)
@@ -194,22 +196,22 @@ def _begun_with(
     )
 
 
-def _as_before(whole: Table, studies: DifferencingGuard) -> tuple[Table, str]:
-    """Return the records with the values of the last study where only a few were corrected since."""
+def _defer_corrections(whole: Table, studies: DifferencingGuard) -> tuple[Table, str]:
+    """Return the records with the last analysis's values in columns with too few corrections, and a notice."""
     before = studies.copy()
     if before is None:
         return whole, ""
     known = {column.name: column for column in before.schema.columns}
     common = [column.name for column in whole.schema.columns if known.get(column.name) == column]
     now, then = (RecordHashes.of_table(studies.keyed, table, common) for table in (whole, before))
-    apart = Difference.of(now, then)
+    difference = Difference.of(now, then)
     whole, corrected = whole.in_memory(), 0
     values = dict(whole.values)
     for name in common:
-        records = apart.changed[heading(name)]
-        if 0 < apart.count(records) < whole.schema.least:
+        records = difference.changed[heading(name)]
+        if 0 < difference.count(records) < whole.schema.least:
             column = values[name].copy()
-            earlier = before.values[name][apart.pairs[records]]
+            earlier = before.values[name][difference.pairs[records]]
             column[records] = np.where(earlier == missing_in(before.values[name]), missing_in(column), earlier)
             values[name] = column
             corrected += int(np.count_nonzero(records))
@@ -224,7 +226,7 @@ def _as_before(whole: Table, studies: DifferencingGuard) -> tuple[Table, str]:
     )
 
 
-def _why(study: Study, choice: Choice | None, count: int) -> str:
+def _why_excluded(study: Study, choice: Choice | None, count: int) -> str:
     """Return the end of the sentence that says how many records take part."""
     if choice is None:
         return ": those with which the analysis began."
@@ -241,8 +243,8 @@ def _protection(choice: Choice | None) -> str:
     return choice.why + " `--corrections wait` uses the earlier values instead." * bool(choice.corrected)
 
 
-def _alone(read: RecordHashes, marks: Sequence[str]) -> int:
-    """Return how many patients have a combination of properties that nobody else here has."""
+def _count_unique_patients(read: RecordHashes, marks: Sequence[str]) -> int:
+    """Return the number of patients whose combination of levels in the columns `marks` is unique in the table."""
     if not marks or not len(read):
         return 0
     together = sum((read.columns[heading(name)] for name in marks), np.zeros(len(read), np.uint64))
@@ -253,7 +255,7 @@ def _alone(read: RecordHashes, marks: Sequence[str]) -> int:
     return len(np.unique(pairs[several[pairs[:, 0]] == 1, 1]))
 
 
-def _told_alone(alone: int, marks: Sequence[str], study: Study) -> str:
+def _uniqueness_warning(alone: int, marks: Sequence[str], study: Study) -> str:
     numbers = [name for name in study.columns_read if isinstance(study.terms.schema.column(name), Number)]
     more = numbers[0] if numbers else f"answer to {study.target.name}"
     if len(marks) == 1:
@@ -264,23 +266,23 @@ def _told_alone(alone: int, marks: Sequence[str], study: Study) -> str:
     return f"{are} {which}. A reader of the ledger can find that out, and perhaps their {more}."
 
 
-def _newcomers(
+def _newcomer_warnings(
     task: TrainingTask, records: Table, read: RecordHashes, marks: Sequence[str], studies: DifferencingGuard
 ) -> Iterator[str]:
-    """Yield which properties only one or two of the new patients have: the difference of two studies tells of them."""
+    """Yield a warning about levels that only one or two new patients have, whom differencing could expose."""
     earlier = studies.newest(name_of(task))
     if earlier is None or not len(read):
         return
-    apart = Difference.of(read, earlier.read)
-    new, count = apart.new, apart.count(apart.new)
-    if not count or not apart.both.any():  # or it was about others
+    difference = Difference.of(read, earlier.read)
+    new, count = difference.new, difference.count(difference.new)
+    if not count or not difference.both.any():  # No patient is new, or none is in both analyses.
         return
     rare = [
         f"{name}: {word}"
         for name in marks
         if heading(name) in earlier.read.columns
-        for word, mask in _properties(records, name)
-        if 0 < apart.count(new & mask) <= _FEW
+        for word, mask in _level_masks(records, name)
+        if 0 < difference.count(new & mask) <= _MAX_RARE_NEWCOMERS
     ]
     if rare:
         yield (
@@ -289,7 +291,7 @@ def _newcomers(
         )
 
 
-def _properties(records: Table, name: str) -> Iterator[tuple[str, Mask]]:
+def _level_masks(records: Table, name: str) -> Iterator[tuple[str, Mask]]:
     column, values = records.schema.column(name), records.values[name]
     names = ["no", "yes"] if isinstance(column, YesNo) else []
     if isinstance(column, Category):
@@ -302,8 +304,8 @@ def _listed(names: Sequence[str]) -> str:
     return " and ".join(filter(None, (", ".join(names[:-1]), names[-1])))
 
 
-def _has_begun(task: TrainingTask, private: Path) -> str | None:
-    """Return the digest of the records with which an earlier version began a study; None for any other one."""
+def _legacy_digest(task: TrainingTask, private: Path) -> str | None:
+    """Return the digest of the records with which an earlier version began this analysis; None if none did."""
     name = hashlib.sha256(f"{task.architecture}\n{task.data}".encode()).hexdigest()
     file = private / "studies" / f"{name}.json"
     return str(json.loads(file.read_text(encoding="utf-8"))["records"]) if file.exists() else None

@@ -1,4 +1,4 @@
-"""A committed model on records whose answer is known: does it hold for patients of whom it has not learnt?"""
+"""External validation: test a committed model on records with known outcomes that it was not trained on."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from fabric_fl.learning.trainer import TrainingTask
 
 
 def can_be_checked(task: Mapping[str, Any]) -> bool:
-    """Return whether a task's models can be checked on records: they answer yes or no."""
+    """Return whether a task's models can be validated on records, which requires a yes-no outcome."""
     if not predicts(task):
         return False
     schema = DataSpec.from_text(task["data"]).schema
@@ -33,7 +33,7 @@ def can_be_checked(task: Mapping[str, Any]) -> bool:
 
 
 def schema_to_check(task: TrainingTask) -> Schema:
-    """Return the columns that a table needs by which a task's model is checked: what it reads, and the answer."""
+    """Return the schema of a table for validating a task's model: the columns that it reads, and the outcome."""
     schema = DataSpec.from_text(task.data or "").schema
     reads = kind_of(task.kind).reads
     read = imported(reads)(task) if reads else [column.name for column in schema.features]
@@ -42,7 +42,7 @@ def schema_to_check(task: TrainingTask) -> Schema:
 
 
 def _time_of(task: TrainingTask) -> str | None:
-    """Return the column with the time until the answer; None of a model that does not rank by it."""
+    """Return the name of a Cox model's time column; None for other models."""
     return json.loads(task.architecture)["time"] if task.kind == "cox" else None
 
 
@@ -53,22 +53,22 @@ def check_model(
     reading: ReadingOptions | None = None,
     usual: ReadingOptions | None = None,
 ) -> tuple[Checked, tuple[str, ...]]:
-    """Compare what a model says of each record of a table with the answer that stands there.
+    """Compare a model's predictions for the records of a table with their observed outcomes.
 
     Args:
-        task: Which has the schema.
-        model: Of this task.
-        data: A file or a DataFrame, with the columns that the model reads, and the answer.
-        reading: What the table leaves open.
-        usual: How the organisation's other tables are read, as far as this one has the same headers.
+        task: The model's task, which has the schema.
+        model: A committed model of the task.
+        data: A file or a DataFrame, with the columns that the model reads, and the outcome.
+        reading: Options for reading this table.
+        usual: The reading options of the organisation's other tables, which apply to matching headers.
 
     Returns:
-        What came out, and what the table's owner should know.
+        The validation result, and notes for the table's owner.
 
     Raises:
-        DataError: The task is about no yes or no, or the table does not fit it.
-        ModelError: The model says nothing of single records.
-        StudyError: There are too few records of one answer.
+        DataError: The task's outcome is not yes or no, or the table does not fit the task.
+        ModelError: The model makes no predictions for single records.
+        StudyError: Too few records have one of the outcomes.
     """
     terms = terms_of_records(task)
     target = terms.schema.column(terms.schema.target)
@@ -81,36 +81,36 @@ def check_model(
         )
     timed = _time_of(task)
     try:
-        table = _with_answers(terms.schema, schema_to_check(task), data, reading, usual)
+        table = _read_wanted_columns(terms.schema, schema_to_check(task), data, reading, usual)
     except TableError as error:
         raise DataError(error.message, code=error.code, remedy=error.remedy) from error
-    told, predictions = predict_table(task, model, data, reading, usual)
+    predicted_records, predictions = predict_table(task, model, data, reading, usual)
     scores = np.full(len(table), np.nan)
-    here = np.isin(table.rows, told.rows)
-    scores[here] = predictions["hazard ratio" if timed else "yes"][np.isin(told.rows, table.rows)]
-    whole = table.given(target.name) & ~np.isnan(scores)
+    here = np.isin(table.rows, predicted_records.rows)
+    scores[here] = predictions["hazard ratio" if timed else "yes"][np.isin(predicted_records.rows, table.rows)]
+    is_complete = table.given(target.name) & ~np.isnan(scores)
     time = None
     if timed:
-        whole &= table.given(timed)
-        time = in_units(terms.schema.column(timed), table.values[timed])[whole]
+        is_complete &= table.given(timed)
+        time = in_units(terms.schema.column(timed), table.values[timed])[is_complete]
     notes = list(table.notes)
-    if left := int(np.count_nonzero(~whole)):
+    if left := int(np.count_nonzero(~is_complete)):
         notes.append(
             f"{left:,} of {len(table):,} records are excluded, because they lack a value or have one that does not fit."
         )
-    return checked(scores[whole], table.values[target.name][whole] > 0, time), tuple(notes)
+    return checked(scores[is_complete], table.values[target.name][is_complete] > 0, time), tuple(notes)
 
 
 def check_file(
     task: TrainingTask, model: bytes, data: Path, reading: ReadingOptions | None = None
 ) -> tuple[Checked, tuple[str, ...]]:
-    """Return the same of a file, for a process of its own.
+    """Run `check_model` on a model's bytes and a file, which can be passed to a separate process.
 
     Args:
-        task: Which has the schema.
+        task: The model's task, which has the schema.
         model: A committed model's bytes.
-        data: The file.
-        reading: What the table leaves open.
+        data: Path of the table.
+        reading: Options for reading the table.
 
     Raises:
         As `check_model`.
@@ -120,10 +120,10 @@ def check_file(
     return check_model(task, blob, data, reading)
 
 
-def _with_answers(
+def _read_wanted_columns(
     whole: Schema, wanted: Schema, data: Any, reading: ReadingOptions | None, usual: ReadingOptions | None
 ) -> Table:
-    """Return a table with some of the schema's columns alone."""
+    """Read a table with only the `wanted` columns of the schema."""
     others = {column.name for column in whole.of_files} - {column.name for column in wanted.columns}
     reading, usual = (None if given is None else given.without(others) for given in (reading, usual))
     return read_new_records(data, wanted, reading_as_usual(data, wanted, reading, usual))[0]

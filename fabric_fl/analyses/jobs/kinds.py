@@ -11,7 +11,7 @@ from fabric_fl.analyses.registry import as_study, study_class
 from fabric_fl.learning.registry import FILE_EXPORT, LINKED, MASKED_SUMS, STUDIES, XGBOOST_EXPORT, Kind
 
 _STUDY = Kind(
-    trainers=("fabric_fl.learning.numpy_trainer:NumpyTrainer",),  # has the table
+    trainers=("fabric_fl.learning.numpy_trainer:NumpyTrainer",),  # provides the table
     adapter="fabric_fl.analyses.jobs.trainer:SumsTrainer",
     describe="fabric_fl.analyses.jobs.model_kind:describe_study",
     task=MASKED_SUMS,
@@ -26,22 +26,22 @@ _STUDY = Kind(
     analysis="fabric_fl.analyses.registry:analysis_of",
     replay="fabric_fl.analyses.jobs.model_kind:replay_difference",
 )
-"""What all analyses have in common."""
+"""The fields that the `Kind` entries of all analyses share."""
 
 _ITERATED: Mapping[str, Any] = {
-    "scoring": {"rule": "standing"},  # so that `step` is opened
+    "scoring": {"rule": "standing"},  # so that the metric `step` is published
     "stop": {"metric": "step", "direction": "min", "target": 10, "patience": None, "min_delta": 0},
 }
-"""A study that ends when no coefficient moves by more than a hundred-thousandth of its standard error."""
+"""The task fields of an iterative analysis, which ends at a step of a hundred-thousandth of a standard error."""
 
-_MORE: Mapping[str, Mapping[str, Any]] = {
+_EXTRA_FIELDS: Mapping[str, Mapping[str, Any]] = {
     "trees": {
         "holds_out": True,
         "counts": 1,
         "exports": FILE_EXPORT | XGBOOST_EXPORT,
     }
 }
-"""What does not follow from a study's class."""
+"""Further `Kind` fields that do not follow from an analysis's class, by kind."""
 
 _LINKED = replace(
     _STUDY,
@@ -76,15 +76,15 @@ def kind_of_analysis(name: str, added: Any = None) -> Kind | None:
         return _LINKED
     if name in STUDIES:
         is_planned = "fabric_fl.analyses.jobs.model_kind:has_planned_options"
-        return replace(_of_study(study_class(name)), is_planned=is_planned, **_MORE.get(name, {}))
+        return replace(_of_study(study_class(name)), is_planned=is_planned, **_EXTRA_FIELDS.get(name, {}))
     study = as_study(added)
     return None if study is None else _of_study(study)
 
 
 def _of_study(study: type[Study]) -> Kind:
-    """Return what is known of a study."""
+    """Return the `Kind` entry that follows from a `Study` class."""
     known = replace(_STUDY, fields=study.options, task={**_STUDY.task, **(_ITERATED if study.iterates else {})})
-    if study.outputs is Study.outputs:  # it says nothing of single records
+    if study.outputs is Study.outputs:  # It makes no predictions for single records.
         return known
     return replace(
         known,

@@ -1,7 +1,7 @@
-"""A seat's part in a cross-industry task: post digests, hand messages over, read the others', and publish the result.
+"""The job role of a party in a linked analysis: post digests, exchange the messages, and publish the result.
 
-`fabric_fl.analyses.linked` defines the messages. Everything follows from the masking key and the table, so that a
-process that was killed begins again, sends the same, and goes on where the others wait for it.
+`fabric_fl.analyses.linked` defines the messages. They follow from the masking key and the table, so a process that was
+killed starts again, sends the same messages, and catches up with the other parties.
 """
 
 from __future__ import annotations
@@ -35,23 +35,23 @@ from fl_chaincode.training.mpc_messages import seats
 
 logger = logging.getLogger(__name__)
 
-_HANDED_OVER_S = 10.0
-"""How long a message may be missing in its author's store: it is there right after the ledger has its digest."""
-_LOOK_S = 0.02
+_MESSAGE_TIMEOUT_S = 10.0
+"""How long to wait for a message in its author's store, where it arrives just after its digest is posted."""
+_POLL_INTERVAL_S = 0.02
 _READ_S = 5.0
-"""For how long messages stay once a task has ended without a result: who is slower reads from them why."""
-_MOST_DISPUTES = 2
+"""How long messages are kept after a task has ended without a result, so that slower parties can find out why."""
+_MAX_DISPUTES = 2
 
 
 class CrossingRole:
-    """Act for an organisation that has a seat in a cross-industry task.
+    """Acts for an organisation that is one of the four parties of a linked analysis.
 
     Attributes:
-        fault: Why the task cannot go on; None while it can.
+        fault: The error that stops the task; None while it can continue.
 
     Args:
-        participation: The organisation's means.
-        masked: Joins with a key, and hands the final update over.
+        participation: The organisation's job context.
+        masked: The secure aggregation role, which joins with a masking key and provides the members' keys.
     """
 
     def __init__(self, participation: JobContext, masked: MaskedRole) -> None:
@@ -81,7 +81,7 @@ class CrossingRole:
             return False
         if status.due("masks:Join"):
             self._part.trainer.check(self._part.training, self._part.models.read(status.head.j))
-            self._brought()  # what does not fit is told before the others wait for it
+            self._brought()  # Report an unsuitable table before the others wait for this party.
             self._masked.join(status)
             return True
         published = status.reveals.get(me)
@@ -104,7 +104,7 @@ class CrossingRole:
     # ---------------------------------------------------------------- exchanges
 
     def _go_on(self, round_: Round) -> bool:
-        """Do all that can be done without the others; return whether anything was."""
+        """Run exchanges until one waits for another party; return whether anything was done."""
         if self._round != round_.number and not self._begin(round_):
             return False
         acted = False
@@ -118,14 +118,14 @@ class CrossingRole:
                 self._missing = len(answer.missing)
                 return acted
             if answer.differs:
-                self._dispute(round_, joined("; ", (_told(name, who) for name, who in answer.differs.items())))
+                self._dispute(round_, joined("; ", (_discrepancy(name, who) for name, who in answer.differs.items())))
                 return True
             self._take(round_, exchange, answer)
             acted = True
         return acted
 
     def _begin(self, round_: Round) -> bool:
-        """Sit down for a round: with a key that is in this folder, and with the table."""
+        """Start the protocol for a round; return False if the masking keys are not available."""
         masking = self._masked.members()
         if masking is None:
             return False
@@ -133,7 +133,7 @@ class CrossingRole:
         opened = self._masked.opened(round_.number)
         entry = part.journal.update(round_.number)
         self._round, self._posted, self._exchange = round_.number, 0, None
-        if entry is not None and entry.opened == opened:  # killed when all was computed
+        if entry is not None and entry.opened == opened:  # The result was computed before a restart.
             self._publish(round_)
             return True
         joint = joint_of(part.task.model.kind, part.task.model.architecture, part.task.data)
@@ -145,14 +145,14 @@ class CrossingRole:
         return True
 
     def _brought(self) -> Brought | None:
-        """Return what this organisation brings; its table is read once."""
+        """Return this organisation's input. Its table is read only once."""
         if self._read is None:
             trainer = cast("CrossingTrainer", self._part.trainer)  # the adapter of this role's kinds
             self._read = (trainer.brought(self._part.training, self._part.msp_id),)
         return self._read[0]
 
     def _post(self, round_: Round, exchange: Exchange, answer: Exchanged) -> Exchanged:
-        """Post the digests of an exchange, then hand its messages over; those of before a restart must be the same."""
+        """Post an exchange's digests, then store its messages. After a restart they must match those posted before."""
         part, me = self._part, self._part.msp_id
         written = {name: np.ascontiguousarray(numbers.astype("<u8")) for name, numbers in exchange.written.items()}
         digests = {name: hashlib.sha256(numbers.data).hexdigest() for name, numbers in written.items()}
@@ -179,7 +179,7 @@ class CrossingRole:
         return answer if before is not None else part.ledger.exchange(round_.task, round_.number, exchange.number)
 
     def _take(self, round_: Round, exchange: Exchange, answer: Exchanged) -> None:
-        """Read what this seat needs of an exchange, and go on to the next one, or publish the result."""
+        """Fetch this party's messages of an exchange, then advance to the next exchange or publish the result."""
         names = seats(round_)
         digests = {name: digest for record in answer.records for name, digest in record.digests.items()}
         sizes = {name: size for record in answer.records for name, size in record.sizes.items()}
@@ -190,7 +190,7 @@ class CrossingRole:
             name: self._fetch(digests[name], sizes[name], [names[seat] for seat in writers(name)])
             for name in exchange.wanted
         }
-        assert self._steps is not None  # an exchange comes from there
+        assert self._steps is not None  # They produced this exchange.
         try:
             self._exchange = self._steps.send(Received(messages, sizes, digests))
         except StopIteration as end:
@@ -199,7 +199,7 @@ class CrossingRole:
             self._publish(round_)
 
     def _fetch(self, digest: str, size: int, authors: list[str]) -> UInt64:
-        deadline = time.monotonic() + _HANDED_OVER_S
+        deadline = time.monotonic() + _MESSAGE_TIMEOUT_S
         while True:
             try:
                 path = self._part.reader.fetch(digest, size, authors)
@@ -207,12 +207,12 @@ class CrossingRole:
             except BlobUnavailableError:
                 if time.monotonic() >= deadline:
                     raise
-            time.sleep(_LOOK_S)
+            time.sleep(_POLL_INTERVAL_S)
 
     # ---------------------------------------------------------------- the result
 
     def _record(self, round_: Round, outcome: Outcome) -> None:
-        """Write the update into the journal before the ledger hears of it."""
+        """Write the update into the journal before it is published on the ledger."""
         part = self._part
         tensors = [(name, outcome.pieces[name].view(np.int64)) for name in sorted(outcome.pieces)]
         if outcome.beta is not None:
@@ -230,21 +230,21 @@ class CrossingRole:
         part.done("submitted", round_.number)
         hand_over(self._part, round_.number, entry.digest)
 
-    # ---------------------------------------------------------------- lies, and the end
+    # ---------------------------------------------------------------- disputes, and the end
 
     def _dispute(self, round_: Round, told: str) -> None:
-        """Note that this round cannot come to a result, and say whose fault it can be."""
+        """Mark the round as disputed, and notify the organisation of the parties that may be at fault."""
         self._disputed = round_.number
         self._exchange = self._steps = None
         self._tell(f"{round_.task}: " + told)
 
     def _stop(self, status: TaskStatus) -> bool:
-        """Vote for the end of a round in which somebody lies, or of a task that cannot go on."""
+        """Vote to abort a disputed round, or to cancel a task that cannot continue; return whether a step was taken."""
         part, round_ = self._part, status.round
         if part.msp_id not in round_.validators:
             return False
-        if self.fault is not None or round_.number >= _MOST_DISPUTES:
-            # each disputed round has shown a liar sums of other columns
+        if self.fault is not None or round_.number >= _MAX_DISPUTES:
+            # Each disputed round may have revealed sums of the others' columns to a dishonest party.
             if part.msp_id in status.cancel_wanted_by:
                 return False
             part.ledger.cancel_task(part.task.id)
@@ -262,7 +262,7 @@ class CrossingRole:
         return False
 
     def _end(self, status: TaskStatus) -> None:
-        """Say why a task has ended without a result, and remove the messages, which nobody needs any more."""
+        """Record why a task has ended without a result, and delete its messages."""
         if status.head.status == CANCELLED:
             if self.fault is None:
                 self.fault = self._why(status)
@@ -273,7 +273,7 @@ class CrossingRole:
             self._round, self._read = 0, None
 
     def _why(self, status: TaskStatus) -> FabricFLError | None:
-        """Return why the others have ended the task, as far as that can be seen here."""
+        """Return the error for which the other parties ended the task; None if it cannot be determined here."""
         task, exchange = status.task.id, self._exchange
         if self._disputed:
             return CrossingError(
@@ -293,7 +293,7 @@ class CrossingRole:
             )
         try:
             if not (answer.missing or answer.differs):
-                self._take(status.round, exchange, answer)  # from which they have seen it
+                self._take(status.round, exchange, answer)  # This raises the error that the others saw.
         except CrossingError as error:
             return error
         except (MessageError, BlobUnavailableError, LedgerRefused) as error:
@@ -305,7 +305,7 @@ class CrossingRole:
 
 
 def forget_messages(part: JobContext, rounds: int) -> None:
-    """Remove the messages of a task's rounds from the own store."""
+    """Delete the messages of a task's rounds from the organisation's store."""
     for number in range(1, rounds + 1):
         following = 1
         while records := part.ledger.exchange(part.task.id, number, following).records:
@@ -314,7 +314,7 @@ def forget_messages(part: JobContext, rounds: int) -> None:
             following += 1
 
 
-def _told(name: str, authors: tuple[str, ...]) -> str:
+def _discrepancy(name: str, authors: tuple[str, ...]) -> str:
     if len(authors) == 1:
         return called(authors[0]) + f" has left out {name}"
     return all_of(authors) + f" have computed {name} differently"

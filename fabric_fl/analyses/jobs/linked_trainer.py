@@ -1,4 +1,4 @@
-"""Take part in a cross-industry task: with columns of one's own, or with none."""
+"""The trainer adapter for linked analyses, whether an organisation contributes columns or only computes."""
 
 from __future__ import annotations
 
@@ -33,10 +33,10 @@ logger = logging.getLogger(__name__)
 
 
 class CrossingTrainer:
-    """Bring an organisation's columns into a cross-industry task.
+    """Provides an organisation's columns to a linked analysis.
 
     Args:
-        trainer: Whose table is read; a `NoData` where the organisation brings none.
+        trainer: The trainer whose table is read; a `NoData` if the organisation has no columns.
         private: The organisation's private folder.
     """
 
@@ -46,20 +46,20 @@ class CrossingTrainer:
         self._studies = DifferencingGuard(private)
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Refuse a model that is not of this regression."""
+        """Reject a model whose size does not match this regression."""
         if model.tensors.size != BYTES * Layout.of(_joint(task)).size:
             raise ModelError("the model does not have the totals of its regression", code="FL-MODEL-SHAPE")
 
     def num_examples(self, _task: TrainingTask) -> int:
-        """Return 1: all seats weigh the same."""
+        """Return 1, because all parties have the same weight."""
         return 1
 
     def brought(self, task: TrainingTask, owner: str) -> Brought | None:
-        """Return what this organisation brings; None for one that computes along.
+        """Return this organisation's input; None if it contributes no columns.
 
         Raises:
-            DataError: Its table is missing, does not fit, or is another than before (FL-DATA-CHANGED).
-            CrossingError: Its columns cannot take part.
+            DataError: The table is missing, does not fit, or has changed (FL-DATA-CHANGED).
+            CrossingError: A column has extreme values, or singles people out.
         """
         joint = _joint(task)
         part = joint.crossing.part(owner)
@@ -99,18 +99,18 @@ class CrossingTrainer:
         return brought
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
-        """Refuse: four seats compute the result together."""
+        """Raise `ModelError`, because only the four parties together can compute the result."""
         raise ModelError(f"no organisation can train its own model for {task.id}", code="FL-MODEL-KIND")
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
-        """Return nothing: nobody has the columns to measure the result on."""
+        """Return no metrics, because no organisation has all the columns."""
         return {}
 
     def close(self) -> None:
-        """Nothing was started."""
+        """Do nothing, because this trainer holds no resources."""
 
     def _taking_part(self, task: TrainingTask, records: Table) -> Table:
-        """Return the records without those whom the difference to an earlier study would show.
+        """Return the records without those that a comparison with an earlier analysis could expose.
 
         Raises:
             DataError: The table has changed since the task began (FL-DATA-CHANGED), or differs too little from that of
@@ -137,7 +137,7 @@ class CrossingTrainer:
         return records.take(choice.taken)
 
     def _require_same(self, task: TrainingTask, brought: Brought) -> None:
-        """Refuse other records than those with which the task began, in whatever order the file has them."""
+        """Reject records that differ from those with which the task began, regardless of their order."""
         rows = np.ascontiguousarray(brought.columns.T.astype("<u8"))
         records = sorted(repr((keys, row.tobytes())) for keys, row in zip(brought.keys, rows, strict=True))
         digest = hashlib.sha256("\n".join(records).encode()).hexdigest()
@@ -168,5 +168,5 @@ def describe_crossing(request: ModelRequest) -> ModelDescription:
 
 
 def crossing_results(task: TrainingTask, model: ModelBlob) -> Report:
-    """Return what a committed model says."""
+    """Return the results of a committed model."""
     return report_of(_joint(task), committed_numbers(model))

@@ -1,4 +1,4 @@
-"""Studies as kinds of models: what a task file asks for, and what a committed model says."""
+"""Analyses as model kinds: the functions that describe a new task, and report on or predict from its models."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from hlf.osutil.strictyaml import Field
 
 
 def describe_study(request: ModelRequest) -> ModelDescription:
-    """Describe the study that a task file asks for. What was counted is checked as soon as it is there.
+    """Return the model description for an analysis in a task file, after checking any initial counts.
 
     Raises:
         StudyError: The study does not fit the schema, or too few people were counted for it.
@@ -43,7 +43,7 @@ def describe_study(request: ModelRequest) -> ModelDescription:
     if isinstance(study, Trees):
         loss = "mean_squared_error" if study.target.kind == "number" else "binary_crossentropy"
     task: dict[str, Any] = {"rounds": study.rounds}
-    return ModelDescription(request.kind, study.architecture, loss, _nothing_yet(study), task)
+    return ModelDescription(request.kind, study.architecture, loss, _initial_model(study), task)
 
 
 def requested_study(kind: str, options: Mapping[str, Any], terms: DataSpec, organisations: int) -> Study:
@@ -57,38 +57,40 @@ def requested_study(kind: str, options: Mapping[str, Any], terms: DataSpec, orga
 
 
 def describe_again(task: Task, organisations: int) -> ModelDescription:
-    """Describe the same study for another number of organisations.
+    """Return the model description that repeats a task's analysis for this number of organisations.
 
     Raises:
-        StudyError: An earlier version has made it, whose programs kept no notes of whom it has read; or it may have.
+        StudyError: The task is, or may be, from an earlier version that did not record which patients it read.
     """
     options = {**json.loads(task.model.architecture), "organisations": organisations}
     terms = DataSpec.from_text(task.data or "")
     study = read_study(task.model.kind, json.dumps(options), terms)
-    if isinstance(study, Trees):  # those of earlier versions look like new ones with `strict: false`
-        noted, made = study.strict, f"the trees of {task.id} are not strict, as in earlier versions"
+    if isinstance(study, Trees):  # Trees of earlier versions look like new ones with `strict: false`.
+        has_notes, origin = study.strict, f"the trees of {task.id} are not strict, as in earlier versions"
     else:
-        noted, made = "v" in options or has_rounded_counts(terms.counted), f"{task.id} was made by an earlier version"
-    if not noted:
+        has_notes, origin = (
+            "v" in options or has_rounded_counts(terms.counted),
+            f"{task.id} was made by an earlier version",
+        )
+    if not has_notes:
         raise StudyError(
-            f"{made}, which did not record the patients of an analysis, so new ones cannot be recognised",
+            f"{origin}, which did not record the patients of an analysis, so new ones cannot be recognised",
             remedy="Start a new analysis with a task file: `fabric-fl task create FILE`. "
             "That one can be repeated, unless it says `strict: false`.",
         )
-    return ModelDescription(task.model.kind, study.architecture, task.model.loss, _nothing_yet(study))
+    return ModelDescription(task.model.kind, study.architecture, task.model.loss, _initial_model(study))
 
 
-def _nothing_yet(study: Study) -> ModelBlob:
+def _initial_model(study: Study) -> ModelBlob:
     return ModelBlob(Tensors.in_order([("sums", np.zeros(study.size, np.float32))]))
 
 
 def study_of(task: TrainingTask) -> Study:
-    """Return the study that a task is.
+    """Return the `Study` that computes a task.
 
     Raises:
-        ModelError: The task does not say what the columns of a table mean, or others take part than the study counts
-            with.
-        StudyError: It does not fit them.
+        ModelError: The task has no schema, or a different number of organisations than its analysis expects.
+        StudyError: The analysis does not fit the schema.
     """
     if task.data is None:
         raise ModelError("this task has no schema, so it cannot read a table", code="FL-MODEL-SHAPE")
@@ -125,23 +127,23 @@ def committed_numbers(model: ModelBlob) -> Model:
 
 
 def study_outputs(task: TrainingTask, model: ModelBlob, terms: DataSpec, table: Table) -> dict[str, Array]:
-    """Return what a study says of a table's records, by name."""
+    """Return an analysis's predictions for a table's records, by output name."""
     return dict(study_of(task).outputs(committed_numbers(model), table))
 
 
 def study_needs(task: TrainingTask) -> tuple[str, ...]:
-    """Return the columns without which a study says nothing of a record."""
+    """Return the columns that a record needs for a prediction."""
     return study_of(task).needed
 
 
 def study_reads(task: TrainingTask) -> tuple[str, ...]:
-    """Return the columns that a study reads of a new record: nobody knows yet how long a patient will be watched."""
+    """Return the columns that a prediction reads. A new record has no outcome or follow-up time yet."""
     study = study_of(task)
     return tuple(dict.fromkeys((*study.columns_read, *study.needed)))
 
 
 def study_results(task: TrainingTask, model: ModelBlob) -> Report:
-    """Return what a committed model says."""
+    """Return the results of a committed model."""
     return study_of(task).report(committed_numbers(model))
 
 
@@ -181,7 +183,7 @@ def has_planned_options(task: Task, options: Mapping[str, Any], terms: DataSpec)
 
 
 def _without_version(fields: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a study's options without what says which version of its program computes it."""
+    """Return a study's options without those that only mark its version."""
     return {name: value for name, value in fields.items() if name not in ("v", FLOW)}
 
 

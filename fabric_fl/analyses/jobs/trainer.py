@@ -1,4 +1,4 @@
-"""Take part in a study: send sums over an organisation's own table, in digits that a round adds up exactly."""
+"""The trainer adapter for analyses: it sends totals over an organisation's table, as digits that add exactly."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ logger = logging.getLogger(__name__)
 
 
 class SumsTrainer:
-    """Send an organisation's sums instead of an update, for all kinds of studies.
+    """A trainer that sends an organisation's totals as its update, for every kind of `Study`.
 
-    The same call sends the same bytes, also after a restart: their secret part follows from a key in the private
-    folder. The records stay the same for the whole task, because the difference of two rounds would tell of those that
-    changed. Whose records take part depends on earlier studies, too: see `earlier`.
+    The same call sends the same bytes, also after a restart, because their secret part follows from a key in the
+    private folder. The records stay the same for the whole task, because the difference of two rounds would reveal
+    those that changed. Which records are included also depends on earlier analyses: see `DifferencingGuard`.
 
     Args:
-        trainer: Whose table is read. One that was given arrays has none.
+        trainer: The trainer whose table is read. A trainer that was given arrays has no table.
         private: The organisation's private folder.
     """
 
@@ -47,7 +47,7 @@ class SumsTrainer:
         self._told: set[str] = set()
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
-        """Refuse arrays, a table that does not fit, and one that has changed since the task began."""
+        """Reject arrays, a table that does not fit, and a table that has changed since the task began."""
         study, _, _ = self._records(task)
         if model.tensors.size != study.size:
             raise ModelError("the model does not have the totals of its analysis", code="FL-MODEL-SHAPE")
@@ -67,14 +67,14 @@ class SumsTrainer:
         self.check(task, model)
         self._begin(task)
         study, records, _ = self._records(task)
-        with ThreadpoolController().limit(limits=1, user_api="blas"):  # more threads add in another order
+        with ThreadpoolController().limit(limits=1, user_api="blas"):  # Threads would change the order of addition.
             totals = study.totals(records, numbers_of(model))
         digits = study.digits(totals, secret_bytes(self._private, seed, study.secrets))
         (name,) = model.tensors.names
         return TrainResult(Tensors({name: model.tensors[name].astype(np.float64) - digits}), 1)
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
-        """Return how far a study has come; of trees, what they are worth on the holdout."""
+        """Return an analysis's progress metrics; for trees, their loss and metrics on the held-out records."""
         study = study_of(task)
         if not isinstance(study, Trees):
             numbers = numbers_of(model)
@@ -88,7 +88,7 @@ class SumsTrainer:
         return {"loss": float(np.logaddexp(0.0, against).mean()), **measured}
 
     def holdout_answers(self, task: TrainingTask, model: ModelBlob) -> tuple[Array, Array]:
-        """Return what trees say of each complete held-out record, and the answers: other models need all values."""
+        """Return the trees' predictions and the outcomes for the complete held-out records, as other models use."""
         study = study_of(task)
         if not isinstance(study, Trees):
             raise DataError("this analysis uses all records", code="FL-DATA-HOLDOUT")
@@ -100,7 +100,7 @@ class SumsTrainer:
     def _held_out(
         self, task: TrainingTask, model: ModelBlob, study: Trees, *, complete: bool = False
     ) -> tuple[Float64, Float64]:
-        """Return what trees add up to for each held-out record, and the answers."""
+        """Return the trees' margin and the outcome of each held-out record."""
         _, _, kept = self._records(task)
         if complete and kept is not None:
             kept = kept.take(kept.complete())
@@ -109,7 +109,7 @@ class SumsTrainer:
         return study.margins_of(numbers_of(model), kept), study.answers(kept)
 
     def close(self) -> None:
-        """Nothing was started."""
+        """Do nothing, because this trainer holds no resources."""
 
     def _records(self, task: TrainingTask) -> tuple[Study, Table, Table | None]:
         """Return the study, the records that take part in it, and those that are held out."""
@@ -117,7 +117,7 @@ class SumsTrainer:
         return part.study, part.records, part.kept
 
     def _own_part(self, task: TrainingTask) -> OwnPart:
-        """Return the organisation's part; the first time, tell it what it should know."""
+        """Return the organisation's records for a task, and log each disclosure notice once."""
         if self._read is not None and self._read[0] == task:
             return self._read[1]
         if self.table is None:
@@ -138,7 +138,7 @@ class SumsTrainer:
         return part
 
     def _begin(self, task: TrainingTask) -> None:
-        """Record whom the analysis reads, before its first totals are sent."""
+        """Record which patients the analysis reads, before its first totals are sent."""
         with self._studies.locked():
             if not self._record(task):  # Another analysis has begun meanwhile.
                 self._read = None

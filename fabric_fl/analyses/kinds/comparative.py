@@ -1,4 +1,4 @@
-"""What regressions and survival analyses have in common: they compare groups, and say what may explain a difference."""
+"""The base class of analyses that compare groups (regressions and survival): headline, cautions and design checks."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ class Comparing(Analysis):
         )
 
     def title(self, report: Report) -> str:
-        """Return whose records the result is from."""
+        """Return a sentence with the numbers of records and organisations behind the result."""
         return f"{report.title.removeprefix(f'{self.target.name}: ').rstrip('.')}."
 
     def _ratios(self, findings: Findings) -> Iterator[str]:
@@ -203,7 +203,7 @@ class Comparing(Analysis):
 
     def _checks(self, findings: Findings, report: Report, headline: Headline, look: Look) -> Iterator[tuple[str, bool]]:
         if headline.p is not None:
-            yield _chance(headline.p), headline.p < look.limit
+            yield _p_value_meaning(headline.p), headline.p < look.limit
         column, subgroups = findings.column, findings.subgroups
         if column and column.organisations_p is not None and column.organisations_p >= SIGNIFICANT:
             yield (
@@ -284,8 +284,7 @@ def _were(columns: Sequence[str], *, is_question: bool = False) -> str:
     return f"{capitalised(verb)} {names(columns)}" if is_question else f"{names(columns)} {verb}"
 
 
-def _chance(p: float) -> str:
-    """Return what a p-value means."""
+def _p_value_meaning(p: float) -> str:
     often = (
         "fewer than 1 of 1,000" if p < 0.001 else f"{p * 1000:.0f} of 1,000" if p < 0.0995 else f"{p * 100:.0f} of 100"
     )

@@ -1,4 +1,4 @@
-"""Which sentence states a result. The first rule that applies decides, and docs/results.md lists them in order."""
+"""The rules that choose a result's headline sentence. The first that applies decides; docs/results.md lists them."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ FEW = 10
 
 @dataclass(frozen=True)
 class Measure:
-    """What an analysis compares.
+    """The outcome and effect measure of an analysis, for wording its result.
 
     Attributes:
-        outcome: Its name in a sentence.
+        outcome: Name of the outcome in a sentence.
         effect: What a coefficient is called.
         is_risk: Whether groups have risks; otherwise they have means.
         is_timed: Whether the outcome is a time to an event.
@@ -48,7 +48,7 @@ class Measure:
         return f"the {'risk' if self.is_risk else 'mean'} of {self.outcome}{within}"
 
     def scale(self, *comparisons: Comparison, difference: Estimate | None = None, is_shown: bool = False) -> Scale:
-        """Return how the numbers of these comparisons are rounded if they stand side by side."""
+        """Return the common rounding for the numbers of these comparisons."""
         estimates = [group.estimate for comparison in comparisons for group in comparison.groups]
         if self.is_risk:
             return Scale.of_risks([estimate.value for estimate in estimates], difference, is_shown=is_shown)
@@ -63,11 +63,11 @@ class Measure:
 
 @dataclass(frozen=True)
 class Wording:
-    """Chooses the sentence for some findings.
+    """Chooses the headline sentence for an analysis's findings.
 
     Attributes:
-        findings: The numbers.
-        measure: What is compared.
+        findings: The analysis's results as numbers.
+        measure: The outcome and effect measure.
         schema: What the columns mean.
         limit: The p-value below which a difference counts.
         is_causal: Whether the sentence may name the column in question as the cause.
@@ -117,13 +117,13 @@ class Wording:
         yes = min(yes, self.findings.outcomes or yes)  # It is rounded, and the number of all outcomes is not.
         other_yes = max(0, (self.findings.outcomes or 0) - yes)
         other_no = max(0, self.findings.records - yes - no - other_yes)
-        if yes and no:  # then all others have the same outcome, whatever rounding has left
+        if yes and no:  # Then all others have the same outcome, whatever the rounded counts say.
             other_yes, other_no = (0, other_yes + other_no) if other_yes < other_no else (other_yes + other_no, 0)
         named = self.schema.column(column.name)
         others = with_level(named, effect.against) if len(_compared(column)) == 1 else "others"
         return Headline(
-            f"{capitalised(self.measure.outcome)} occurred in {_of(yes, no)} {self._people} "
-            f"{with_level(named, effect.level)}, and in {_of(other_yes, other_no)} {others}.",
+            f"{capitalised(self.measure.outcome)} occurred in {_count_phrase(yes, no)} {self._people} "
+            f"{with_level(named, effect.level)}, and in {_count_phrase(other_yes, other_no)} {others}.",
             "The data do not show how much the risk differs.",
         )
 
@@ -370,6 +370,6 @@ def _compared(column: ColumnFindings) -> list[Effect]:
     return [effect for effect in column.effects if effect.level != NOT_KNOWN]
 
 
-def _of(yes: int, no: int) -> str:
+def _count_phrase(yes: int, no: int) -> str:
     """Return in how many of a group an outcome occurred."""
     return f"about {yes:,} of {yes + no:,}" if yes and no else f"{'all' if yes else 'none'} of about {yes + no:,}"

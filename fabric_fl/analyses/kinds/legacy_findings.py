@@ -1,4 +1,4 @@
-"""Findings from the table of a regression that has none: one without a version, or a linked one."""
+"""Derive `Findings` from the results table of a first-generation or linked regression, which provides none."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ Record = Mapping[str, Any]
 
 
 def findings_in(report: Report, kind: str, columns: Sequence[str], about: str) -> Findings:
-    """Return what a table says. It has no covariance, so tests of several rows use Bonferroni's correction.
+    """Return the findings in a results table. Without a covariance, tests of several rows use Bonferroni's rule.
 
     Args:
-        report: The table.
+        report: The regression's report.
         kind: The kind of regression.
         columns: The columns of the model, without interactions.
         about: The column that the plan asks about; "" for none.
@@ -33,7 +33,7 @@ def findings_in(report: Report, kind: str, columns: Sequence[str], about: str) -
         other: p
         for other in columns
         if other != about
-        and (p := _together([*rows.get((about, other), ()), *rows.get((other, about), ())])) is not None
+        and (p := _bonferroni_p([*rows.get((about, other), ()), *rows.get((other, about), ())])) is not None
     }
     clearest = min(holm(interactions).items(), key=lambda pair: pair[1], default=None)
     facts = report.facts
@@ -68,7 +68,7 @@ def _column_of(factor: str, columns: Sequence[str]) -> str:
 
 def _column(name: str, rows: Sequence[Record], squares: Sequence[Record]) -> ColumnFindings:
     effects = tuple(_effect(name, record) for record in rows)
-    return ColumnFindings(name, effects, p=_together([*rows, *squares]), has_square=bool(squares))
+    return ColumnFindings(name, effects, p=_bonferroni_p([*rows, *squares]), has_square=bool(squares))
 
 
 def _effect(name: str, record: Record) -> Effect:
@@ -80,6 +80,6 @@ def _effect(name: str, record: Record) -> Effect:
     return replace(effect, estimate=Estimate(value, record["low"], record["high"], record["standard_error"]))
 
 
-def _together(rows: Iterable[Record]) -> float | None:
+def _bonferroni_p(rows: Iterable[Record]) -> float | None:
     known = [record["p"] for record in rows if record["p"] is not None]
     return min(1.0, len(known) * min(known)) if known else None

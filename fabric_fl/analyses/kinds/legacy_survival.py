@@ -17,7 +17,7 @@ from fabric_fl.data.spec import DataSpec
 
 Steps = Sequence[Mapping[str, Any]]
 
-_OBSERVED = 20  # Fewer people say little about a group's risk.
+_MIN_AT_RISK = 20  # Fewer people say little about a group's risk.
 _YEARS = {"days": 365.25, "weeks": 52.18, "months": 12.0, "years": 1.0}
 
 
@@ -28,13 +28,15 @@ def is_pooled(report: Report) -> bool:
 
 
 def pooled_risks(terms: DataSpec, report: Report) -> str:
-    """Return how many had no event at the latest round time at which enough were observed; "" if there is none."""
+    """Return a sentence with each group's survival at the latest well-observed round time; "" if there is none."""
     groups = _groups(report)
     time = latest_time(list(groups.values()), report.header[-1].partition(", ")[2])
     if time is None:
         return ""
     order = sorted(groups, key=lambda group: not group.endswith(": yes"))
-    shares = [f"{100 * _share(groups[group], time.value):.0f} in 100{_whose(terms, group)}" for group in order]
+    shares = [
+        f"{100 * _survival_at(groups[group], time.value):.0f} in 100{_group_phrase(terms, group)}" for group in order
+    ]
     return f"After {duration(time)}, {listed(shares)} {had_none(terms.schema.target)}."
 
 
@@ -50,7 +52,7 @@ def pooled_warning(report: Report) -> Iterator[str]:
 def latest_time(groups: Sequence[Steps], unit: str) -> Time | None:
     """Return the latest round time until which enough people of each group were observed."""
     last = min(
-        max((step["time"] for step in steps if step.get("watched", step["at_risk"]) >= _OBSERVED), default=0.0)
+        max((step["time"] for step in steps if step.get("watched", step["at_risk"]) >= _MIN_AT_RISK), default=0.0)
         for steps in groups
     )
     for name, length in (("years", _YEARS.get(unit, 0.0)), ("months", _YEARS.get(unit, 0.0) / 12)):
@@ -70,14 +72,14 @@ def _groups(report: Report) -> dict[str, list[Mapping[str, Any]]]:
     return groups
 
 
-def _whose(terms: DataSpec, group: str) -> str:
-    """Return who is in a group, which the table calls "therapy: yes" or "all"."""
+def _group_phrase(terms: DataSpec, group: str) -> str:
+    """Return a phrase such as " with therapy" for a group that the table calls "therapy: yes"; "" for "all"."""
     column = next((column for column in terms.schema.features if group.startswith(f"{column.name}: ")), None)
     return "" if column is None else f" {with_level(column, group.removeprefix(f'{column.name}: '))}"
 
 
-def _share(steps: Steps, time: float) -> float:
-    """Return the share without an event at a time. Within a step of a life table, events are taken to be even."""
+def _survival_at(steps: Steps, time: float) -> float:
+    """Return the survival probability at a time, interpolated linearly within a step of a life table."""
     if "watched" in steps[0]:
         times, shares = zip((0.0, 1.0), *((step["time"], step["survival"]) for step in steps), strict=True)
         return float(np.interp(time, times, shares))

@@ -1,4 +1,4 @@
-"""Regressions over columns of the same people that different organisations hold."""
+"""The wording of linked regressions, whose columns about the same people are held by different organisations."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from fabric_fl.data.labels import spoken
 
 
 class _Linked(Regression):
-    """What linking changes. `analyses.linked` computes it, and no `Study`."""
+    """The wording that differs for a linked regression, which `analyses.linked` computes without a `Study`."""
 
     has_calculator = reveals_categories = False
 
@@ -47,8 +47,8 @@ class _Linked(Regression):
 
 
 class LinkedLinear(_Linked, Linear):
-    """Compares the means of a number."""
+    """Describes a linked linear regression, which compares the means of a number."""
 
 
 class LinkedLogistic(_Linked, Logistic):
-    """Compares the risks of a yes-or-no outcome."""
+    """Describes a linked logistic regression, which compares the risks of a yes-or-no outcome."""

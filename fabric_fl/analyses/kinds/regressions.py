@@ -1,4 +1,4 @@
-"""Linear, logistic, Poisson and Cox regression."""
+"""The wording of linear, logistic, Poisson and Cox regressions: plan, result, methods and limitations."""
 
 from __future__ import annotations
 
@@ -36,11 +36,11 @@ _OTHER_WORDS = {"up", "until", "to", "of", "in", "observed", "then"}
 
 
 class Regression(Comparing):
-    """What all regressions have in common.
+    """The base class that describes a regression in words.
 
     Attributes:
-        name: What a paper calls it.
-        study: What computes its tasks that have a version.
+        name: Name of the method in a paper.
+        study: The class that computes tasks with a version `v`.
         sandwich: The name of its robust standard errors.
     """
 
@@ -194,7 +194,7 @@ class Regression(Comparing):
 
 
 class Linear(Regression):
-    """Compares the means of a number."""
+    """Describes a linear regression, which compares the means of a number."""
 
     name, effect, sandwich = "Linear regression", "difference", "HC1"
     study = families.Linear
@@ -206,7 +206,7 @@ class Linear(Regression):
 
 
 class Logistic(Regression):
-    """Compares the risks of a yes-or-no outcome."""
+    """Describes a logistic regression, which compares the risks of a yes-or-no outcome."""
 
     name, effect = "Logistic regression", "odds ratio"
     study = families.Logistic
@@ -255,7 +255,7 @@ class Logistic(Regression):
 
 
 class Poisson(Regression):
-    """Compares the means of a count."""
+    """Describes a Poisson regression, which compares the means of a count."""
 
     name, effect = "Poisson regression", "rate ratio"
     study = families.Poisson
@@ -273,7 +273,7 @@ class Poisson(Regression):
 
 
 class Cox(Regression):
-    """Compares the times until an event."""
+    """Describes a Cox regression, which compares the times until an event."""
 
     name, effect, sandwich = "Cox regression", "hazard ratio", "Lin and Wei"
     study = families.Cox
@@ -296,7 +296,7 @@ class Cox(Regression):
         headline, curves = super().answer(report, context), context.curves
         if self.findings(report).curves or curves is None or not curves.records or not is_pooled(curves):
             return headline
-        # An earlier version has no risks of its own, only the pooled curves of a second task.
+        # An earlier version has no risks, only the pooled curves of a second task.
         people = f"{headline.people} {pooled_risks(self.terms, curves)}".strip()
         return replace(headline, people=people, cautions=(*headline.cautions, *pooled_warning(curves)))
 

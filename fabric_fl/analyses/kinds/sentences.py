@@ -16,7 +16,7 @@ COUNTED_TWICE = "A person who is in the records of two organisations is counted 
 _BASES = (100, 1_000, 10_000, 100_000)
 _MOST_DECIMALS = 8
 _INTERVENTIONS = "anaesthesia analgesia diet dressing gargle regimen surgery therapy treatment vaccine"
-"""Names of columns whose level stands before them, as in "spinal anaesthesia"."""
+"""Names of columns whose level is written before the name, as in "spinal anaesthesia"."""
 
 
 def no_cause(outcome: str) -> str:
@@ -35,7 +35,7 @@ def p_text(p: float) -> str:
 
 
 def with_level(column: Column, level: str) -> str:
-    """Return who has a level, such as "without therapy", "with stage 2" or "with licorice gargle"."""
+    """Return the phrase for people with a level, such as "without therapy" or "with stage 2"."""
     name = spoken(column.name)
     if isinstance(column, YesNo) and level in ("yes", "no"):
         return f"with {name}" if level == "yes" else f"without {name}"
@@ -49,7 +49,7 @@ def with_level(column: Column, level: str) -> str:
 
 
 def who(column: Column, group: Group) -> str:
-    """Return who is in a group, such as "with therapy" or "with age 70 years"."""
+    """Return the phrase for the people in a group, such as "with therapy" or "with age 70 years"."""
     if not isinstance(column, Number) or group.number is None:
         return with_level(column, group.level)
     return f"with {spoken(column.name)} {group.number:,.{column.decimals}f} {column.unit or ''}".rstrip()
@@ -64,7 +64,7 @@ def duration(time: Time) -> str:
 
 
 def excludes_zero(estimate: Estimate) -> bool:
-    """Return whether an estimate has an interval that lies on one side of 0."""
+    """Return whether an estimate has a confidence interval that excludes 0."""
     return estimate.low is not None and estimate.high is not None and (estimate.low > 0 or estimate.high < 0)
 
 
@@ -87,7 +87,7 @@ class Scale:
     """How the numbers of one sentence are rounded and named.
 
     Attributes:
-        base: Risks are given per so many people; 0 for means.
+        base: Denominator in which risks are given, such as 100; 0 for means.
         decimals: The decimals of means.
         unit: What follows a mean, with a space before it.
         less: The word for a difference below 0.
@@ -105,7 +105,7 @@ class Scale:
         """Return the smallest base at which each risk is at least 5 and no end of a clear interval is 0.
 
         Args:
-            risks: Those that stand side by side.
+            risks: The risks that are shown together.
             difference: The difference of the two, if its interval is shown.
             is_shown: Whether the difference itself is shown. The base is then ten times as large if only that makes it
                 the difference of the rounded risks.

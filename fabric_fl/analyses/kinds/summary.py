@@ -1,4 +1,4 @@
-"""Descriptions of people: all together, or by group as in a journal's Table 1."""
+"""The wording of descriptive analyses: summary statistics, and Table 1 by group."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from fabric_fl.data.spec import DataSpec
 
 
 class Summary(Analysis):
-    """Means, proportions and correlations."""
+    """Describes summary statistics or a Table 1 in words."""
 
     is_test = False
     companion = -1

@@ -1,4 +1,4 @@
-"""Survival curves, and the log-rank test of whether groups differ."""
+"""The wording of survival analyses: Kaplan-Meier curves, and the log-rank test of whether groups differ."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from fabric_fl.data.spec import DataSpec
 
 
 class Survival(Comparing):
-    """Shows how many are without an event after each time."""
+    """Describes a survival analysis in words, and selects the class that computes each version."""
 
     is_risk = is_timed = True
     companion = 1

@@ -1,4 +1,4 @@
-"""Boosted trees."""
+"""The wording of gradient-boosted trees: plan, result, methods and limitations."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from fabric_fl.data.labels import spoken
 
 
 class BoostedTrees(Analysis):
-    """Predicts the target from histograms of the other columns."""
+    """Describes boosted trees, which predict the target from histograms of the other columns."""
 
     defaults: ClassVar = {"strict": True}  # so that no difference between two totals reveals a small group
     is_test = False

@@ -1,12 +1,12 @@
-"""Linear, logistic, Poisson and Cox regression from sums, equal to the analysis of pooled records.
+"""First-generation linear, logistic, Poisson and Cox regression by IRLS, for tasks without a version.
 
-A round adds up every organisation's sums at the coefficients that follow from the model before. The model holds these
-sums and nothing else: the next coefficients, their errors and every test are computed from it, by anybody and with the
-same result.
+A round adds all organisations' sums at the coefficients that follow from the model before. The model holds only these
+sums. Any member computes the next coefficients, their standard errors and every test from it, with the same result as
+an analysis of the pooled records.
 
 References:
-    Pregibon 1980, Goodness of Link Tests for Generalized Linear Models: the square of the prediction, as one more
-        column, must not add anything. It is sent along, and tested by its score.
+    Pregibon 1980, Goodness of Link Tests for Generalized Linear Models: the squared linear predictor is sent as one
+        more column, and tested by its score.
 """
 
 from __future__ import annotations
@@ -54,13 +54,13 @@ from fabric_fl.data.table import Table
 
 KINDS = (LINEAR, LOGISTIC, POISSON, COX)
 ROUNDS = 25
-"""At most. A study ends earlier when no coefficient moves by a hundred-thousandth of its standard error."""
+"""The maximum number of rounds. A fit ends earlier at a step of a hundred-thousandth of a standard error."""
 SETTLED = 1e-5
 
 _BITS = 40  # sums are sent in steps of 2^-40
-_BEYOND = 30.0  # standard errors of a scaled column; no data short of separation give such
-_STUCK = 300.0  # a coefficient that grows without end stays where its error is so large
-_SCALARS = 5  # records, log-likelihood, its constant, sums of answers and of their squares
+_SEPARATION_ERROR = 30.0  # A larger standard error of a scaled predictor indicates separation.
+_FREEZE_ERROR = 300.0  # A diverging coefficient is frozen once its standard error exceeds this.
+_SCALARS = 5  # records, log-likelihood, its constant, sums of outcomes and of their squares
 _FIELDS = ("coefficient", "standard_error", "ratio", "low", "high", "p")
 
 EMPTY, ALIKE = "too few in it", "alike"
@@ -68,21 +68,21 @@ EMPTY, ALIKE = "too few in it", "alike"
 
 @dataclass(frozen=True)
 class Fit:
-    """The coefficients of scaled columns.
+    """A fitted first-generation regression, on the standardised scale.
 
     Attributes:
-        records: How many went in.
-        total: The sum of the answers.
-        beta: Coefficients, `[columns]`; 0 where a column has none.
-        covariance: Of them.
-        why: By index, why a column has no coefficient.
-        rank: How many have one.
-        log_likelihood: At these coefficients; NaN where it is not known yet.
-        null: The same without any columns.
-        step: By how many standard errors the last round has moved the coefficients.
-        residual: Of a linear regression, the sum of squares that is left; of scaled answers.
-        squares: The sum of squares about the mean, likewise.
-        link: The p-value of the test whether the square of the prediction adds something; NaN where it is not known.
+        records: Number of included records.
+        total: Sum of the outcomes.
+        beta: Coefficients, `[columns]`; 0 for a predictor that has none.
+        covariance: Covariance matrix of the coefficients.
+        why: Reason why a predictor has no coefficient, by index.
+        rank: Number of predictors that have a coefficient.
+        log_likelihood: Log-likelihood at these coefficients; NaN if it is not known yet.
+        null: Log-likelihood of the model without predictors.
+        step: Length of the last round's step, in standard errors.
+        residual: In a linear regression, the residual sum of squares of the scaled outcomes.
+        squares: In a linear regression, the total sum of squares of the scaled outcomes about their mean.
+        link: P-value of the link test; NaN if it is not known.
     """
 
     records: int
@@ -128,11 +128,11 @@ class Regression(Study):
         self.fields |= {"columns": names} | {name: value for name, value in given.items() if value}
 
     def usable(self, table: Table) -> Table:
-        """Return the records that take part: with all values, and in groups of which sums may tell."""
+        """Return the records to include: those that are complete, and in groups that are large enough."""
         needed = [self.target.name, *([self.time] if self.time else [])]
         kept = complete(table, self.predictors.columns, needed)
         if self.time is not None and self.kind == POISSON:
-            kept &= table.values[self.time] > 0  # whoever was not observed cannot have been counted
+            kept &= table.values[self.time] > 0  # Nothing is counted in a person who was not observed.
         return table.take(in_large_groups(table, self.predictors.columns, kept))
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
@@ -140,17 +140,17 @@ class Regression(Study):
         beta = None if before is None else self.fit(before).beta
         total, answers = self._sums(table, beta)
         columns = len(self.predictors)
-        information, slope = total.information, total.slope
+        information, score = total.information, total.slope
         if self.penalty:
             share = self.penalty / self.organisations
             chosen = np.array([bool(term.factors) for term in self.predictors.terms])
             information[np.arange(columns), np.arange(columns)] += share * chosen
             if beta is not None:
-                slope[:columns] -= share * chosen * beta
-        moved = slope[:columns].copy()
+                score[:columns] -= share * chosen * beta
+        right_side = score[:columns].copy()
         if beta is not None:
-            moved += information[:columns, :columns] @ beta
-        triangles = [information[np.triu_indices(len(information))], moved, slope]
+            right_side += information[:columns, :columns] @ beta
+        triangles = [information[np.triu_indices(len(information))], right_side, score]
         if self.robust:
             triangles.append(total.spread[np.triu_indices(columns)])
         scalars = [len(table), total.log_likelihood, total.constant, answers.sum(), (answers * answers).sum()]
@@ -158,7 +158,7 @@ class Regression(Study):
 
     @property
     def _linked(self) -> int:
-        """Return how many columns the sums have: one more for the square of the prediction."""
+        """Return the number of predictors in the sums, including the squared linear predictor for the link test."""
         return len(self.predictors) + (self.kind != LINEAR)
 
     @property
@@ -169,7 +169,7 @@ class Regression(Study):
         return linked * (linked + 1) // 2 + columns + linked + robust + _SCALARS
 
     def _sums(self, table: Table, beta: Float64 | None) -> tuple[Sums, Float64]:
-        """Return the sums over all records, and the answers."""
+        """Return the likelihood sums over all records, and the outcomes."""
         values = table.values[self.target.name]
         answers = in_units(self.target, values)
         if self.kind == LINEAR:
@@ -193,7 +193,7 @@ class Regression(Study):
         return Sums(square, np.zeros(self._linked), square)
 
     def _predicted(self, table: Table, rows: slice, beta: Float64 | None, offset: Float64) -> tuple[Float64, Float64]:
-        """Return the columns, with the square of the prediction as the last, and the prediction."""
+        """Return the design matrix, with any link test column last, and the linear predictor."""
         x = self.predictors.matrix(table, rows)
         predicted = np.zeros(len(x)) if beta is None else x @ beta
         if self._linked > len(self.predictors):
@@ -217,25 +217,26 @@ class Regression(Study):
         numbers = encoding.from_steps(encoding.totals(model, self.organisations, self.width), _BITS)
         columns, linked = len(self.predictors), self._linked
         reader = _Reader(numbers)
-        whole = reader.triangle(linked)
-        moved, slope = reader.take(columns), reader.take(linked)
+        full_information = reader.triangle(linked)
+        right_side, score = reader.take(columns), reader.take(linked)
         spread = reader.triangle(columns) if self.robust else None
         count, likelihood, constant, total, squares = reader.take(_SCALARS).tolist()
         records = round(count)
         if not records:
             raise too_few("no records are left")
-        information = whole[:columns, :columns]
-        inverse, beta, residual, kept = sweep(information, moved, squares)
+        information = full_information[:columns, :columns]
+        inverse, beta, residual, kept = sweep(information, right_side, squares)
         why = {index: FOLLOWS if information[index, index] > 0 else EMPTY for index in np.flatnonzero(~kept).tolist()}
-        first = self.kind != LINEAR and likelihood == 0  # no coefficients were there to be judged
+        first = self.kind != LINEAR and likelihood == 0  # The first round has no coefficients to evaluate.
         errors, free = np.sqrt(inverse.diagonal()), inverse
-        stuck = errors > _STUCK
-        if self.kind != LINEAR and stuck.any():  # else its records' weights vanish, and with them other columns
-            free, moves, _, _ = sweep(information, slope[:columns], 0.0, kept & ~stuck)
-            beta = beta - inverse @ slope[:columns] + moves
-        step = math.sqrt(max(0.0, float(slope[:columns] @ free @ slope[:columns])))
+        stuck = errors > _FREEZE_ERROR
+        # Otherwise the weights of their records vanish, and other predictors with them.
+        if self.kind != LINEAR and stuck.any():
+            free, moves, _, _ = sweep(information, score[:columns], 0.0, kept & ~stuck)
+            beta = beta - inverse @ score[:columns] + moves
+        step = math.sqrt(max(0.0, float(score[:columns] @ free @ score[:columns])))
         if self.kind != LINEAR:
-            why |= dict.fromkeys(np.flatnonzero(errors > _BEYOND).tolist(), ALIKE)
+            why |= dict.fromkeys(np.flatnonzero(errors > _SEPARATION_ERROR).tolist(), ALIKE)
         rank = int(np.count_nonzero(kept))
         covariance = inverse
         if spread is not None:
@@ -249,7 +250,7 @@ class Regression(Study):
         elif self.kind == LINEAR:
             likelihood = normal_likelihood(residual * self._scale**2, records)
         else:
-            likelihood += step * step / 2  # from where the last round began to where it has led
+            likelihood += step * step / 2  # extrapolated over the last step
         about_mean = squares - total * total / records
         return Fit(
             records=records,
@@ -263,7 +264,9 @@ class Regression(Study):
             step=step,
             residual=residual,
             squares=about_mean,
-            link=math.nan if first or self.kind == LINEAR or self.penalty else _link(whole, slope, inverse),
+            link=math.nan
+            if first or self.kind == LINEAR or self.penalty
+            else _link_test_p(full_information, score, inverse),
         )
 
     def _null(self, records: int, total: float, constant: float, squares: float) -> float:
@@ -272,7 +275,7 @@ class Regression(Study):
             return constant
         if self.kind == LINEAR:
             return normal_likelihood(squares * self._scale**2, records)
-        if self.kind == POISSON:  # with a time it needs the sum of times, which nobody sends
+        if self.kind == POISSON:  # With an offset it needs the total time, which is not sent.
             return math.nan if self.time else constant + _times_log(total, total / records) - total
         return _times_log(total, total / records) + _times_log(records - total, 1 - total / records)
 
@@ -315,7 +318,7 @@ class Regression(Study):
         return beta, matrix @ fit.covariance @ matrix.T
 
     def average(self, *, in_units: bool = False) -> Float64:
-        """Return the columns of the average patient by everybody's counts, scaled or in the schema's units."""
+        """Return the predictors of the average patient from the initial counts, scaled or in the schema's units."""
         counts = self.terms.counts
 
         def value(factor: Factor) -> float:
@@ -328,12 +331,12 @@ class Regression(Study):
 
     @property
     def needed(self) -> tuple[str, ...]:
-        """Return the columns without which the model says nothing of a record."""
+        """Return the columns that a record needs for a prediction."""
         columns = [column.name for column in self.predictors.columns if not column.flagged]
         return (*columns, *([self.time] if self.time is not None and self.kind == POISSON else []))
 
     def outputs(self, model: Model, table: Table) -> dict[str, Float64]:
-        """Return what the model says of each record: probabilities, a number in its unit, or a ratio of hazards."""
+        """Return the prediction for each record: probabilities, a number in its unit, or a hazard ratio."""
         predicted = self.predictors.matrix(table) @ self.fit(model).beta
         if self.kind == LINEAR:
             return {self.target.name: predicted * self._scale + self._center}
@@ -348,7 +351,7 @@ class Regression(Study):
 
 
 class _Reader:
-    """Take one part of the numbers after the other."""
+    """Reads consecutive slices of a vector."""
 
     def __init__(self, numbers: Float64) -> None:
         self._numbers = numbers
@@ -367,7 +370,7 @@ class _Reader:
         return matrix + np.triu(matrix, 1).T
 
 
-def _link(whole: Float64, slope: Float64, inverse: Float64) -> float:
+def _link_test_p(whole: Float64, slope: Float64, inverse: Float64) -> float:
     """Return the p-value of the last column's score, given all others."""
     others = inverse @ whole[:-1, -1]
     variance = float(whole[-1, -1] - whole[:-1, -1] @ others)
@@ -381,10 +384,10 @@ def _times_log(count: float, share: float) -> float:
 
 
 def _records(study: Regression, fit: Fit) -> Iterator[dict[str, Any]]:
-    """Yield each term's numbers per so many units, or why there are none."""
+    """Yield each term's estimate, interval and p-value, per `Term.per` units, or the reason why it has none."""
     beta, covariance = study.in_units(fit)
     freedom = float(max(1, fit.records - fit.rank)) if study.kind == LINEAR else None
-    reach = quantile(freedom)
+    critical_value = quantile(freedom)
     for index, term in enumerate(study.predictors.terms):
         record: dict[str, Any] = {"term": term.name, "per": float(term.per)}
         about = {"label": term.told}
@@ -393,7 +396,7 @@ def _records(study: Regression, fit: Fit) -> Iterator[dict[str, Any]]:
             continue
         value = float(beta[index]) * term.per
         error = math.sqrt(max(0.0, float(covariance[index, index]))) * term.per
-        low, high = value - reach * error, value + reach * error
+        low, high = value - critical_value * error, value + critical_value * error
         p = None
         if not study.penalty and error > 0:
             p = normal_p(value / error) if freedom is None else t_p(value / error, freedom)
@@ -411,7 +414,7 @@ def _records(study: Regression, fit: Fit) -> Iterator[dict[str, Any]]:
 
 
 def _reason(study: Regression, fit: Fit, index: int, term: Term) -> str:
-    """Return why a column has no coefficient; of separation also what helps."""
+    """Return why a predictor has no coefficient, with a remedy in the case of separation."""
     if fit.why[index] != ALIKE:
         return fit.why[index]
     terms = study.predictors.terms
@@ -465,7 +468,7 @@ def _title(study: Regression, fit: Fit) -> str:
 
 
 def _facts(study: Regression, fit: Fit) -> Iterator[tuple[str, float]]:
-    """Yield what describes the whole model; nothing of a penalised one, whose likelihood is not a maximum."""
+    """Yield the statistics of the whole model; no likelihood statistics with a penalty, as it is not maximised."""
     yield "records", fit.records
     if study.kind != LINEAR:
         yield "step", fit.step
@@ -473,10 +476,10 @@ def _facts(study: Regression, fit: Fit) -> Iterator[tuple[str, float]]:
         return
     likelihood, null, records = fit.log_likelihood, fit.null, fit.records
     columns = fit.rank - (study.kind != COX)
-    parameters = fit.rank + (study.kind == LINEAR)  # the spread of the residuals is one, too
+    parameters = fit.rank + (study.kind == LINEAR)  # The residual variance is a parameter too.
     yield "log_likelihood", likelihood
     yield "aic", 2 * parameters - 2 * likelihood
-    if study.kind != COX:  # how many records count for a Cox model is disputed
+    if study.kind != COX:  # The sample size for a Cox model's BIC is disputed.
         yield "bic", parameters * math.log(records) - 2 * likelihood
     if study.kind == LINEAR:
         freedom = records - fit.rank
@@ -527,7 +530,7 @@ def _notes(study: Regression, fit: Fit) -> Iterator[str]:
 
 
 def _formula(study: Regression, fit: Fit) -> str:
-    """Return the prediction as a formula for spreadsheets: beside a table whose columns are called as in the schema."""
+    """Return the prediction as a spreadsheet formula, for a table with the schema's column names."""
     beta, _ = study.in_units(fit)
     parts = []
     if study.kind == COX:  # against the average patient

@@ -1,4 +1,4 @@
-"""Means, deviations and correlations of columns, each over the records that have the values for it."""
+"""First-generation summary statistics: means, standard deviations and pairwise-complete correlations."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ from fabric_fl.data.table import Table
 KIND = "summary"
 
 _BITS = 40
-_MOST = 100  # columns of numbers, whose products are sent
+_MAX_VARIABLES = 100  # Their cross products are sent.
 
 
 class Summary(Study):
-    """A description of the data; `columns` says of which, all of the schema's otherwise."""
+    """Summary statistics of the `columns`, by default all of the schema's."""
 
     width = 12
 
@@ -36,15 +36,17 @@ class Summary(Study):
         self.columns = chosen_columns(self.terms.schema, self._names)
         names = [column.name for column in self.columns]
         self.factors = tuple(self._factors())
-        if len(self.factors) > _MOST:
-            raise StudyError(f"the columns have {len(self.factors)} numbers and levels, and a summary {_MOST} at most")
+        if len(self.factors) > _MAX_VARIABLES:
+            raise StudyError(
+                f"the columns have {len(self.factors)} numbers and levels, and a summary {_MAX_VARIABLES} at most"
+            )
         self.fields["columns"] = names
 
     def check(self) -> None:
-        """Accept all that was counted: a small group is told as missing."""
+        """Accept any initial counts. The records of small groups are excluded later."""
 
     def _factors(self) -> Iterator[Factor]:
-        """Yield a number for each column of numbers, for yes, and for each level."""
+        """Yield a factor for each number, each yes-no column and each level."""
         for column in self.columns:
             if isinstance(column, Number):
                 center, scale = map(float, self.terms.scaling[column.name])
@@ -60,7 +62,7 @@ class Summary(Study):
         return 1 + count * (count + 1) + 2 * count * count
 
     def usable(self, table: Table) -> Table:
-        """Return the records that take part: those in groups of which sums may tell."""
+        """Return the records to include: those in groups that are large enough."""
         return table.take(in_large_groups(table, self.columns, np.ones(len(table), np.bool_), missing=True))
 
     def totals(self, table: Table, before: Model | None = None) -> encoding.Integers:
@@ -112,10 +114,11 @@ class Summary(Study):
                     "term": factor.name,
                     "known": round(number),
                     "missing": round(numbers[0] - number),
-                    "mean": _none(mean * factor.scale + factor.center),
-                    "deviation": _none(deviation * factor.scale),
+                    "mean": _finite_or_none(mean * factor.scale + factor.center),
+                    "deviation": _finite_or_none(deviation * factor.scale),
                     **{
-                        f"r {other.name}": _none(correlations[index, place]) for place, other in enumerate(self.factors)
+                        f"r {other.name}": _finite_or_none(correlations[index, place])
+                        for place, other in enumerate(self.factors)
                     },
                 }
             )
@@ -139,7 +142,7 @@ class Summary(Study):
         )
 
 
-def _none(value: float) -> float | None:
+def _finite_or_none(value: float) -> float | None:
     return float(value) if math.isfinite(value) else None
 
 

@@ -1,4 +1,4 @@
-"""Survival curves in steps of equal length, as tasks without a version have them."""
+"""First-generation Kaplan-Meier curves, pooled and in steps of equal length, for tasks without a version."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ from fabric_fl.data.table import Table
 
 KIND = "survival"
 
-_MOST = 1 << 18  # counts of a model
+_MAX_COUNTS = 1 << 18  # in a model
 
 
 class Survival(Study):
-    """A survival analysis.
+    """A Kaplan-Meier analysis of the pooled counts of events and censored records in each time step.
 
     `time` names the column with the time until the event or the end of observation, `by` a column whose groups are
     compared, and `step` says how long a step is, in the unit of the time.
@@ -48,7 +48,7 @@ class Survival(Study):
         time, by = self._names
         self.time, self.by = time_and_groups(self.terms, time, by)
         self.steps = math.ceil(float(self.time.high) / self.step) + 1
-        if self.count > _MOST:
+        if self.count > _MAX_COUNTS:
             raise StudyError(
                 f"{self.steps:,} steps of {self.step:g} are too many",
                 remedy="Take longer steps: `step` is in the unit of the time.",
@@ -66,13 +66,13 @@ class Survival(Study):
         return len(self.groups) * self.steps * 2
 
     def usable(self, table: Table) -> Table:
-        """Return the records that take part: with all values, and in groups of which counts may tell."""
+        """Return the records to include: those that are complete, and in groups that are large enough."""
         columns = () if self.by is None else (self.by,)
         kept = complete(table, columns, [self.target.name, self.time.name])
         return table.take(in_large_groups(table, columns, kept))
 
     def totals(self, table: Table, before: Model | None = None) -> Counts:
-        """Return an organisation's counts, `[group][step][event, end without]` as one list."""
+        """Return an organisation's counts, `[group, step, (event, censored)]`, as a flat vector."""
         times = in_units(self.time, table.values[self.time.name])
         steps = np.clip(np.ceil(times / self.step - 1e-9), 0, self.steps - 1).astype(np.int64)
         ends = (table.values[self.target.name] == 0).astype(np.int64)
@@ -80,7 +80,7 @@ class Survival(Study):
         return np.bincount(places, minlength=self.count).astype(np.int64)
 
     def counts(self, model: Model) -> Counts:
-        """Return everybody's counts, `[group, step, (event, end without)]`.
+        """Return the combined counts, `[group, step, (event, censored)]`.
 
         Raises:
             StudyError: There are none.
@@ -91,11 +91,11 @@ class Survival(Study):
         return np.asarray(totals, np.int64)
 
     def report(self, model: Model) -> Report:
-        """Return curves as a table: the share without an event at some times, and how many were watched until then."""
+        """Return the survival table: survival and the number at risk, at selected times."""
         return self.told(self.counts(model))
 
     def told(self, counts: Counts) -> Report:
-        """Return the table of these counts, `[group, step, (event, end without)]`."""
+        """Return the survival table for these counts, `[group, step, (event, censored)]`."""
         curves = self.curves_of(counts)
         total, events = int(counts.sum()), int(counts[:, :, 0].sum())
         unit = self.time.unit or ""
@@ -105,7 +105,7 @@ class Survival(Study):
         lines = []
         for curve in curves:
             median = f"{curve.median:g}" if math.isfinite(curve.median) else "not reached"
-            cells = [f"{curve.survival[curve.at(time)]:.3f} ({_watched(curve, time):,})" for time in times]
+            cells = [f"{curve.survival[curve.at(time)]:.3f} ({_at_risk(curve, time):,})" for time in times]
             lines.append((curve.group or "all", *cells, median))
         facts: dict[str, float] = {"records": total, "events": events}
         notes = [cells_told(name)]
@@ -134,12 +134,12 @@ def _curve(group: str, counts: Counts, step: float) -> Curve:
 
 
 def _times(curves: list[Curve]) -> list[float]:
-    """Return round times, up to where somebody was still watched."""
+    """Return round times up to the last step at which anyone was at risk."""
     return round_times(max(float(curve.time[np.flatnonzero(curve.at_risk)[-1]]) for curve in curves))
 
 
-def _watched(curve: Curve, time: float) -> int:
-    """Return how many were still watched when the step of this time began."""
+def _at_risk(curve: Curve, time: float) -> int:
+    """Return the number at risk at the start of the step that contains this time."""
     place = int(np.searchsorted(curve.time, time, side="left"))
     return int(curve.at_risk[place]) if place < len(curve.at_risk) else 0
 

@@ -6,7 +6,7 @@ from fabric_fl.errors import FabricFLError
 
 
 class CrossingError(FabricFLError):
-    """The task cannot go on: all who see why end it.
+    """A linked analysis cannot continue, so each party that detects the cause ends the task.
 
     FL-CROSS-MANY, FL-CROSS-FEW, FL-CROSS-GROUPS or FL-CROSS-APART.
     """
@@ -16,7 +16,7 @@ class CrossingError(FabricFLError):
 
 
 class MessageError(FabricFLError):
-    """A message is not what its exchange wants.
+    """A party's message in a linked analysis is missing, unexpected or of the wrong size.
 
     Attributes:
         name: Name of the message.

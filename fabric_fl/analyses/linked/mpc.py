@@ -47,7 +47,7 @@ def stream(key: bytes, label: str, shape: Shape) -> UInt64:
 
 
 def others(*seats: int) -> tuple[int, ...]:
-    """Return the other seats, ascending."""
+    """Return the indices of the other parties, ascending."""
     return tuple(seat for seat in SEATS if seat not in seats)
 
 
@@ -72,8 +72,8 @@ class Exchange:
 
     Attributes:
         number: Number of the exchange, from 1.
-        me: This party's seat.
-        keys: The key K_i of each other seat i.
+        me: This party's index, from 0 to 3.
+        keys: The key K_i of each other party i.
         written: This party's messages, by name.
         names: Names of all messages of the exchange.
         progress: Status text that is shown during the exchange.
@@ -89,7 +89,7 @@ class Exchange:
 
     @property
     def wanted(self) -> tuple[str, ...]:
-        """Return the names of the messages that this seat reads."""
+        """Return the names of the messages that this party reads."""
         return tuple(sorted(self._readers))
 
     def take(self, received: Received) -> None:
@@ -107,7 +107,7 @@ class Exchange:
             reader(message.reshape(shape))
 
     def write(self, name: str, numbers: UInt64) -> None:
-        """Add a message from this party. Its name ends with the seats of its writers."""
+        """Add a message from this party. Its name ends with the indices of its writers."""
         self.names.add(name)
         self.written[name] = numbers
 
@@ -146,7 +146,7 @@ class Exchange:
 
         Args:
             name: Name of the message, without its authors.
-            authors: The two seats that know the table, ascending.
+            authors: The two parties that know the table, ascending.
             shape: Shape of the table.
             numbers: Function that returns the table. Only the authors call it.
             into: Shares to add to, in place. They are complete after `take`.
@@ -172,10 +172,10 @@ class Exchange:
             name: Name of the message, without its authors.
             shape: Shape of the sum.
             terms: Function that returns the terms from shares i and j. It is called only if this party holds both.
-            hidden: The seat that does not learn the sum.
+            hidden: The party that does not learn the sum.
 
         Returns:
-            The sum, which is complete after `take`; nothing but zeros for the hidden seat.
+            The sum, which is complete after `take`; nothing but zeros for the hidden party.
         """
         total = np.zeros(shape, np.uint64)
         names = {pair: "{}.{}{}".format(name, *others(*pair)) for pair in PAIRS}
@@ -255,7 +255,7 @@ def mapped(change: Callable[..., UInt64], *tables: Parts) -> Parts:
 
 
 def writers(name: str) -> tuple[int, ...]:
-    """Return the seats that write a message."""
+    """Return the indices of the parties that write a message."""
     return tuple(map(int, name.partition(".")[2]))
 
 

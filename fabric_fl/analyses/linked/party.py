@@ -50,7 +50,7 @@ PAIR = "fl/cross/pair/v1"
 """The domain separator of the secrets that two parties share."""
 
 HASHES, SUMS = 2, 6
-"""The exchanges in which holders send the hashes of their people, and in which products across holders are opened."""
+"""The exchanges in which holders send the hashes of their people, and in which products across holders are revealed."""
 
 _BLOCK = 1 << 17  # people whose sines are sent together
 _HALVES = 64
@@ -88,12 +88,12 @@ class Plan:
 
 @dataclass(frozen=True)
 class Seating:
-    """A round, and the assignment of organisations to its four seats.
+    """A round, and the order of its four parties.
 
     Attributes:
         opened: Id of the transaction that opened the round.
-        names: MSP ids by seat.
-        me: This party's seat.
+        names: MSP ids of the four parties, by index.
+        me: This party's index, from 0 to 3.
     """
 
     task: str

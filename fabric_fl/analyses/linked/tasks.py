@@ -55,5 +55,5 @@ def pieces_at(seat: int, sizes: Mapping[str, int]) -> list[tuple[str, int]]:
     """Return the name and length of each array that a party publishes, in order."""
     pairs = [f"{min(seat, other)}{max(seat, other)}" for other in SEATS if other != seat]
     names = sorted(f"{name}.{pair}" for name in sizes for pair in pairs if name != "beta")
-    alone = [("beta", sizes["beta"])] if "beta" in sizes else []
-    return [*((name, sizes[name.partition(".")[0]]) for name in names), *alone]
+    beta = [("beta", sizes["beta"])] if "beta" in sizes else []
+    return [*((name, sizes[name.partition(".")[0]]) for name in names), *beta]

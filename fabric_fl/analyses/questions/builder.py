@@ -1,4 +1,4 @@
-"""A question about a table, as people ask it, and the task file that follows from it.
+"""Build a schema, a plan and a task file from an analyst's question about a table.
 
 The program guesses what it can and asks for the rest. The web interface and `fabric-fl task draft --ask` both use it.
 """
@@ -35,9 +35,9 @@ from fabric_fl.ledger.display_names import capitalised
 from fabric_fl.tasks.taskgroup import CURVES
 
 MOST_COLUMNS = 100
-"""Of a question that people can still read."""
-_ADJUSTED = 8  # other columns up to which a comparison starts with all of them
-_MOST_COUNTED = 10  # if most numbers of a column are no larger, they count events
+"""The maximum number of columns in a question, so that people can still read it."""
+_MAX_DEFAULT_COVARIATES = 8  # With up to this many other columns, a comparison adjusts for all of them by default.
+_MAX_COUNT_QUARTILE = 10  # A column whose upper quartile is at most this is taken as a count.
 _REMARKS = "remark remarks comment comments note notes bemerkung bemerkungen kommentar commentaire remarque"
 _OUTCOME_NEEDED = {SOON: "a yes-or-no outcome, a follow-up time and one more column", WHO: "a table"}
 _CONTROLS = "placebo plazebo control kontrolle sham standard usual none"
@@ -51,8 +51,8 @@ class Offered:
     """A column that the question can use.
 
     Attributes:
-        line: How it was read.
-        label: What it is called in the question and the result.
+        line: Preview of how the column was read.
+        label: Name of the column in the question and the result.
         is_used: Whether the question uses it.
         is_fixed: Whether the kind of question decides that.
         units: The units among which the analyst can choose; none if the table names the unit.
@@ -67,17 +67,18 @@ class Offered:
 
 @dataclass(frozen=True)
 class Understood:
-    """A table and a question about it, as far as they are understood.
+    """A draft question: the interpreted table, the open points, and once these are settled the schema and plan.
 
     Attributes:
-        said: With the program's guesses.
-        look: The columns that the question uses, as they were read.
-        columns: All that it can use.
+        said: The analyst's answers, completed by the program's guesses.
+        look: Preview of the columns that the question uses.
+        columns: All columns that the question can use.
         left_out: The other columns of the table.
         fits: The kinds of question that can be asked about this outcome.
         times: The columns that can hold the time until the outcome.
-        needs: What only the analyst can say, also what is answered and can be changed.
-        schema: The schema's file; empty while something is open. It and what follows name columns by their labels.
+        needs: The points that only the analyst can decide, including answered ones that can be changed.
+        schema: Text of the schema file; empty while a point is open. This and the following attributes name columns by
+            their labels.
         reading: How the analyst's table is read with that schema.
         model: The kind of model that answers, and its options.
         plan: The plan, as far as it follows from the question.
@@ -101,7 +102,7 @@ class Understood:
 
     @property
     def open(self) -> list[Need]:
-        """What keeps the question from being sent."""
+        """The unanswered points that keep the question from being sent."""
         return [need for need in self.needs if not need.chosen]
 
     @property
@@ -131,23 +132,23 @@ class Understood:
 def understand(
     path: Path, said: QuestionForm, history: History | None = None, *, keeps_reading: bool = True
 ) -> Understood:
-    """Return a table and a question about it as they are understood, with guesses for what is not said yet.
+    """Return the draft question for a table and the analyst's answers so far, with guesses for the rest.
 
     Args:
         path: The table.
-        said: What the analyst has said.
+        said: The analyst's answers so far.
         history: What is known of earlier questions; None if the analyst is not asked who the patients are.
-        keeps_reading: Whether the caller keeps `Understood.reading` and can ask the analyst. If not, the schema alone
-            must read the table, and columns with values that do not fit are left out.
+        keeps_reading: Whether the caller keeps `Understood.reading` and can ask the analyst. If not, the table must be
+            readable with only the schema, and columns with values that do not fit are excluded.
 
     Raises:
         TableError: It is not a table, or nothing can be asked about it.
     """
-    return _Understanding(path, Columns(path, said, keeps_reading=keeps_reading), history).run()
+    return _QuestionBuilder(path, Columns(path, said, keeps_reading=keeps_reading), history).run()
 
 
-class _Understanding:
-    """Guess the question, look at the table in its terms, and plan the analysis."""
+class _QuestionBuilder:
+    """Guesses the question, previews the table for it, and plans the analysis."""
 
     def __init__(self, path: Path, columns: Columns, history: History | None) -> None:
         self._path = path
@@ -158,12 +159,12 @@ class _Understanding:
 
     def run(self) -> Understood:
         columns = self._columns
-        whole, table = self._look([*columns.fields])
-        unfit = {need.column for need in whole.needs if not need.field.startswith("answer.")}
+        full_preview, table = self._look([*columns.fields])
+        unfit = {need.column for need in full_preview.needs if not need.field.startswith("answer.")}
         said = self._said = self._guessed(set() if columns.keeps_reading else unfit)
         used = said.used or ()
-        look, table = self._look(used) if 1 < len(used) < len(columns.fields) else (whole, table)
-        lines = {line.name: line for line in (*whole.lines, *look.lines)}
+        look, table = self._look(used) if 1 < len(used) < len(columns.fields) else (full_preview, table)
+        lines = {line.name: line for line in (*full_preview.lines, *look.lines)}
         fixed = {said.target, said.about, said.time}
         table_needs = look.needs if len(used) > 1 else ()
         understood = Understood(
@@ -188,7 +189,7 @@ class _Understanding:
         return look_and_read(self._path, self._columns.schema(names), self._columns.reading(names))
 
     def _guessed(self, unfit: set[str]) -> QuestionForm:
-        """Return what was said, with the likeliest kind of question and the columns that it uses."""
+        """Return the analyst's answers, completed with the likeliest kind of question and the columns that it uses."""
         said, others = self._said, self._others
         groups = [name for name in others if self._columns.fields[name]["kind"] != NUMBER]
         treatments = [name for name in groups if has_word(name, TREATMENTS)]
@@ -201,7 +202,7 @@ class _Understanding:
         used = [name for name in others if name not in unfit and not has_word(name, _REMARKS)]
         if said.used is not None:
             used = [name for name in others if name in said.used]
-        elif len(used) > (_ADJUSTED + 1 if about else MOST_COLUMNS) and self._columns.keeps_reading:
+        elif len(used) > (_MAX_DEFAULT_COVARIATES + 1 if about else MOST_COLUMNS) and self._columns.keeps_reading:
             used = []
         needed = {*used, said.target, about, said.time if kind == SOON else ""}
         return replace(
@@ -216,7 +217,7 @@ class _Understanding:
         return kind == WHO or outcome != CATEGORY or is_coded
 
     def _needs(self, understood: Understood, table: Table | None) -> Iterator[Need]:
-        """Yield what is open about the question itself. `table` is None while something about it is open."""
+        """Yield the points to decide about the question itself. `table` is None while the table has open points."""
         said, used = self._said, self._said.used or ()
         if said.kind not in understood.fits:
             needed = _OUTCOME_NEEDED.get(said.kind, "an outcome that is yes or no, or a number")
@@ -281,14 +282,18 @@ class _Understanding:
             model |= {"reference": {labels[said.about]: control.chosen}} if control.chosen else {}
         if self._columns.keeps_reading and (said.trial or not said.about):
             labelled = replace(table, schema=schema, values={labels[name]: each for name, each in table.values.items()})
-            plan, about_design = _designed(model, labelled, plan, said)
+            plan, about_design = _with_design_answers(model, labelled, plan, said)
             needs += about_design
         if self._columns.keeps_reading and said.kind == SOON:
             needs.append(horizon := _horizon(table, said))
             plan = replace(plan, at=None if horizon.chosen in ("", _AUTOMATIC) else float(horizon.chosen))
         if self._history is not None:
-            who = patients(self._path, schema, reading, said, self._history)
-            needs, reading, plan = [*needs, *who.needs], who.reading, replace(plan, population=who.population)
+            selection = patients(self._path, schema, reading, said, self._history)
+            needs, reading, plan = (
+                [*needs, *selection.needs],
+                selection.reading,
+                replace(plan, population=selection.population),
+            )
         understood = replace(understood, needs=tuple(needs))
         return (
             understood if understood.open else replace(understood, schema=text, reading=reading, model=model, plan=plan)
@@ -303,10 +308,12 @@ class _Understanding:
             return "logistic"
         counts = not target["decimals"] and "unit" not in target and target["low"] >= 0
         quarters = self._columns.draft.quarters.get(said.target, ())
-        return "poisson" if counts and quarters and float(quarters[-1]) <= _MOST_COUNTED else "linear"
+        return "poisson" if counts and quarters and float(quarters[-1]) <= _MAX_COUNT_QUARTILE else "linear"
 
 
-def _designed(model: Mapping[str, Any], table: Table, plan: Plan, said: QuestionForm) -> tuple[Plan, list[Need]]:
+def _with_design_answers(
+    model: Mapping[str, Any], table: Table, plan: Plan, said: QuestionForm
+) -> tuple[Plan, list[Need]]:
     """Return a plan with the answers about the study's design, and what the analysis asks about it and the table."""
     options = {name: value for name, value in model.items() if name != "kind"}
     analysis = analysis_of(model["kind"], options, DataSpec(table.schema, plan=plan))
@@ -319,9 +326,9 @@ def _designed(model: Mapping[str, Any], table: Table, plan: Plan, said: Question
         replies = [Option(answer, answer.title(), meaning) for answer, meaning in question.choices.items()]
         needs.append(Need(f"design.{question.text}", question.text, options=replies, chosen=chosen, stays=True))
         design |= {question.key: chosen == "yes"} if chosen else {}
-    asked, answers = [*analysis.table_questions(table)], said.reading.answers
-    needs += (Need.of(each) for each in asked if each.key not in answers)
-    denied = (each.key.rpartition(":") for each in asked if answers.get(each.key) == "no")
+    questions, answers = [*analysis.table_questions(table)], said.reading.answers
+    needs += (Need.of(each) for each in questions if each.key not in answers)
+    denied = (each.key.rpartition(":") for each in questions if answers.get(each.key) == "no")
     impossible = {name: tuple(levels_without_outcome(table, name)) for name, _, kind in denied if kind == POSSIBLE}
     plan = replace(plan, design=design, impossible=impossible)
     try:
@@ -387,7 +394,7 @@ def task_file(
         trainers: MSP IDs of all organisations that are asked, including the analyst's.
         is_taken: Returns whether a task with this ID exists.
         until: The last day on which an organisation can join.
-        message: To the other organisations.
+        message: A message to the other organisations.
         population: The patients, if the analyst was not asked about them.
     """
     said, labels = understood.said, {column.line.name: column.label for column in understood.columns}

@@ -1,4 +1,4 @@
-"""The columns that an analyst's table offers to a question: a drafted schema, with what the analyst has said of it."""
+"""The columns that a question can use: a schema drafted from the analyst's table, corrected by their answers."""
 
 from __future__ import annotations
 
@@ -69,15 +69,15 @@ class Columns:
 
     Args:
         path: The table.
-        said: What the analyst has said.
+        said: The analyst's answers so far.
         keeps_reading: Whether the caller keeps the reading options. The table's own codes, such as 2 for yes, then stay
             out of the schema, because they may mean the opposite in another organisation.
 
     Attributes:
-        said: With the guesses.
+        said: The analyst's answers, completed by the guesses.
         fields: By name, the fields of each column as a schema's file has them.
         dates: The headers of the columns with dates.
-        needs: What was said and cannot be used.
+        needs: The answers that are invalid and must be corrected.
         labels: By name, what each column is called in the question.
 
     Raises:
@@ -155,7 +155,7 @@ class Columns:
         return self._text(columns, self.labels[self.said.target])
 
     def _text(self, columns: Sequence[Mapping[str, Any]], target: str) -> str:
-        missing = [word for word in self.draft.missing if word in NOTHING]  # other words are this table's own
+        missing = [word for word in self.draft.missing if word in NOTHING]  # Other words are specific to this table.
         return replace(self.draft, columns=columns, target=target, left_out={}, missing=missing).to_yaml()
 
     def _drafted(self, said: QuestionForm) -> tuple[QuestionForm, SchemaDraft]:

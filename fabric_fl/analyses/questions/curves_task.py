@@ -1,4 +1,4 @@
-"""The task in which curves are drawn beside an answer, from the same tables: who comes first creates it."""
+"""Create the follow-up task that computes a plan's survival curves. The first organisation to get there creates it."""
 
 from __future__ import annotations
 
@@ -17,19 +17,19 @@ from fabric_fl.tasks.taskgroup import COUNTS, CURVES, curves_id, name_of
 from fl_chaincode.records import CANCELLED, RUNNING, Task
 
 _AGREED = ("trainers", "validators", "q", "data", "max_examples", "quantisation")
-"""What everybody compares before it joins; the study itself is compared with the plan."""
+"""The fields that each organisation compares before it joins. The analysis itself is compared with the plan."""
 
 
 def curves_task(ledger: FLLedger, store: BlobStore, task: Task) -> Task | None:
-    """Return the task that draws the curves of a plan, after the one that answers it; None where none are planned.
+    """Return the task for a plan's survival curves, creating it if necessary; None if no curves are due.
 
     Args:
-        ledger: In the name of an organisation.
-        store: Its own, where the others fetch the initial model.
-        task: The one that answers, which has ended.
+        ledger: The ledger, with the organisation's identity.
+        store: The organisation's store, from which the others fetch the initial model.
+        task: The main task, which has ended.
 
     Raises:
-        LedgerRefused: Somebody has created another task under this name (FL-CONFLICT).
+        LedgerRefused: A different task already has this name (FL-CONFLICT).
         StudyError: Too few people were counted.
     """
     terms = None if task.data is None or task.model.kind == COUNTS else DataSpec.from_text(task.data)

@@ -1,4 +1,4 @@
-"""What an analyst has said about a question and its table, and the question as a sentence."""
+"""The question form: an analyst's answers about a question and its table, and the question as a sentence."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def wording(kind: str, *, is_number: bool = False) -> str:
 
 @dataclass(frozen=True)
 class QuestionForm:
-    """What an analyst has said. The program guesses what is empty. Columns have the names that their headers give.
+    """An analyst's answers so far. The program guesses empty fields. Columns are named as in the table's headers.
 
     Attributes:
         kind: One of `KINDS`.
@@ -142,10 +142,10 @@ class QuestionForm:
         )
 
     def with_form(self, form: Mapping[str, str], shown: QuestionForm) -> QuestionForm:
-        """Return what is said after a form was sent.
+        """Return the answers updated from a submitted web form.
 
         Args:
-            form: Its fields.
+            form: The submitted fields.
             shown: What the page showed, with the program's guesses.
         """
         given, reading = by_kind(form), replied(self.reading, form)
@@ -171,7 +171,7 @@ class QuestionForm:
         # A browser does not send the disabled tick of the column in question.
         used = (*given.get("use", {}), *kinds, *filter(None, [shown.about])) if "columns" in form else self.used
         is_taken = shown.about in (chosen.get("target"), chosen.get("time"))  # so another column is guessed
-        if shown.about and (is_taken or "about" in changed):  # the answer was about another column
+        if shown.about and (is_taken or "about" in changed):  # The answer was about another column.
             chosen["trial"] = ""
         return replace(
             self,
@@ -208,5 +208,5 @@ def _design(terms: DataSpec, plan: Plan) -> dict[str, str]:
         analysis = analysis_of(plan.model.get("kind", ""), options, terms)
     except StudyError:
         return {}
-    asked = () if analysis is None else (*analysis.questions(), SAME_LENGTH_QUESTION)
-    return {each.text: "yes" if plan.design[each.key] else "no" for each in asked if each.key in plan.design}
+    questions = () if analysis is None else (*analysis.questions(), SAME_LENGTH_QUESTION)
+    return {each.text: "yes" if plan.design[each.key] else "no" for each in questions if each.key in plan.design}

@@ -32,11 +32,11 @@ class History:
 
 @dataclass(frozen=True)
 class Patients:
-    """Who a question is about.
+    """The patient population of a question, with the points that the analyst must decide about it.
 
     Attributes:
         needs: What the analyst is asked about them.
-        population: None until that is answered.
+        population: The chosen population; None until the analyst has answered.
         reading: The table's reading options, with the answers that follow for the data manager.
     """
 
@@ -46,7 +46,7 @@ class Patients:
 
 
 def patients(path: Path, schema: Schema, reading: ReadingOptions, said: QuestionForm, history: History) -> Patients:
-    """Return who a question is about, as far as the analyst has said it. Earlier tables only give a hint."""
+    """Return a question's population as far as the analyst has chosen it. Earlier tables only give a hint."""
     known = {each.id: each for each in history.populations}
     needs, chosen, is_proposed = [], NEW, False
     if known:

@@ -1,4 +1,4 @@
-"""What a question can detect, estimated from the analyst's table without looking at its result."""
+"""Power and sample size advice for a question, estimated from the analyst's table without looking at its result."""
 
 from __future__ import annotations
 
@@ -39,20 +39,23 @@ def detectable(model: str, table: Table, about: str, adjusted: Sequence[str], la
     if not len(table):
         return ""
     answers = _values(table, target)
-    asked, between = np.arange(len(table)) % 2 * 1.0, "between two groups of equal size"
+    exposure, between = np.arange(len(table)) % 2 * 1.0, "between two groups of equal size"
     if column is not None:
-        asked, between = _values(table, column), f"by {spoken(label)}"
-    if isinstance(column, Number) and asked.std() > 0:
-        per = float(f"{asked.std():.1g}")
-        asked, between = asked / per, f"for each {per:g} {column.unit or ''}".rstrip() + f" more of {spoken(label)}"
+        exposure, between = _values(table, column), f"by {spoken(label)}"
+    if isinstance(column, Number) and exposure.std() > 0:
+        per = float(f"{exposure.std():.1g}")
+        exposure, between = (
+            exposure / per,
+            f"for each {per:g} {column.unit or ''}".rstrip() + f" more of {spoken(label)}",
+        )
     others = np.column_stack([np.zeros((len(table), 0)), *(_values(table, schema.column(name)) for name in numbers)])
-    size = smallest(model, answers, np.asarray(asked, np.float64), others, table.by_group())
+    size = smallest(model, answers, np.asarray(exposure, np.float64), others, table.by_group())
     if not math.isfinite(size):  # the column follows from the others
         return ""
-    together, alone = (_difference(model, size / math.sqrt(sites), answers, target) for sites in (SITES, 1))
+    together, locally = (_difference(model, size / math.sqrt(sites), answers, target) for sites in (SITES, 1))
     return (
         f"With {in_words(SITES)} organisations like yours: a difference of {together} or more {between}. "
-        f"With yours only: {alone}."
+        f"With yours only: {locally}."
     )
 
 

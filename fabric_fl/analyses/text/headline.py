@@ -1,4 +1,4 @@
-"""A task's result in one sentence, which never says more than the data. Pages, reports and papers get it from here."""
+"""The headline of a task's result, for pages, reports and papers: one sentence that claims no more than the data."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ def headline(task: Task, report: Report | None, context: Context | None = None) 
     """Return the result of an analysis in words; None while there is none.
 
     Args:
-        task: Its record.
-        report: Its results.
+        task: The task's record on the ledger.
+        report: The task's results.
         context: What other tasks add; see `related_tasks.py`.
     """
     analysis = analysis_in(task)
@@ -47,11 +47,15 @@ def prediction_headline(terms: DataSpec, outcome: Outcome, benefit: Report | Non
         outcome: What validators measured on held-out records.
         benefit: The totals of all organisations' held-out records after the last model; see `tabular.benefit.task`.
     """
-    return _judged(terms, outcome, benefit) if benefit is not None and benefit.records else _predicted(terms, outcome)
+    return (
+        _benefit_headline(terms, outcome, benefit)
+        if benefit is not None and benefit.records
+        else _validator_headline(terms, outcome)
+    )
 
 
-def _predicted(terms: DataSpec, outcome: Outcome) -> Headline:
-    """Return how often a model is right, beside always giving the same answer."""
+def _validator_headline(terms: DataSpec, outcome: Outcome) -> Headline:
+    """Return the headline with a model's AUC, or its accuracy compared with always guessing the commonest outcome."""
     usual = usual_answer(terms)
     measured_on = (
         "Measured on held-out records."
@@ -69,29 +73,29 @@ def _predicted(terms: DataSpec, outcome: Outcome) -> Headline:
         return Headline(outcome.sentence, numbers=measured_on)
     right, always = (100 * share for share in (outcome.value, outcome.guess))
     sentence = f"The model is right for {right:.0f} in 100 records; always saying “{usual}” is right for {always:.0f}."
-    if not _differ(outcome):
+    if not _differs_from_guess(outcome):
         sentence += " The data do not show a difference."
     return Headline(sentence, numbers=measured_on)
 
 
-def _judged(terms: DataSpec, outcome: Outcome, worth: Report) -> Headline:
-    """Return how often a model is right beside always giving the same answer, both asked about the same records."""
+def _benefit_headline(terms: DataSpec, outcome: Outcome, worth: Report) -> Headline:
+    """Return the headline with a model's accuracy and the constant guess's, on the combined held-out records."""
     records, right, always = (worth.facts[name] for name in ("records", "right_common", "right_guess"))
     usual = usual_answer(terms)
     numbers = f"Measured on {records:,.0f} held-out records."
     if not right or usual is None:
         return Headline(outcome.sentence, worth.title, numbers)
     judged = replace(outcome, metric="accuracy", value=right / records, guess=always / records, examples=round(records))
-    return replace(_predicted(terms, judged), people=worth.title, numbers=numbers)
+    return replace(_validator_headline(terms, judged), people=worth.title, numbers=numbers)
 
 
-def _differ(outcome: Outcome) -> bool:
-    """Return whether a model is surely not as good as the simplest guess, were both asked about the same records.
+def _differs_from_guess(outcome: Outcome) -> bool:
+    """Return whether a model's accuracy differs significantly from the constant guess's on the same records.
 
-    How often exactly one of both is right is not known, and at most as often as either is wrong.
+    The test is paired. The share of discordant records is not known, so the sum of both error rates bounds it.
     """
     if outcome.examples is None or outcome.guess is None:
         return False
-    apart = outcome.value - outcome.guess
-    one_right = min(1.0, (1 - outcome.value) + (1 - outcome.guess))
-    return abs(apart) > 1.96 * math.sqrt(max(one_right - apart**2, 0.0) / max(1, outcome.examples))
+    difference = outcome.value - outcome.guess
+    discordant = min(1.0, (1 - outcome.value) + (1 - outcome.guess))
+    return abs(difference) > 1.96 * math.sqrt(max(discordant - difference**2, 0.0) / max(1, outcome.examples))

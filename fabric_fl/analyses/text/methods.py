@@ -13,9 +13,9 @@ def methods(task: Task, head: Head, report: Report) -> str:
     """Return how an analysis was computed; "" if its kind does not say.
 
     Args:
-        task: Its record on the ledger.
-        head: Its state.
-        report: Its results.
+        task: The task's record on the ledger.
+        head: The task's current state.
+        report: The task's results.
     """
     analysis = analysis_in(task)
     sentences = [] if analysis is None or not report.records else list(analysis.methods(report))

@@ -1,4 +1,4 @@
-"""What a paper says about an analysis beside its tables: methods, limitations, and what only its authors know.
+"""The text of a draft paper about an analysis: methods, limitations, and the items that its authors must add.
 
 References:
     The STROBE statement, items 4 to 22, and CONSORT 2010.
@@ -24,14 +24,14 @@ from fl_chaincode.records import Head, Task
 
 @dataclass(frozen=True)
 class Described:
-    """An analysis as the ledger describes it.
+    """A finished analysis with everything that the text of its paper needs.
 
     Attributes:
-        task: Its record.
-        head: Its state.
-        analysis: What is said about its kind and options.
-        report: Its results.
-        context: What other tasks add to them.
+        task: The task's record on the ledger.
+        head: The task's current state.
+        analysis: Describes the task's kind and options in words.
+        report: The task's results.
+        context: What other tasks add to the results.
         names: The names of the organisations.
         planned: The day on which the plan was fixed.
         ended: The day of the last totals.
@@ -55,7 +55,7 @@ class Described:
         """Yield the headings and paragraphs of the methods.
 
         Args:
-            variables: The table that says what the columns mean.
+            variables: Name of the paper's table that explains the columns.
         """
         yield (
             "Design and setting",
@@ -105,7 +105,7 @@ class Described:
 
 
 def variables(terms: DataSpec) -> Iterator[tuple[str, str]]:
-    """Yield each column with what it may hold."""
+    """Yield each column's name with its range or levels."""
     for column in terms.schema.columns:
         yield column.name, _meaning(column)
 

@@ -1,4 +1,4 @@
-"""What a task asks of its participants, in numbered sentences: before it is sent, and for whoever approves it."""
+"""A task's plan in sentences, for the analyst before it is sent and for the organisations that approve it."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def dropped(earlier: Task, correction: Task) -> tuple[str, ...]:
         terms = terms_of(task.data)
         if terms is None or terms.plan is None:
             return []
-        columns = (f"the column {_told(column)}" for column in terms.schema.columns)
+        columns = (f"the column {_with_range(column)}" for column in terms.schema.columns)
         return [terms.plan.question, *_patients(terms.plan), *columns, *_analysis(task, terms, terms.plan)]
 
     kept = clauses(correction)
@@ -77,11 +77,11 @@ def _sentences(task: Task, terms: DataSpec, plan: Plan) -> Iterator[str]:
         f". It expires if they have not joined by {date_in_words(plan.until)}" if plan.until and task.joined else ""
     )
     yield all_of(task.trainers) + f" are invited. {begins}{lapses}"
-    yield f"Each prepares a table with one row per record: {listed([_told(column) for column in schema.columns])}"
+    yield f"Each prepares a table with one row per record: {listed([_with_range(column) for column in schema.columns])}"
     yield from _analysis(task, terms, plan)
     yield "a record without a required value is excluded, and the result says about how many were"
     if terms.crossing is None and analysis_in(task) is not None:
-        yield f"no record leaves its organisation, only totals over its records, such as {_summed(schema)}"
+        yield f"no record leaves its organisation, only totals over its records, such as {_example_total(schema)}"
     yield from who_reads(task)
     quorum = f"{in_words(task.q)} of {in_words(len(task.validators))}"
     yield f"{quorum} must compute the same result, and all members can read it"
@@ -114,21 +114,21 @@ def _analysis(task: Task, terms: DataSpec, plan: Plan) -> Iterator[str]:
             yield f"the result does not name {about} as the cause, because the plan does not say that it was randomised"
 
 
-def _summed(schema: Schema) -> str:
+def _example_total(schema: Schema) -> str:
     """Return an example of what an organisation sends."""
     target = next((column for column in schema.columns if column.name == schema.target), None)
     return f"how many had {spoken(target.name)}" if isinstance(target, YesNo) else "how many there are"
 
 
 def curves_told(terms: DataSpec, plan: Plan) -> str:
-    """Return what follows the answer, from the same tables and with the same approval."""
+    """Return the plan's clause about the survival curves that follow the main result."""
     by = f", by {spoken(plan.curves['by'])}" if "by" in plan.curves else ""
     event = had_none(terms.schema.target)
     return f"survival curves follow the result, from the same tables: how many in 100 {event} after each time{by}"
 
 
-def _told(column: Column) -> str:
-    """Return a column with what it may hold."""
+def _with_range(column: Column) -> str:
+    """Return a column's name with its range or levels."""
     if isinstance(column, Number):
         unit = f" {column.unit}" if column.unit else ""
         dates = f", {column.between}" if column.between else ""
@@ -139,11 +139,11 @@ def _told(column: Column) -> str:
 
 
 def leaving(terms: DataSpec) -> tuple[tuple[str, str], ...]:
-    """Return what of the sponsor's own table leaves with the plan, by column: words and ranges, never a record."""
-    return tuple((column.name, "; ".join(_leaves(column))) for column in terms.schema.columns)
+    """Return by column what the plan discloses of the creator's table: level names and ranges, never a record."""
+    return tuple((column.name, "; ".join(_disclosed_details(column))) for column in terms.schema.columns)
 
 
-def _leaves(column: Column) -> Iterator[str]:
+def _disclosed_details(column: Column) -> Iterator[str]:
     if isinstance(column, Category):
         yield f"words that ten records share: {', '.join(column.answers)}"
     if isinstance(column, Number):

@@ -18,7 +18,7 @@ def context_of(ledger: FLLedger, task: Task, curves: Report | None = None) -> Co
     """Return the context of a task's result.
 
     Args:
-        ledger: On a network or on a copy.
+        ledger: The ledger, on a network or as a local copy.
         task: The analysis.
         curves: The survival curves of the same question.
     """
@@ -40,7 +40,7 @@ def look_of(ledger: FLLedger, task: Task) -> int:
 
 
 def _brought(ledger: FLLedger, task: Task) -> dict[str, int]:
-    """Return how many records each holder has brought to a linked analysis; nothing for any other task."""
+    """Return the number of complete records of each holder in a linked analysis; empty for any other task."""
     number = 0 if task.crossing is None else ledger.latest_model(task.id).round
     if not number:
         return {}

@@ -1,4 +1,4 @@
-"""Who has checked a model on patients of whom it had not learnt, and what came out: a sentence for people."""
+"""Publish an external validation on the ledger, and summarise a model's validations in a sentence."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ SIGNED = (
     "pairs the model ranked correctly, in steps of 2; and the predicted and observed shares, in steps of 5%. It "
     "cannot be removed, even if the result is bad."
 )
-"""What whoever signs is told before."""
+"""Shown to an approver before a validation result is published on the ledger."""
 UNCHECKED = "No other organisation has tested this model on its own patients yet."
 
 
 def checked_by_others(task: Task, model: str, validations: Iterable[Validation]) -> str:
-    """Return how many organisations have checked a model that they did not train, and the worst and the best result.
+    """Return a sentence with the number of outside organisations that validated a model, and their range of results.
 
     Args:
-        task: The model's.
-        model: Its digest.
-        validations: Of the task, good and bad ones.
+        task: The model's task.
+        model: The model's digest.
+        validations: All validations of the task.
     """
     others = [each for each in validations if each.model == model and each.participant not in task.trainers]
     if not others:
@@ -36,13 +36,13 @@ def checked_by_others(task: Task, model: str, validations: Iterable[Validation])
 
 
 def sign_check(ledger: FLLedger, msp_id: str, model: Model, made: Checked) -> Validation:
-    """Put the result of a check on the ledger, or return it where the organisation's newest one says the same.
+    """Publish a validation result on the ledger, unless the organisation's newest one is the same; return it.
 
     Args:
-        ledger: In whose name the organisation signs.
-        msp_id: The organisation.
-        model: That was checked.
-        made: What came out.
+        ledger: The ledger, with the signing organisation's identity.
+        msp_id: MSP id of the organisation.
+        model: The model that was validated.
+        made: The validation result.
 
     Raises:
         LedgerRefused: The certificate lacks the role, or there is no such model.

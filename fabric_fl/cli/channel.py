@@ -12,7 +12,7 @@ import click
 from fabric_fl.cli.support.files import output_argument
 from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, with_output
-from fabric_fl.cli.support.printed_commands import home_option
+from fabric_fl.cli.support.printed_commands import home_or_profile
 
 if TYPE_CHECKING:
     from fabric_fl.network.fabric.channelchange import ChannelChange
@@ -30,9 +30,8 @@ def channel() -> None:
 
 
 def _with_file(command: F) -> F:
-    home = home_option()
     file = output_argument("file", click.Path(path_type=Path, dir_okay=False))
-    return file(home(with_output(command)))
+    return file(home_or_profile(with_output(command)))
 
 
 @channel.command()

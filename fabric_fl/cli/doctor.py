@@ -48,8 +48,8 @@ def _checks(home: Path, profile: Path | None) -> Iterator[Check]:
     source = click.get_current_context().get_parameter_source
     if profile is None or source("home") is ParameterSource.COMMANDLINE:
         return examine(home)
-    parent = Home.at(profile.resolve().parent)
-    return examine(parent.root) if parent.record.exists() else examine_channel(profile)
+    around = Home.around(profile)
+    return examine(around.root) if around else examine_channel(profile)
 
 
 def _print(check: Check) -> None:

@@ -17,7 +17,7 @@ from fabric_fl import network as networks
 from fabric_fl.cli.support.files import output_argument
 from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, aligned, with_output
-from fabric_fl.cli.support.printed_commands import home_option, runnable, with_runnable
+from fabric_fl.cli.support.printed_commands import home_or_profile, is_named_by_profile, runnable, with_runnable
 from fabric_fl.network import Consortium, ExternalChaincode
 from fabric_fl.network.consortium import Versions
 from fabric_fl.network.directory import Home, shown
@@ -25,7 +25,6 @@ from fabric_fl.network.plan import Plan, load_asked
 
 _CONSORTIUM = Path("network/consortium.yaml")
 
-_home = home_option("The network's folder.")
 
 
 @click.group(
@@ -70,7 +69,7 @@ class _Chaincode(click.ParamType[ExternalChaincode]):
     "--org", "here", multiple=True, help="Run only this organisation's part; the others run theirs elsewhere."
 )
 @click.option("--memory", is_flag=True, help="Keep the ledger in memory (devnet only).")
-@_home
+@home_or_profile
 @with_output
 def up(
     consortium: Path | None,
@@ -144,7 +143,7 @@ def _way_to_fabric(place: Home) -> str:
 )
 @click.option("--sha256", "digests", multiple=True, help="The expected digest. Give it once for each archive.")
 @click.option("--if-missing", is_flag=True, help="Do nothing if the network's programs are found already.")
-@_home
+@home_or_profile
 @with_output
 def install(
     fabric_version: str | None,
@@ -204,16 +203,20 @@ def first_commands(profile: str, channel: str) -> list[str]:
 
 @network.command()
 @click.option("--wipe", is_flag=True, help="Also delete the ledger, CAs, keys, private folders and blobs, permanently.")
-@_home
+@home_or_profile
 @with_output
 def down(wipe: bool, home: Path, out: Output) -> None:
     """Stop the processes that `up` started. The network's state is kept."""
+    if wipe and is_named_by_profile():
+        raise click.UsageError(
+            f"--wipe deletes all organisations' folders in {home}, not only yours. To do that, name it with --home."
+        )
     ran = networks.down(home, wipe=wipe)
     out.text("The network is down." if ran else "No network was running.", {"home": str(home), "was_running": ran})
 
 
 @network.command()
-@_home
+@home_or_profile
 @with_output
 def status(home: Path, out: Output) -> None:
     """Show processes, gateways and jobs that have ended too early; exit code 1 if a gateway does not endorse."""
@@ -232,7 +235,7 @@ def status(home: Path, out: Output) -> None:
     "--lines", default=50, show_default=True, type=click.IntRange(0), help="How many of the last lines to print."
 )
 @click.option("--follow", is_flag=True, help="Keep printing new lines.")
-@_home
+@home_or_profile
 def logs(name: str | None, lines: int, follow: bool, home: Path) -> None:
     """Print the logs of the network's processes; NAME is one that `status` lists."""
     command = networks.log_command(name, home, lines=lines, follow=follow)
@@ -241,7 +244,7 @@ def logs(name: str | None, lines: int, follow: bool, home: Path) -> None:
 
 @network.command()
 @click.argument("name")
-@_home
+@home_or_profile
 @with_output
 def restart(name: str, home: Path, out: Output) -> None:
     """Restart one process; NAME is one that `status` lists."""
@@ -250,7 +253,7 @@ def restart(name: str, home: Path, out: Output) -> None:
 
 
 @network.command()
-@_home
+@home_or_profile
 @with_output
 def service(home: Path, out: Output) -> None:
     """Write a unit for systemd, which starts the network with the machine."""
@@ -263,7 +266,7 @@ def service(home: Path, out: Output) -> None:
 
 
 @network.command()
-@_home
+@home_or_profile
 @with_output
 def renew(home: Path, out: Output) -> None:
     """Renew every certificate that expires within a month, while the network runs."""
@@ -282,7 +285,7 @@ def renew(home: Path, out: Output) -> None:
 
 @network.command()
 @output_argument("file", click.Path(path_type=Path, dir_okay=False))
-@_home
+@home_or_profile
 @with_output
 def share(file: Path, home: Path, out: Output) -> None:
     """Write the certificates that the other organisations need to FILE. It contains no keys."""
@@ -362,7 +365,7 @@ def attach(test_network: Path, host: str, port: int, channel: str, target: Path,
 
 @network.command("import")
 @click.argument("files", nargs=-1, required=True, type=click.Path(path_type=Path, dir_okay=False, exists=True))
-@_home
+@home_or_profile
 @with_output
 def import_(files: tuple[Path, ...], home: Path, out: Output) -> None:
     """Import the files that other organisations have shared. Compare the fingerprints with theirs."""

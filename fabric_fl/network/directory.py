@@ -25,6 +25,12 @@ class Home:
     def at(cls, path: str | Path) -> Home:
         return cls(Path(path).resolve())
 
+    @classmethod
+    def around(cls, profile: Path) -> Home | None:
+        """Return the network that contains an organisation's folder; None if `up` did not create one there."""
+        home = cls(profile.resolve().parent)
+        return home if home.record.exists() else None
+
     @property
     def record(self) -> Path:
         """What was asked for and what was chosen, written by the first `up`."""

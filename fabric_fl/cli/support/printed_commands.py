@@ -14,6 +14,7 @@ from click.core import ParameterSource
 F = TypeVar("F", bound=Callable[..., Any])
 _GIVEN = "fabric_fl.given"
 _ARGUMENTS = "fabric_fl.arguments"
+_MEMBER = "member_folder"
 _COMMAND = re.compile(r"`(fabric-fl [^`]+)`")
 
 
@@ -30,16 +31,55 @@ def remember(context: click.Context, parameter: click.Parameter, value: Path | N
     return value
 
 
-def home_option(help_text: str = "The network's directory.") -> Callable[[F], F]:
+def home_option(help_text: str = "The network's folder.", callback: Callable[..., Any] = remember) -> Callable[[F], F]:
     """Return the option --home, by which commands name the directory of a network."""
     return click.option(
         "--home",
         type=click.Path(path_type=Path, file_okay=False),
         default=Path(".network"),
         show_default=True,
-        callback=remember,
+        callback=callback,
         help=help_text,
     )
+
+
+def home_or_profile(command: F) -> F:
+    """Give a command about a whole network the option --home, and --profile to name an organisation's folder in it.
+
+    FABRIC_FL_PROFILE is not read: a variable in the shell must not change which network is stopped or wiped.
+    """
+    profile = click.option(
+        "--profile",
+        _MEMBER,  # Not "profile", which `runnable` would fill in even if that folder is in no network.
+        type=click.Path(path_type=Path, exists=True),
+        is_eager=True,
+        expose_value=False,
+        callback=lambda context, _option, path: context.meta.update({_MEMBER: path}),
+        help="Your organisation's folder, in place of --home. The command acts on the whole network that contains it.",
+    )
+    return home_option(callback=_home_of_profile)(profile(command))
+
+
+def is_named_by_profile() -> bool:
+    """Return whether the present command's network was named with --profile."""
+    return click.get_current_context().meta.get(_MEMBER) is not None
+
+
+def _home_of_profile(context: click.Context, parameter: click.Parameter, home: Path) -> Path | None:
+    if (profile := context.meta.get(_MEMBER)) is None:
+        return remember(context, parameter, home)
+    from fabric_fl.network.directory import Home, shown
+
+    if context.get_parameter_source("home") == ParameterSource.COMMANDLINE:
+        raise click.UsageError("--home and --profile both name the network: give one of them.")
+    if (found := Home.around(profile)) is None:
+        raise click.UsageError(
+            f"{profile} is not an organisation's folder in a network that fabric-fl started. "
+            "Name the network's folder with --home; `fabric-fl doctor --profile FOLDER` checks any other network."
+        )
+    remember_arguments(context)
+    context.find_root().meta.setdefault(_GIVEN, {})["home"] = shown(found.root)
+    return Path(shown(found.root))
 
 
 def runnable(command: str) -> str:

@@ -95,3 +95,20 @@ def test_out_can_name_what_a_last_argument_names(tmp_path):
     assert "give one of them" in typed(f"network package {tmp_path / 'b'} --out {tmp_path / 'c'}").stderr
     assert "Missing argument" in typed("network package").stderr
     assert not (tmp_path / "b").exists()
+
+
+def test_a_profile_names_the_network_that_contains_it(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "net" / "org1").mkdir(parents=True)
+    (tmp_path / "net" / "network.json").write_text("{}")
+    stopped = []
+    monkeypatch.setattr("fabric_fl.network.down", lambda home, wipe: stopped.append((str(home), wipe)))
+
+    assert typed("network down --profile net/org1").exit_code == 0
+    assert "not only yours" in typed("network down --wipe --profile net/org1").stderr
+    assert "give one of them" in typed("network down --home other --profile net/org1").stderr
+    assert "does not exist" in typed("network down --profile net/org2").stderr
+    assert "not an organisation's folder" in typed("channel admit org2 file --profile net").stderr
+    monkeypatch.setenv("FABRIC_FL_PROFILE", "net/org1")
+    assert typed("network down --wipe").exit_code == 0
+    assert stopped == [("net", False), (".network", True)]

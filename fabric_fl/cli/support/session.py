@@ -40,36 +40,16 @@ class Session:
     def msp_id_of(self, given: str) -> str:
         """Return the MSP ID of an organisation, given that ID or its registered name.
 
-        What can be the ID of an organisation that has not registered is left for the contract to judge. A member's ID
-        always means that member, even if another organisation has registered it as its name.
+        What can be the ID of an organisation that has not registered is left for the contract to judge.
 
         Raises:
             UnknownNameError: No organisation has this name, or several have.
         """
-        participants = self.ledger.participants()
-        if any(each.msp_id == given for each in participants):
-            return given
-        from fabric_fl.data.words import folded
-        from fabric_fl.sdk.errors import UnknownNameError
-        from fabric_fl.tasks.resolve import msp_id_of
-        from fabric_fl.tasks.taskfile import TaskFileError
-        from fl_chaincode.args import MSP_ID
+        if any(each.msp_id == given for each in self.ledger.participants()):
+            return given  # The usual case needs none of the SDK's modules.
+        from fabric_fl.sdk.names import organisation_id
 
-        is_name = any(folded(each.name) == folded(given) for each in participants)
-        if MSP_ID.fullmatch(given) and (not is_name or given in self._members()):
-            return given
-        try:
-            return msp_id_of(given, participants, "organisation")
-        except TaskFileError as error:
-            raise UnknownNameError(error.message, remedy=error.remedy) from None
-
-    def _members(self) -> tuple[str, ...]:
-        from fabric_fl.ledger import LedgerRefused
-
-        try:
-            return tuple(self.ledger.consortium().organisations)
-        except LedgerRefused:  # The consortium has not been recorded yet.
-            return ()
+        return organisation_id(self.ledger, given, unregistered=True)
 
     @cached_property
     def spending(self) -> Spending:

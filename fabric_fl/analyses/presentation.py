@@ -95,8 +95,8 @@ class Context:
 class Analysis(ABC):
     """An analysis as a task or a plan describes it.
 
-    A new kind inherits from `Study`, which computes, and from this class, which explains: see docs/own-studies.md.
-    A kind with several versions names the `Study` of each in `computed_by`.
+    A new kind inherits from `Study`, which computes, and from this class, which explains.
+    A kind with several versions names the `Study` of each in `computed_by`. See `fabric-fl docs own-studies`.
 
     Args:
         kind: The kind of model.

@@ -1,4 +1,4 @@
-"""The contract's market: price lists, job orders, offers of tokens; docs/market.md has the states."""
+"""The contract's market: price lists, job orders, offers of tokens; `fabric-fl docs market` has the states."""
 
 from __future__ import annotations
 

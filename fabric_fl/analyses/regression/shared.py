@@ -58,7 +58,7 @@ class SharedRegression(MultiRoundStudy):
     """A regression as any member can compute it from committed models, without records.
 
     Its options are `columns`, `reference`, `penalty`, `robust`, `level`, `within`, and `time` of a Cox or Poisson
-    regression; see docs/statistics.md.
+    regression; see `fabric-fl docs statistics`.
 
     Attributes:
         design: The candidate predictors.

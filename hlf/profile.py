@@ -23,6 +23,8 @@ from hlf.profilefile import ProfileError, Section
 __all__ = ["Authority", "ConnectionProfile", "Endpoint", "ParticipantFile", "ProfileError"]
 
 _Named = TypeVar("_Named")
+_NO_IDENTITY = "FL-IDENTITY"
+"""The certificate or the private key in the organisation's MSP folder is missing or cannot be used."""
 _NAMES = ("connection.json", "connection.yaml", "connection.yml")
 _OTHER_TOOLS = ("connection-*", "connection_*", "*connection-profile*", "*_connection_for_*", "ccp*")
 _SUFFIXES = (".json", ".yaml", ".yml")
@@ -314,7 +316,7 @@ class ConnectionProfile:
                 "Enrol the identity again, get the folder from the operator of the organisation's peer, or pass "
                 "`identity=SigningIdentity.from_msp_dir(…)` to `connect`."
             )
-            raise ProfileError(str(error), code="FL-IDENTITY", remedy=remedy) from error
+            raise ProfileError(str(error), code=_NO_IDENTITY, remedy=remedy) from error
 
 
 def _find(path: Path) -> Path:

@@ -72,7 +72,8 @@ class DerivedContract:
                 raise LedgerRefused(error.code, error.message) from error
 
     def submit(self, name: str, /, *args: str) -> bytes:
-        raise LedgerRefused("FL-AUDIT-READ-ONLY", f"{name}{args} cannot be submitted to an export")
+        remedy = "An export can only be read. Connect to the network to submit a transaction."
+        raise LedgerRefused("FL-AUDIT-READ-ONLY", f"{name}{args} cannot be submitted to an export", remedy=remedy)
 
 
 def derived_ledger(ledger: KVLedger, chaincode: str) -> FLLedger:

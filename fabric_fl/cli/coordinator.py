@@ -31,6 +31,8 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 _PORT = 8686
 _UNIT = "fabric-fl-page"
+_UNIT_FAILED = "FL-COORDINATOR-UNIT"
+"""A path contains a line break, which a systemd unit cannot hold."""
 _FOLLOW_S = 10.0
 _EXTRA = ("fastapi", "itsdangerous", "jinja2", "prometheus_client")
 
@@ -185,7 +187,7 @@ def service(
         after = "network-online.target fabric-fl.service"
         text = unit(f"Page of {folder.name}", folder, words, "KillMode=process", after=after)
     except ValueError as error:
-        raise FabricFLError(str(error), code="FL-COORDINATOR-UNIT", remedy="Rename the folder or file.") from error
+        raise FabricFLError(str(error), code=_UNIT_FAILED, remedy="Rename the folder or file.") from error
     write_whole(path, text)
     install = [f"sudo cp {shlex.quote(shown(path))} /etc/systemd/system/", f"sudo systemctl enable --now {path.name}"]
     lines = [f"The unit is {shown(path)}. These commands start the web interface after each reboot:"]

@@ -22,6 +22,10 @@ from fabric_fl.web.view_context import View
 from fabric_fl.web.views.questions import QuestionsPage, questions_page
 from fabric_fl.web.views.tasks import QuestionPage, question_page
 
+_INVALID = "FL-API-REQUEST"
+"""A request to the REST API lacks a value, or has an invalid one."""
+_UNKNOWN = "FL-API-PATH"
+"""The REST API has no such path, or the path does not take this method."""
 _LARGEST = 99_999_999
 
 Task = Annotated[str, Path(max_length=200, description="The task's ID.")]
@@ -158,12 +162,10 @@ async def _failed(_: Request, error: Exception) -> JSONResponse:
 async def _invalid(_: Request, error: Exception) -> JSONResponse:
     assert isinstance(error, RequestValidationError)
     said = "; ".join(f"{'.'.join(map(str, mistake['loc']))}: {mistake['msg']}" for mistake in error.errors())
-    return _answer(
-        FabricFLError(said, code="FL-API-REQUEST", remedy="/api/v1/openapi.json describes all requests."), 422
-    )
+    return _answer(FabricFLError(said, code=_INVALID, remedy="/api/v1/openapi.json describes all requests."), 422)
 
 
 async def _unknown(_: Request, error: Exception) -> JSONResponse:
     assert isinstance(error, HTTPException)
-    told = FabricFLError(error.detail, code="FL-API-PATH", remedy="/api/v1/openapi.json lists the paths.")
+    told = FabricFLError(error.detail, code=_UNKNOWN, remedy="/api/v1/openapi.json lists the paths.")
     return _answer(told, error.status_code)

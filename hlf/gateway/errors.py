@@ -25,19 +25,26 @@ if TYPE_CHECKING:
     from hlf.gateway.transaction import Transaction
 
 
+_EXPIRED = "FL-IDENTITY-EXPIRED"
+"""Your identity's certificate has expired."""
+_REFUSED = "FL-IDENTITY-REFUSED"
+"""A peer or an orderer does not accept your identity on this channel."""
+_WRONG_TIME = "FL-CLOCK"
+"""This machine and a peer or an orderer disagree about the time."""
+
 # What peers and orderers say of a certificate, all of them alike, and of a signature that is not its own.
 _ABOUT_THE_CALLER = {
     "client identity expired": (
-        "FL-IDENTITY-EXPIRED",
+        _EXPIRED,
         "Enrol the identity again, put the new MSP folder in the old one's place and start again: nothing is lost.",
     ),
     "creator org unknown": (
-        "FL-IDENTITY-REFUSED",
+        _REFUSED,
         "The channel's members do not know this organisation. Either they have not admitted it yet, or they have "
         "dismissed it.",
     ),
     "access denied: channel [": (
-        "FL-IDENTITY-REFUSED",
+        _REFUSED,
         "Use a client certificate that the organisation's own CA issued, under the organisation's own MSP id, and "
         "that is not revoked.",
     ),
@@ -57,7 +64,7 @@ _TLS_REMEDY = (
     "Check that the profile's tlsCACerts are the roots of that server, and that its certificate names the host: "
     "`grpcOptions.ssl-target-name-override` gives another name."
 )
-_CLOCK = ("FL-CLOCK", "Synchronise the clocks of this machine and of the peers with NTP, then start again.")
+_CLOCK = (_WRONG_TIME, "Synchronise the clocks of this machine and of the peers with NTP, then start again.")
 # What keeps a connection from being made, or a peer from listening, until somebody mends it.
 _MISCONFIGURED = {
     "Hostname Verification Check failed": (

@@ -16,6 +16,8 @@ from fabric_fl.data.labels import spoken
 from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.table import Table
 
+_DESIGN = "FL-DATA-DESIGN"
+"""Your answer to a question about your table shows that the table would distort this analysis."""
 _UNLIKELY = 0.001
 _EXPECTED = 10
 
@@ -100,4 +102,4 @@ def require_acceptable(question: Question, answers: Mapping[str, str]) -> None:
         ),
     }.get((kind, answers[question.key]), ("", ""))
     if message:
-        raise TableError(message, code="FL-DATA-DESIGN", remedy=remedy)
+        raise TableError(message, code=_DESIGN, remedy=remedy)

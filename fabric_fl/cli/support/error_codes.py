@@ -7,7 +7,9 @@ extras that are not installed are known too. These forms are understood:
     TableError(message, code="FL-…", remedy=…)    and any other call that is given a code and a message
     {"FL-…": remedy}, ("FL-…", remedy, message)   a remedy is a sentence with a full stop; a message has none
     {"code": "FL-…", "remedy": remedy}
-    NAME = "FL-…"                                 the docstring below it is the meaning
+    NAME = "FL-…"                                 its docstring is the meaning; a second paragraph is the remedy
+
+If a function only passes its arguments on to an error, each call of it in the same file is a case.
 """
 
 from __future__ import annotations
@@ -133,12 +135,29 @@ class _Module:
                     return default
         return None
 
+    def passed(self, message: ast.expr | None, remedy: ast.expr | None) -> Iterator[list[ast.expr | None]]:
+        """Yield the message and the remedy; if the message is a parameter, as each call of its function gives them."""
+        yield [message, remedy]
+        if not isinstance(message, ast.Name) or (function := self._around(message)) is None:
+            return
+        parameters = [each.arg for each in function.args.args]
+        for call in self.nodes if message.id in parameters else ():
+            if isinstance(call, ast.Call) and isinstance(call.func, ast.Name) and call.func.id == function.name:
+                given = dict(zip(parameters, call.args, strict=False)) | {str(k.arg): k.value for k in call.keywords}
+                yield [given.get(each.id, each) if isinstance(each, ast.Name) else each for each in (message, remedy)]
+
+    def _around(self, name: ast.Name) -> ast.FunctionDef | ast.AsyncFunctionDef | None:
+        around = [each for each in self._functions if each.lineno <= name.lineno <= (each.end_lineno or 0)]
+        return max(around, key=lambda each: each.lineno, default=None)
+
     def _value(self, name: ast.Name) -> ast.expr | None:
-        """Return the last value that a constant, or a variable of the same function, was given before."""
-        around = [each.lineno for each in self._functions if each.lineno <= name.lineno <= (each.end_lineno or 0)]
-        first = 0 if name.id.isupper() else max(around, default=0)
+        """Return the last value that a constant or a local variable was given before, or a parameter's default."""
+        function = None if name.id.isupper() else self._around(name)
+        first = function.lineno if function else 0
         earlier = [each for each in self._assigned.get(name.id, ()) if first <= (each.end_lineno or 0) < name.lineno]
-        return max(earlier, key=lambda each: each.lineno, default=None)
+        default = self.default(function.name, name.id) if function else None
+        is_constant = isinstance(default, ast.Constant) or (default is not None and _name(default).isupper())
+        return max(earlier, key=lambda each: each.lineno, default=default if is_constant else None)
 
 
 class _Reader:
@@ -197,8 +216,12 @@ class _Reader:
             match node:
                 case ast.Module(lines):
                     self._read_constants(module, lines)
-                case ast.Call():
-                    self._read_call(module, node)
+                case ast.Call(function):
+                    self._read_call(module, node, _name(function))
+                case ast.ClassDef(name):
+                    for call in ast.walk(node):
+                        if isinstance(call, ast.Call) and _name(call.func) == "__init__":
+                            self._read_call(module, call, name)
                 case ast.Tuple([code, remedy, *rest]) if module.text(remedy).endswith("."):
                     message = module.sentence(rest[0] if rest else None)
                     self._add_case(module.code(code), message, module.sentence(remedy))
@@ -213,10 +236,12 @@ class _Reader:
         for pair in pairwise(lines):
             match pair:
                 case ast.Assign(value=ast.Constant(str(code))), ast.Expr(docstring) if code in self._found:
-                    _add(self._found[code].meanings, module.sentence(docstring))
+                    meaning, _, remedy = module.text(docstring).partition("\n\n")
+                    _add(self._found[code].meanings, " ".join(meaning.split()))
+                    _add(self._found[code].remedies, " ".join(remedy.split()))
 
-    def _read_call(self, module: _Module, call: ast.Call) -> None:
-        name, named = _name(call.func), {keyword.arg: keyword.value for keyword in call.keywords}
+    def _read_call(self, module: _Module, call: ast.Call, name: str) -> None:
+        named = {keyword.arg: keyword.value for keyword in call.keywords}
         at = next((index for index, argument in enumerate(call.args) if module.code(argument)), None)
         if at is not None:
             code, texts = module.code(call.args[at]), call.args[at + 1 :] or call.args[:at][-1:]
@@ -229,7 +254,8 @@ class _Reader:
             _add(self._found[code].exceptions, name)
         message, remedy = [*texts, None, None][:2]
         remedy = named.get("remedy", remedy or module.default(name, "remedy"))
-        self._add_case(code, module.sentence(message), module.sentence(remedy))
+        for texts_of_case in module.passed(message, remedy):
+            self._add_case(code, *map(module.sentence, texts_of_case))
 
     def _add_case(self, code: str, message: str, remedy: str) -> None:
         if (found := self._found.get(code)) is None:

@@ -31,6 +31,14 @@ _HOST_REMEDY = (
     "Use a name from its TLS certificate. For any other name, start it with `--public-host NAME`, "
     "or `--public-host NAME:PORT` if the port is not 443."
 )
+_LOG_IN = "Open /login, and log in with your passkey. If you have a certificate instead, run `fabric-fl login URL`."
+_REMEDIES = {
+    "FL-PAGE-LOGIN": _LOG_IN,
+    "FL-PAGE-STRANGER": _LOG_IN,
+    "FL-PAGE-FORM": "Reload the page, log in if it asks you to, and send the form again.",
+    "FL-PAGE-ORIGIN": "Open the web interface at its own address, and send the form from there.",
+    "FL-PAGE-SIZE": "Shorten what you entered, and send it again.",
+}
 _CONTENT = (
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self';"
     " base-uri 'none'; frame-ancestors 'none'"
@@ -251,10 +259,4 @@ def _again(body: bytes, receive: Receive) -> Receive:
 
 
 def _problem(status: int, code: str, message: str, remedy: str = "") -> JSONResponse:
-    if not remedy:
-        remedy = (
-            "Open /login, and log in with your passkey. If you have a certificate instead, run `fabric-fl login URL`."
-            if status in (401, 403)
-            else "Open the web interface at its own address."
-        )
-    return JSONResponse({"code": code, "message": message, "remedy": remedy}, status)
+    return JSONResponse({"code": code, "message": message, "remedy": remedy or _REMEDIES[code]}, status)

@@ -5,6 +5,7 @@ import json
 import pytest
 from click.testing import CliRunner
 
+from fabric_fl.audit.roots import read_roots
 from fabric_fl.cli import main
 from fabric_fl.cli.support.error_codes import Case, explanations
 from fabric_fl.errors import FabricFLError
@@ -38,6 +39,13 @@ def test_every_loaded_exception_is_named_with_its_summary(known):
     for each in (each for each in ours if "code" in vars(each) and each.__doc__):
         assert each.__name__ in known[each.code].exceptions
         assert any(meaning.startswith(each.__doc__.splitlines()[0]) for meaning in known[each.code].meanings), each
+
+
+def test_a_function_that_builds_an_error_has_a_case_for_each_call(known, tmp_path):
+    with pytest.raises(FabricFLError) as raised:
+        read_roots(tmp_path)
+
+    assert Case(raised.value.message.replace(str(tmp_path), "…"), raised.value.remedy) in known["FL-AUDIT-ROOTS"].cases
 
 
 def test_a_narrowed_code_has_its_own_remedy_and_not_the_meaning_of_its_class(known):

@@ -26,7 +26,6 @@ from fabric_fl.network.plan import Plan, load_asked
 _CONSORTIUM = Path("network/consortium.yaml")
 
 
-
 @click.group(
     cls=Group,
     headings={

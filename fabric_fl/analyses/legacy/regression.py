@@ -103,7 +103,7 @@ class Regression(Study):
     """A linear, logistic, Poisson or Cox regression; `kind` is one of `KINDS`.
 
     Its options are `columns`, `reference`, `penalty`, `robust`, and `time` of a Cox or Poisson regression; see
-    docs/statistics.md.
+    `fabric-fl docs statistics`.
     """
 
     width = 12

@@ -15,7 +15,7 @@ _COMMANDS = {
         "`fabric-fl doctor` shows certificates that expire, and `fabric-fl network renew` renews those of servers "
         "that fabric-fl started."
     ),
-    "FL-IDENTITY-EXPIRED": "`fabric-fl enroll ENROLLMENT_ID` enrols it.",
+    "FL-IDENTITY-EXPIRED": "`fabric-fl enroll ENROLLMENT_ID` gets a new certificate.",
     "FL-IDENTITY-REFUSED": "`fabric-fl docs companies` says how an organisation is admitted.",
     "FL-PROFILE": "`fabric-fl network up` creates the folders of a local network, and repairs their files.",
 }

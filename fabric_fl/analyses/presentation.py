@@ -198,7 +198,7 @@ class Analysis(ABC):
         return ()
 
     def check_table(self, table: Table, answers: Mapping[str, str]) -> list[str]:
-        """Return warnings: where a table contradicts the plan, and for open questions if the plan requires no answers.
+        """Return warnings if a table contradicts the plan, and for open questions if the plan requires no answers.
 
         Raises:
             TableError: An answer is missing (FL-DATA-AMBIGUOUS), or it rules the table out (FL-DATA-DESIGN).
@@ -227,7 +227,7 @@ class Analysis(ABC):
 
 
 class Undescribed(Analysis):
-    """Stands in for a `Study` of another package that is no `Analysis`. It says only what the report says."""
+    """The fallback for another package's `Study` that has no `Analysis`. It only repeats the report."""
 
     def planned(self) -> str:
         return f"an analysis of the kind {self.kind} is computed from these columns"

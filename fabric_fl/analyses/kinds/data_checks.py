@@ -1,4 +1,4 @@
-"""What an organisation is asked about its own table before it takes part: errors that no regression corrects."""
+"""Checks of an organisation's table for biases that no regression corrects, as questions to its owner."""
 
 from __future__ import annotations
 
@@ -48,8 +48,8 @@ def no_outcome(table: Table, terms: DataSpec, columns: Sequence[str]) -> Iterato
         return
     for name in columns:
         if levels := levels_without_outcome(table, name):
-            column, whom = terms.schema.column(name), sum(levels.values())
-            text = f"{outcome} occurred in none of your {whom:,} people {with_level(column, ' or '.join(levels))}."
+            column, members = terms.schema.column(name), sum(levels.values())
+            text = f"{outcome} occurred in none of your {members:,} people {with_level(column, ' or '.join(levels))}."
             yield Question.of(f"{name}:{POSSIBLE}", f"{text} Is it possible in them?", assumed="yes")
 
 

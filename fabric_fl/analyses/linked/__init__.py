@@ -1,5 +1,4 @@
 """Linked analyses (vertical federated learning): a regression on columns that different organisations keep private.
 
 The code implements the four-party secure computation of `fabric-fl docs crossing-protocol`, byte for byte.
-It needs numpy, cryptography, `fabric_fl.data` and `fabric_fl.analyses`.
 """

@@ -1,4 +1,4 @@
-"""Hyperledger Fabric for Python: client, chaincode, a network for tests, and what they share."""
+"""Hyperledger Fabric for Python: a Gateway client, a chaincode runtime, a development network and shared modules."""
 
 from hlf import import_aliases
 from hlf._moved import MOVED

@@ -1,7 +1,7 @@
-"""A client of Fabric CA, over fabric-sdk-py's ``hfc.fabric_ca``.
+"""A Fabric CA client for registering, enrolling and revoking identities, built on fabric-sdk-py's ``hfc.fabric_ca``.
 
-What that library (1.0.0) gets wrong is corrected here: it authenticates in a way that Fabric CA 1.4 gave up, sends
-no CA name with some requests, never gives up waiting, and reports failures as text.
+This module works around faults of that library (1.0.0): it uses a token format that Fabric CA 1.4 dropped, omits the CA
+name from some requests, has no timeout, and reports failures as plain text.
 """
 
 from __future__ import annotations
@@ -28,19 +28,19 @@ from hlf.osutil.pip_hint import package_command
 from hlf.profile import Authority
 
 EXTRA = Path(__file__).with_name("ca.txt")
-"""What the library is tested with, as a list for pip, which cannot meet the pins that it publishes."""
+"""A pip requirements file with tested versions for fabric-sdk-py, whose own version pins cannot be satisfied."""
 
 __all__ = ["CAClient", "CAError", "CAMissing", "CAUnavailable", "Revocation"]
 
 
 @dataclass(frozen=True)
 class Revocation:
-    """What was revoked.
+    """The result of a revocation request.
 
     Attributes:
-        certificates: Serial number and authority key identifier of each, in hex.
-        crl: The revocation list in PEM, where it was asked for. On Fabric it takes effect once it is in the
-            channel's configuration.
+        certificates: Serial number and authority key identifier of each revoked certificate, in hex.
+        crl: The certificate revocation list in PEM, if it was requested. It takes effect once it is in the channel's
+            configuration.
     """
 
     certificates: tuple[tuple[str, str], ...]
@@ -48,11 +48,11 @@ class Revocation:
 
 
 class CAClient:
-    """One Fabric CA.
+    """A client of one Fabric CA server.
 
     Args:
-        authority: Where it is, as a connection profile describes it.
-        msp_id: The MSP of the identities that it issues.
+        authority: The CA's URL, name and TLS roots, from a connection profile.
+        msp_id: The MSP of the identities that the CA issues.
         timeout: Seconds to wait for a connection, and then for an answer.
 
     Raises:
@@ -69,7 +69,7 @@ class CAClient:
                 f"fabric-sdk-py is not installed (no module {error.name!r})",
                 remedy=f"Install it: {package_command('--no-deps', '-r', str(EXTRA))}",
             ) from error
-        # It logs whole answers at DEBUG, and with them the secrets of registered identities.
+        # The library logs whole responses at DEBUG level, including the secrets of registered identities.
         logging.getLogger("hfc").setLevel(logging.WARNING)
         verify = _certificates_file(self, authority.tls_ca_certs) if authority.tls_ca_certs else None
         crypto = hfc.ecies()
@@ -85,7 +85,7 @@ class CAClient:
         """Return the CA's certificate chain in PEM.
 
         Raises:
-            CAUnavailable: It does not answer.
+            CAUnavailable: The CA does not answer.
         """
         return base64.b64decode(self._service._ca_client.call("GET", "cainfo")["CAChain"])
 
@@ -99,19 +99,19 @@ class CAClient:
         hosts: Iterable[str] = (),
         key: ec.EllipticCurvePrivateKey | None = None,
     ) -> SigningIdentity:
-        """Make a key and get a certificate for it.
+        """Enrol a registered identity, and return its new certificate with the private key.
 
         Args:
-            enrollment_id: Who was registered.
+            enrollment_id: The name under which the identity was registered.
             secret: The secret that the registration returned.
-            attributes: Which attributes the certificate shall carry; None for those registered for it.
+            attributes: Names of the attributes to include in the certificate. None includes the registered defaults.
             profile: ``tls`` for a TLS certificate.
-            hosts: DNS names and IP addresses that the certificate shall carry.
-            key: The key of an earlier certificate, where the new one is to take its place; None makes another.
+            hosts: DNS names and IP addresses for the certificate's subject alternative names.
+            key: An existing private key to reuse, when renewing a certificate. None generates a new key.
 
         Raises:
             CAError: The CA refused.
-            CAUnavailable: It does not answer.
+            CAUnavailable: The CA does not answer.
         """
         key = key or ec.generate_private_key(ec.SECP256R1())
         csr = x509.CertificateSigningRequestBuilder().subject_name(
@@ -129,7 +129,7 @@ class CAClient:
 
         Raises:
             CAError: The CA refused.
-            CAUnavailable: It does not answer.
+            CAUnavailable: The CA does not answer.
         """
         enrolled = self._service.reenroll(self._credentials(identity), _requests(attributes))
         return SigningIdentity(Identity(self.msp_id, enrolled.cert), enrolled.private_key)
@@ -148,17 +148,17 @@ class CAClient:
         """Register an identity and return the secret with which it enrols.
 
         Args:
-            registrar: Who registers it.
-            enrollment_id: Its name, the common name of its certificates.
-            secret: Its secret; None lets the CA choose one.
+            registrar: An identity that may register others.
+            enrollment_id: The new identity's name, which becomes the common name of its certificates.
+            secret: The enrolment secret. None lets the CA generate one.
             role: client, peer, admin or orderer.
             affiliation: Dotted path; empty for the registrar's own.
-            attributes: Go into its certificates, such as ``{"fl.roles": "trainer,validator"}``.
-            max_enrollments: How often the secret works; -1 for always.
+            attributes: Attributes for the identity's certificates, such as ``{"fl.roles": "trainer,validator"}``.
+            max_enrollments: Number of times that the secret can be used; -1 for no limit.
 
         Raises:
             CAError: The CA refused.
-            CAUnavailable: It does not answer.
+            CAUnavailable: The CA does not answer.
         """
         given = [{"name": name, "value": value, "ecert": True} for name, value in (attributes or {}).items()]
         answer: str = self._service.register(
@@ -179,7 +179,7 @@ class CAClient:
 
         Raises:
             CAError: The CA refused.
-            CAUnavailable: It does not answer.
+            CAUnavailable: The CA does not answer.
         """
         serial = aki = None
         if certificate is not None:
@@ -199,12 +199,12 @@ class CAClient:
         revoked_after: datetime.datetime | None = None,
         revoked_before: datetime.datetime | None = None,
     ) -> bytes:
-        """Return the revocation list in PEM; limits need a time zone.
+        """Return the certificate revocation list in PEM. The time limits must have a time zone.
 
         Raises:
             ValueError: A limit has no time zone.
             CAError: The CA refused.
-            CAUnavailable: It does not answer.
+            CAUnavailable: The CA does not answer.
         """
         limits = []
         for limit in (revoked_before, revoked_after):
@@ -219,7 +219,7 @@ class CAClient:
 
 
 class _AttributeRequest(dict[str, str]):
-    """Both forms that the library asks for: a dictionary when enrolling, an object when enrolling again."""
+    """An attribute request that works both as a dictionary (for the library's enroll) and as an object (reenroll)."""
 
     @property
     def name(self) -> str:
@@ -238,7 +238,7 @@ def _alternative_name(host: str) -> x509.GeneralName:
 
 
 def _certificates_file(owner: object, pem: bytes) -> str:
-    """Write the roots where ``requests`` can read them: a file that lives as long as ``owner``."""
+    """Write root certificates to a temporary file for ``requests``. The file is deleted together with ``owner``."""
     with tempfile.NamedTemporaryFile(prefix="fabric-fl-ca-", suffix=".pem", delete=False) as file:
         file.write(pem)
     weakref.finalize(owner, Path(file.name).unlink, missing_ok=True)

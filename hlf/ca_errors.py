@@ -6,7 +6,7 @@ from hlf.errors import FabricError
 
 
 class CAError(FabricError):
-    """The CA refused.
+    """The CA rejected the request.
 
     Attributes:
         number: Fabric CA's own error code.
@@ -21,15 +21,15 @@ class CAError(FabricError):
         self.number = number
 
 
-class CAUnavailable(FabricError):  # noqa: N818 -- the CA's state, in its own words
-    """The CA does not answer, or something else answers in its place."""
+class CAUnavailable(FabricError):  # noqa: N818 -- names the CA's state
+    """The CA does not answer, or the server at its URL is not a Fabric CA."""
 
     code = "FL-CA-UNAVAILABLE"
     remedy = "Check that the CA runs, and that the profile's url and tlsCACerts are its own."
 
 
-class CAMissing(FabricError):  # noqa: N818 -- what is the matter
-    """The library that speaks to Fabric CA is not installed."""
+class CAMissing(FabricError):  # noqa: N818 -- names the problem
+    """The Fabric CA client library, fabric-sdk-py, is not installed."""
 
     code = "FL-CA-EXTRA"
     remedy = "Install fabric-sdk-py."

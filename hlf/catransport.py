@@ -1,6 +1,6 @@
-"""Requests to Fabric CA: signed in its way, with a time limit, and with our errors for failures.
+"""HTTP transport for Fabric CA, with token authentication, timeouts and typed errors.
 
-Imported by `CAClient` alone, because the library below is optional.
+Only `CAClient` imports this module, because it depends on the optional fabric-sdk-py.
 """
 
 from __future__ import annotations
@@ -18,18 +18,18 @@ from hlf.osutil import http_client
 
 
 class Transport(CAClient):  # type: ignore[misc]  # the library has no types
-    """The library's transport with another signature, another error, and a limit of time."""
+    """The library's transport, with Fabric CA's current token format, typed errors and a timeout."""
 
     def __init__(self, target: str, ca_certs_path: str | None, *, ca_name: str, timeout: float) -> None:
         super().__init__(target, ca_certs_path, ca_name=ca_name)
         self._timeout = timeout
 
     def generateAuthToken(self, req: Any, registrar: Enrollment) -> Enrollment:  # noqa: N802 -- theirs
-        """Pass the caller on: what is signed is known only once the request is prepared."""
+        """Return the registrar in place of a token. `_send` signs later, once the request's exact bytes are known."""
         return registrar
 
     def call(self, method: str, path: str) -> dict[str, Any]:
-        """Ask something that needs no authentication."""
+        """Send an unauthenticated request, and return the response's `result`."""
         answer, _ = self._send(method, path)
         result: dict[str, Any] = answer["result"]
         return result
@@ -53,18 +53,18 @@ class Transport(CAClient):  # type: ignore[misc]  # the library has no types
             body.setdefault("caname", self._ca_name)
         try:
             with requests.Session() as session:
-                # As Fabric CA reads them; `requests` would send text as Latin-1.
+                # Fabric CA expects UTF-8 credentials; `requests` would encode strings as Latin-1.
                 basic = None if auth is None else HTTPBasicAuth(auth[0].encode(), auth[1].encode())
                 request = requests.Request(method, url, json=body or None, auth=basic)
                 prepared = session.prepare_request(request)
-                prepared.headers["Connection"] = "close"  # or it lives as long as an error that refers to it
+                prepared.headers["Connection"] = "close"  # otherwise an exception would keep the connection open
                 if headers:
                     prepared.headers["Authorization"] = _token(prepared, headers["Authorization"])
                 settings = session.merge_environment_settings(url, {}, None, verify or self._ca_certs_path, None)
                 settings["proxies"] = http_client.proxies(url)
                 try:
                     response = session.send(prepared, timeout=self._timeout, **settings)
-                except requests.exceptions.ProxyError:  # it does not know the organisation's own machines
+                except requests.exceptions.ProxyError:  # the proxy may not reach internal hosts, so retry directly
                     response = session.send(prepared, timeout=self._timeout, **settings | {"proxies": {}})
         except (requests.RequestException, OSError) as error:
             raise _unavailable(self._base_url, error) from error
@@ -80,7 +80,7 @@ class Transport(CAClient):  # type: ignore[misc]  # the library has no types
 
 
 def _token(request: requests.PreparedRequest, caller: Enrollment) -> str:
-    """Sign method, path with query, body as sent, and certificate."""
+    """Return Fabric CA's authorisation token, which signs the method, path with query, body and certificate."""
     body = request.body or b""
     body = body.encode() if isinstance(body, str) else bytes(body)  # type: ignore[arg-type]  # JSON is not a stream
     uri, payload, certificate = (
@@ -91,14 +91,14 @@ def _token(request: requests.PreparedRequest, caller: Enrollment) -> str:
 
 
 def _unavailable(url: str, error: Exception) -> CAUnavailable:
-    """Return what went wrong without the names of the library's objects, and who can mend it."""
+    """Convert a `requests` exception to a `CAUnavailable` with a readable cause."""
     why = http_client.reason(error)
     if isinstance(error, requests.exceptions.SSLError):
         why = why or "its TLS certificate is not accepted"
-        ended = http_client.ended_certificate(url)
-        if ended is not None:
+        expiry = http_client.ended_certificate(url)
+        if expiry is not None:
             return CAUnavailable(
-                f"{url}: its TLS certificate ended on {ended:%Y-%m-%d}",
+                f"{url}: its TLS certificate ended on {expiry:%Y-%m-%d}",
                 remedy="Ask the CA's operator to renew it.",
             )
     elif isinstance(error, requests.exceptions.ConnectTimeout | requests.exceptions.ReadTimeout):

@@ -1,6 +1,6 @@
-"""Exact aggregation: canonical blobs, the integer sum, the server step, and the process that computes them.
+"""Bit-exact aggregation of model updates: blob formats, quantised integer sums, robust rules and server optimisers.
 
-Needs numpy alone; `masking` needs cryptography as well. What a validator calls is `AggregationWorker.aggregate`.
+The only dependency is numpy; `masking` also needs cryptography. Validators call `AggregationWorker.aggregate`.
 """
 
 from typing import TYPE_CHECKING

@@ -1,9 +1,10 @@
-"""The sum of a round and the model that follows from it.
+"""Aggregate a round's updates into the next global model, with bit-identical results on every validator.
 
-One pass over the updates, block by block and on all cores: hash, check the bound, add, digest the sum, take the server
-step, write and hash the outputs. Memory is a few blocks, whatever the size of the model and the number of updates. A
-rule that leaves out whole updates takes a pass before it. An update found invalid half-way spoils the blocks before it,
-so a pass is then repeated without it; by then every update has been checked, so once is enough.
+One pass reads the updates block by block, on all cores. It hashes them, checks the bound, adds them, hashes the sum,
+applies the server optimiser, and writes and hashes the outputs. It holds only a few blocks in memory, whatever the
+model size and the number of updates. A robust rule that excludes whole updates needs an extra pass first. If an update
+proves invalid part-way, the earlier blocks of the sum are wrong, so the pass is repeated without it. By then every
+update has been checked, so one repetition is enough.
 """
 
 from __future__ import annotations
@@ -34,14 +35,14 @@ from fl_chaincode.specification import INCOMPLETE
 
 
 @dataclass(frozen=True)
-class _Sum:
+class _SumOutputs:
     aggregate: str
     model: BlobFile
     state: BlobFile
 
 
 @dataclass(frozen=True)
-class _Spoiled:
+class _InvalidUpdates:
     refused: dict[str, str]
     others: list[UpdateInput]
 
@@ -50,8 +51,8 @@ def aggregate(inputs: RoundInputs, directory: Path) -> AggregationResult:
     """Sum a round's updates exactly and write the next model and state into `directory`.
 
     Raises:
-        AggregationError: FL-AGGREGATE-UNAVAILABLE where files are missing or differ from their digests,
-            FL-AGGREGATE-EMPTY where no update is valid, or fewer than the rule needs, or the rule leaves out all,
+        AggregationError: FL-AGGREGATE-UNAVAILABLE if files are missing or do not match their digests;
+            FL-AGGREGATE-EMPTY if no update is valid, the rule needs more updates, or it excludes all of them;
             FL-AGGREGATE-NOT-FINITE, FL-AGGREGATE-CAPACITY, FL-AGGREGATE-STEP, FL-AGGREGATE-RULE,
             FL-AGGREGATE-FLUSH-TO-ZERO, FL-AGGREGATE-THREADS.
     """
@@ -60,14 +61,14 @@ def aggregate(inputs: RoundInputs, directory: Path) -> AggregationResult:
     require_subnormals()
     rule = robust_rule(inputs.rule)
     updates = sorted(inputs.updates, key=lambda update: update.participant)
-    refused = _incomplete(inputs, updates)
+    refused = _incomplete_group_members(inputs, updates)
     updates = _without(updates, refused)
     if rule.selection is not None:
         refused, updates = _select(inputs, rule, rule.selection, updates)
     while True:
-        _require(inputs, updates, 1 if rule.selection is not None else rule.least, refused)
+        _require_enough_updates(inputs, updates, 1 if rule.selection is not None else rule.least, refused)
         outcome = _sum(inputs, rule, updates, directory)
-        if isinstance(outcome, _Sum):
+        if isinstance(outcome, _SumOutputs):
             break
         refused |= outcome.refused
         updates = outcome.others
@@ -97,10 +98,10 @@ def aggregate(inputs: RoundInputs, directory: Path) -> AggregationResult:
 def _select(
     inputs: RoundInputs, rule: Rule, selection: Selection, updates: Sequence[UpdateInput]
 ) -> tuple[dict[str, str], list[UpdateInput]]:
-    """Say which updates are invalid or are left out by the rule, and which remain."""
+    """Apply the rule's selection. Return the codes of invalid or excluded updates, and the remaining updates."""
     refused: dict[str, str] = {}
     while True:
-        _require(inputs, updates, rule.least, refused)
+        _require_enough_updates(inputs, updates, rule.least, refused)
         with Pass(inputs, updates) as reading:
             products = selection.products(len(reading.rows))
 
@@ -117,18 +118,20 @@ def _select(
         updates = _without(updates, invalid)
 
 
-def _sum(inputs: RoundInputs, rule: Rule, updates: Sequence[UpdateInput], directory: Path) -> _Sum | _Spoiled:
-    """Sum these updates; or, where some turn out invalid, say which and why."""
+def _sum(
+    inputs: RoundInputs, rule: Rule, updates: Sequence[UpdateInput], directory: Path
+) -> _SumOutputs | _InvalidUpdates:
+    """Sum the updates and write the next model and state, or return the updates that proved invalid."""
     with Pass(inputs, updates) as reading, ExitStack() as stack:
         step, layout = reading.step, reading.layout
         model = OutputStream(directory / "model.safetensors", model_header(layout))
         stack.callback(model.discard)
         state = OutputStream(directory / "state.safetensors", state_header(layout, step.slots))
         stack.callback(state.discard)
-        # hashes.aggregate_digest(S), without holding S
-        digest = hashlib.sha256(_framed("fl/aggregate/v1") + (8 * layout.size).to_bytes(8, "big"))
+        # Computes hashes.aggregate_digest(S) incrementally, so that the sum S is never in memory as a whole.
+        digest = hashlib.sha256(_length_prefixed("fl/aggregate/v1") + (8 * layout.size).to_bytes(8, "big"))
         divisor = rule.divisor(reading.num_examples)
-        after: list[State] = [{}] * reading.threads
+        next_states: list[State] = [{}] * reading.threads
 
         def add(number: int) -> None:
             reading.add_up(rule, number)
@@ -138,14 +141,14 @@ def _sum(inputs: RoundInputs, rule: Rule, updates: Sequence[UpdateInput], direct
 
         def take_step(number: int) -> None:
             mean = quantisation.dequantise(reading.total(number), divisor, inputs.f)
-            after[reading.place(number)] = step.apply(reading.start.state(step, *reading.blocks[number]), mean)
+            next_states[reading.place(number)] = step.apply(reading.start.state(step, *reading.blocks[number]), mean)
 
         def write_model(number: int) -> None:
-            model.write(reading.blocks[number][0], after[reading.place(number)]["w"])
+            model.write(reading.blocks[number][0], next_states[reading.place(number)]["w"])
 
         def write_state(number: int) -> None:
             for index, slot in enumerate(sorted(step.slots)):
-                state.write(index * layout.size + reading.blocks[number][0], after[reading.place(number)][slot])
+                state.write(index * layout.size + reading.blocks[number][0], next_states[reading.place(number)][slot])
 
         refused = reading.run(
             Step(add, ordered=False),
@@ -155,19 +158,19 @@ def _sum(inputs: RoundInputs, rule: Rule, updates: Sequence[UpdateInput], direct
             Step(write_state),
         )
         if refused:
-            return _Spoiled(refused, _without(reading.updates, refused))
-        return _Sum(digest.hexdigest(), model.finish(), state.finish())
+            return _InvalidUpdates(refused, _without(reading.updates, refused))
+        return _SumOutputs(digest.hexdigest(), model.finish(), state.finish())
 
 
 def leave_one_out_models(inputs: RoundInputs, included: Sequence[str], directory: Path) -> dict[str, BlobFile]:
-    """Write the model that each included participant's absence would have led to, for scoring.
+    """For each included participant, write the model aggregated without its update, for leave-one-out scoring.
 
     Returns:
-        The model by the participant that is left out, in a masked round by the first member of the group; empty where
-        nothing else is included, because then it is the base.
+        The model files, by the omitted participant. In a masked round whole groups are omitted, and the key is the
+        group's first member. Empty if only one update or group is included: omitting it gives the base model.
 
     Raises:
-        AggregationError: As `aggregate`; also where an update, which was valid then, is not any more.
+        AggregationError: As for `aggregate`, or if an included update is no longer valid.
     """
     require_subnormals()
     rule = robust_rule(inputs.rule)
@@ -183,33 +186,35 @@ def leave_one_out_models(inputs: RoundInputs, included: Sequence[str], directory
         ]
         for output in outputs:
             stack.callback(output.discard)
-        before: list[State] = [{}] * reading.threads
+        start_states: list[State] = [{}] * reading.threads
 
         def prepare(number: int) -> None:
-            before[reading.place(number)] = reading.start.state(step, *reading.blocks[number])
+            start_states[reading.place(number)] = reading.start.state(step, *reading.blocks[number])
             if rule.trim is None:
                 reading.add_up(rule, number)
 
-        def writing(index: int) -> Step:
+        def write_step(index: int) -> Step:
             counts = reading.num_examples[:index] + reading.num_examples[index + 1 :]
             divisor, weights = rule.divisor(counts), rule.weights(reading.num_examples)
-            others = rule.weights(counts)  # without one of them the median, and so the largest weight, can be another
-            alike = others == weights[:index] + weights[index + 1 :]
+            other_weights = rule.weights(counts)  # omitting an update can change the median, and with it the weight cap
+            same_weights = other_weights == weights[:index] + weights[index + 1 :]
 
             def write(number: int) -> None:
                 q = reading.q(number)
                 if rule.trim is not None:
                     total = rule.trim.total(np.delete(q, index, axis=0))
-                elif alike:
+                elif same_weights:
                     total = reading.total(number) - np.multiply(q[index], np.int64(weights[index]), dtype=np.int64)
                 else:
-                    total = np.array(others, np.int64) @ np.delete(q, index, axis=0)
+                    total = np.array(other_weights, np.int64) @ np.delete(q, index, axis=0)
                 mean = quantisation.dequantise(total, divisor, inputs.f)
-                outputs[index].write(reading.blocks[number][0], step.apply(before[reading.place(number)], mean)["w"])
+                outputs[index].write(
+                    reading.blocks[number][0], step.apply(start_states[reading.place(number)], mean)["w"]
+                )
 
             return Step(write)
 
-        if reading.run(Step(prepare, ordered=False), *map(writing, range(count))):
+        if reading.run(Step(prepare, ordered=False), *map(write_step, range(count))):
             raise AggregationError("an update became invalid after it was summed", code="FL-AGGREGATE-CHANGED")
         return {row[0]: output.finish() for row, output in zip(reading.rows, outputs, strict=True)}
 
@@ -218,21 +223,23 @@ def _without(updates: Sequence[UpdateInput], refused: Mapping[str, str]) -> list
     return [update for update in updates if update.participant not in refused]
 
 
-def _incomplete(inputs: RoundInputs, updates: Sequence[UpdateInput]) -> dict[str, str]:
-    """Say whose masked updates are of no use, because somebody of their group is missing."""
-    whole = {update.participant for row in inputs.rows(updates) for update in row}
-    return {update.participant: INCOMPLETE for update in updates if update.participant not in whole}
+def _incomplete_group_members(inputs: RoundInputs, updates: Sequence[UpdateInput]) -> dict[str, str]:
+    """Return INCOMPLETE for each participant whose masking group lacks an update, so that its masks cannot cancel."""
+    in_complete_group = {update.participant for row in inputs.rows(updates) for update in row}
+    return {update.participant: INCOMPLETE for update in updates if update.participant not in in_complete_group}
 
 
-def _require(inputs: RoundInputs, updates: Sequence[UpdateInput], least: int, refused: Mapping[str, str]) -> None:
+def _require_enough_updates(
+    inputs: RoundInputs, updates: Sequence[UpdateInput], least: int, refused: Mapping[str, str]
+) -> None:
     count = len(inputs.rows(updates))
     if count >= least:
         return
-    told = f" ({', '.join(f'{who} {why}' for who, why in refused.items())})" if refused else ""
-    what = "groups" if inputs.groups else "updates"
-    message = "no update of this round is valid" if not count else f"the rule needs {least} {what}, not {count}"
-    raise AggregationError(f"{message}{told}", code="FL-AGGREGATE-EMPTY", refused=refused)
+    details = f" ({', '.join(f'{who} {why}' for who, why in refused.items())})" if refused else ""
+    unit = "groups" if inputs.groups else "updates"
+    message = "no update of this round is valid" if not count else f"the rule needs {least} {unit}, not {count}"
+    raise AggregationError(f"{message}{details}", code="FL-AGGREGATE-EMPTY", refused=refused)
 
 
-def _framed(text: str) -> bytes:
+def _length_prefixed(text: str) -> bytes:
     return len(text).to_bytes(8, "big") + text.encode()

@@ -1,4 +1,4 @@
-"""A blob file written a block at a time, whole or not at all."""
+"""Atomic, block-by-block writing of blob files."""
 
 from __future__ import annotations
 
@@ -22,35 +22,35 @@ _CHUNK = 1 << 18  # bytes
 
 
 class CopyFile:
-    """A copy of what is read, written meanwhile; it gets its name when it was found right."""
+    """A copy of a blob, written while the blob is read. It gets its final name once the digest is verified."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
         self._temporary = path.with_name(f".{path.name}.part")
-        with _storage(path):
+        with _convert_storage_errors(path):
             self._file = _create(self._temporary)
 
     def write(self, data: bytes | memoryview) -> None:
-        with _storage(self._path):
+        with _convert_storage_errors(self._path):
             write_all(self._file, memoryview(data))
 
     def finish(self) -> Fingerprint:
-        """Give it its name."""
-        with _storage(self._path):
+        """Rename the copy to its final path, and return its fingerprint."""
+        with _convert_storage_errors(self._path):
             self._temporary.replace(self._path)
             return fingerprint(os.fstat(self._file.fileno()))
 
     def discard(self) -> None:
-        """Close it, and remove it unless it was finished."""
+        """Close the copy, and delete it unless `finish` was called."""
         self._file.close()
         self._temporary.unlink(missing_ok=True)
 
 
 class OutputStream:
-    """A blob written a block at a time, whole or not at all.
+    """An output blob that is written block by block and then atomically renamed into place.
 
-    What it holds can be computed again until it is in a store, which syncs it; so nothing is synced here. Its digest is
-    taken while it is written, as long as blocks come in the order of the file.
+    The file is not synced here: it can be recomputed until it reaches a blob store, which syncs it. The digest is
+    computed during writing, as long as the blocks arrive in file order.
     """
 
     def __init__(self, path: Path, header: Header) -> None:
@@ -62,7 +62,7 @@ class OutputStream:
         self._size = len(prefix) + header.data_size
         self._hash = hashlib.sha256(prefix)
         self._hashed = len(prefix)
-        with _storage(path):
+        with _convert_storage_errors(path):
             self._file = _create(self._temporary)
             try:
                 write_all(self._file, memoryview(prefix))
@@ -71,10 +71,10 @@ class OutputStream:
                 raise
 
     def write(self, offset: int, values: Float64) -> None:
-        """Round the values to the file's type and write them at an element's offset.
+        """Round the values to the file's dtype and write them at `offset`, counted in elements.
 
         Raises:
-            AggregationError: One of them is not finite, before or after rounding.
+            AggregationError: A value is not finite, before or after rounding.
         """
         with np.errstate(over="ignore"):
             block = values.astype(self._dtype, copy=False)
@@ -86,7 +86,7 @@ class OutputStream:
             )
         data = np.ascontiguousarray(block).view(np.uint8).data
         start = self._data + self._dtype.itemsize * offset
-        with _storage(self._path):
+        with _convert_storage_errors(self._path):
             self._file.seek(start)
             write_all(self._file, data)
         if start == self._hashed:
@@ -94,8 +94,8 @@ class OutputStream:
             self._hashed += len(data)
 
     def finish(self) -> BlobFile:
-        """Give the file its name. What was not written in order is read once more for the digest."""
-        with _storage(self._path):
+        """Rename the file to its final path. Blocks that were written out of order are read back for the digest."""
+        with _convert_storage_errors(self._path):
             self._file.seek(self._hashed)
             while data := self._file.read(_CHUNK):
                 self._hash.update(data)
@@ -105,7 +105,7 @@ class OutputStream:
         return BlobFile(self._path, self._hash.hexdigest(), self._size, written)
 
     def discard(self) -> None:
-        """Remove what was written, unless it was finished."""
+        """Close the file, and delete it unless `finish` was called."""
         self._file.close()
         self._temporary.unlink(missing_ok=True)
 
@@ -116,7 +116,7 @@ def _create(path: Path) -> FileIO:
 
 
 @contextmanager
-def _storage(path: Path) -> Iterator[None]:
+def _convert_storage_errors(path: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:

@@ -1,4 +1,4 @@
-"""One reading of a round's updates, with whatever is to be done with their blocks meanwhile."""
+"""One multi-threaded pass over a round's updates: read, verify and process them block by block."""
 
 from __future__ import annotations
 
@@ -23,35 +23,37 @@ from fabric_fl.aggregation.weighted_sum import Adder
 from fl_chaincode.specification import INCOMPLETE, MISMASKED
 
 BLOCK = 1 << 17
-"""Elements. Longer blocks leave the cache before they are summed, shorter ones cost more calls, and each call of one
-thread may have to wait for the other's: measured for 2 to 20 updates.
+"""Maximum block length, in elements, tuned by measurements with 2 to 20 updates.
+
+Longer blocks leave the CPU cache before they are summed. Shorter ones need more calls, and each call may have to wait
+for another thread.
 """
 
 SMALL_BLOCK = 1 << 16
-"""Elements of a block where there are only a few, so that threads need not wait long for each other at both ends."""
+"""Maximum block length for small models, so that threads idle less at the start and end of a pass."""
 
 FEW = 4
-"""With fewer blocks of the full length than these, small ones are taken."""
+"""A model with fewer than this many full-length blocks uses `SMALL_BLOCK`."""
 
 MOST_THREADS = 8
-"""Each holds blocks of its own, and more would wait for the step that hashes what is written."""
+"""Maximum number of threads. Each needs its own buffers, and more would only queue to hash the output."""
 
 LEAST_BLOCK = 1 << 11
-"""Elements, below which calling costs more than computing."""
+"""Minimum block length, in elements. Below it, call overhead exceeds computing time."""
 
 BUFFER = 5 << 17
-"""Elements of all updates that a thread holds at once: blocks get smaller where there are many updates."""
+"""Elements that one thread buffers across all updates. With many updates, blocks shrink to fit."""
 
 
 class Pass:
-    """A round's updates and what they start from, opened together and read block by block.
+    """A round's updates and its starting model or server state, opened together and read block by block.
 
     Attributes:
-        layout: The model's.
+        layout: Names and shapes of the model's tensors.
         blocks: Offset and length of each block, in elements.
-        threads: How many work at it; so many blocks are in work at the same time, each in a `place` of its own.
-        rows: The participants behind each summand: one, or in a masked round a whole group.
-        num_examples: Of each summand.
+        threads: Number of threads. That many blocks are in progress at once, each in its own buffer (see `place`).
+        rows: The participants in each summand: a single participant, or a whole group in a masked round.
+        num_examples: Number of training examples of each summand.
     """
 
     def __init__(self, inputs: RoundInputs, updates: Sequence[UpdateInput]) -> None:
@@ -69,22 +71,22 @@ class Pass:
             if self.start.slots and self.start.slots != tuple(sorted(self.step.slots)):
                 slots = f"{', '.join(self.start.slots)}, the task's server step needs {', '.join(self.step.slots)}"
                 raise AggregationError(f"the state holds {slots}", code="FL-AGGREGATE-STEP")
-            # One thread opens all: several would spend more on waiting for each other than on the files.
+            # One thread opens all files: several threads would lose more time to contention than they save.
             self._streams = [
                 stack.enter_context(closing(UpdateStream(update, inputs, self.layout))) for update in updates
             ]
             self._open = stack.pop_all()
-        # whether all updates are valid up to the block that was last checked; once it is not so it stays so
+        # Whether all updates are valid in the blocks checked so far. Once False, it stays False.
         self._usable = True
         size = self.layout.size
         self.threads = min(pipeline.cores(), MOST_THREADS) if size > SMALL_BLOCK else 1
-        most = SMALL_BLOCK if size < FEW * BLOCK else BLOCK
-        self.blocks = _blocks(size, min(most, max(LEAST_BLOCK, BUFFER // len(updates))), self.threads)
+        max_length = SMALL_BLOCK if size < FEW * BLOCK else BLOCK
+        self.blocks = _blocks(size, min(max_length, max(LEAST_BLOCK, BUFFER // len(updates))), self.threads)
         longest = self.blocks[0][1]
         self._read = np.empty((self.threads, len(updates), longest), np.int32)
         self._groups = [Group([update.num_examples for update in row], inputs.bound) for row in rows if inputs.groups]
         self._q = np.empty((self.threads, len(rows), longest), np.int32) if self._groups else self._read
-        self._mismasked: set[int] = set()  # rows
+        self._mismasked: set[int] = set()  # indices into `rows`
         self._totals = np.empty((self.threads, longest), np.int64)
         self._largest = [0] * self.threads
         self._adders = [Adder(len(rows)) for _ in range(self.threads)]
@@ -98,11 +100,11 @@ class Pass:
         self._open.close()
 
     def place(self, number: int) -> int:
-        """Where a block's data is kept, one of `threads`: the pipeline never has two blocks of one place under way."""
+        """Return the index of a block's buffer. The pipeline never runs two blocks with the same index at once."""
         return number % self.threads
 
     def q(self, number: int) -> Int32:
-        """Return a block of every summand, `[rows, elements]`."""
+        """Return one block of every summand's quantised values, `[rows, elements]`."""
         return self._q[self.place(number), :, : self.blocks[number][1]]
 
     def total(self, number: int) -> Int64:
@@ -110,7 +112,7 @@ class Pass:
         return self._totals[self.place(number), : self.blocks[number][1]]
 
     def add_up(self, rule: Rule, number: int) -> None:
-        """Sum a block of the updates as the rule says."""
+        """Sum one block of the updates under the aggregation rule; `total` returns the result."""
         total, q = self.total(number), self.q(number)
         if rule.trim is not None:
             total[:] = rule.trim.total(q)
@@ -119,15 +121,15 @@ class Pass:
             self._adders[place].add(q, rule.weights(self.num_examples), total, self._largest[place])
 
     def run(self, *steps: Step) -> dict[str, str]:
-        """Read and check everything; take each block through these steps, as long as all that was read is valid.
+        """Read and check all updates, and run `steps` on each block for as long as every update is valid.
 
-        Afterwards everything that was read is what the ledger names.
+        When this returns, all data that was read matches the digests on the ledger.
 
         Returns:
-            The code for each update whose content is invalid.
+            The rejection code of each invalid update, by participant.
 
         Raises:
-            AggregationError: FL-AGGREGATE-UNAVAILABLE, or what a step raised.
+            AggregationError: FL-AGGREGATE-UNAVAILABLE, or an error raised by a step.
         """
         reading = [self._reader(index, stream) for index, stream in enumerate(self._streams)]
         if not self.start.trusted:
@@ -136,7 +138,7 @@ class Pass:
         try:
             pipeline.run([*reading, checking, *map(self._guarded, steps)], len(self.blocks), self.threads)
         except AggregationError:
-            self.start.require_verified()  # a base of other bytes explains whatever went wrong
+            self.start.require_verified()  # a wrong base model would explain the error, so report that instead
             raise
         self.start.require_verified()
         for stream in self._streams:
@@ -152,7 +154,7 @@ class Pass:
         return self._refused()
 
     def _refused(self) -> dict[str, str]:
-        """Return the code of each invalid update; a masked one is of no use where another of its group is invalid."""
+        """Return the code of each invalid update. In a masked round, one invalid update invalidates its group."""
         refused = {stream.update.participant: stream.refused for stream in self._streams if stream.refused is not None}
         if self._groups:
             for index, row in enumerate(self.rows):
@@ -173,13 +175,13 @@ class Pass:
         return Step(read)
 
     def _unmask(self, number: int) -> None:
-        """Write the mean update of each group; the masks are gone only where all of its members are there."""
+        """Compute one block of each group's mean update. The masks cancel only if every member's update is usable."""
         place, length, first = self.place(number), self.blocks[number][1], 0
         for index, (group, row) in enumerate(zip(self._groups, self.rows, strict=True)):
             members = slice(first, first + len(row))
             first += len(row)
-            whole = all(stream.usable for stream in self._streams[members])
-            if whole and not group.mean(self._read[place, members, :length], self._q[place, index, :length]):
+            is_complete = all(stream.usable for stream in self._streams[members])
+            if is_complete and not group.mean(self._read[place, members, :length], self._q[place, index, :length]):
                 self._mismasked.add(index)
                 self._usable = False
 
@@ -203,12 +205,12 @@ class Pass:
 
     @property
     def updates(self) -> list[UpdateInput]:
-        """The updates, as they can be read again without being hashed again."""
+        """The updates with their verified fingerprints, so that another pass need not hash them again."""
         return [stream.verified() for stream in self._streams]
 
 
 def _blocks(size: int, most: int, threads: int) -> list[tuple[int, int]]:
-    """Offset and length of each block, at most so long: as many for each thread, and all of one length."""
+    """Split `size` elements into (offset, length) blocks of at most `most` elements, spread evenly over the threads."""
     count = threads * max(1, -(-size // (most * threads)))
     length = max(1, -(-size // count))
     return [(start, min(length, size - start)) for start in range(0, max(1, size), length)]

@@ -1,6 +1,6 @@
-"""Blobs: what organisations exchange beside the ledger, as canonical bytes with a digest.
+"""Canonical encoding and decoding of blobs: the models, updates and server states that are exchanged off-chain.
 
-The type carries the boundary: an `UpdateHeader` may go on the ledger, an `UpdateBlob` never does.
+The types mark the privacy boundary: an `UpdateHeader` may go on the ledger, an `UpdateBlob` never does.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ SCHEMA = "1"
 _SLOT = re.compile(r"[a-z]{1,8}")
 _SHIFT = re.compile(r"0|[1-9][0-9]?")
 ANY_SALT = "0" * 64
-"""Stands for the salt in the header that a validator expects: the ledger does not say which salt a file has."""
+"""Placeholder for the salt in the header that a validator expects, because the ledger does not record the salt."""
 _SALT = re.compile(rb'"salt":"[0-9a-f]{64}"')
 DTYPES: dict[str, np.dtype[Any]] = {
     "F32": np.dtype("<f4"),
@@ -35,11 +35,11 @@ DTYPES: dict[str, np.dtype[Any]] = {
 
 @dataclass(frozen=True)
 class UpdateHeader:
-    """What is public about an update: who made it, in which round, from which model, on how many examples.
+    """An update's public metadata: its task, round, author, base model, number of examples and fraction bits.
 
     Attributes:
-        salt: 32 random bytes in hex, if the digest is published before the file. Without them, others could find a
-            very small update by trying all. Only the file has them.
+        salt: 32 random bytes in hex, if the digest is published before the file. Without a salt, a very small update
+            could be recovered from its digest by brute force. The salt is stored only in the file.
     """
 
     task: str
@@ -64,10 +64,10 @@ class UpdateHeader:
 
     @classmethod
     def from_metadata(cls, metadata: Mapping[str, str]) -> UpdateHeader:
-        """Read it back, refusing whatever would not be written the same way.
+        """Parse the result of `metadata`, rejecting anything that is not in canonical form.
 
         Raises:
-            BlobError: A field is missing, surplus, or no decimal integer.
+            BlobError: A field is missing, unexpected or malformed.
         """
         try:
             header = cls(
@@ -94,14 +94,15 @@ class UpdateBlob:
     tensors: Tensors
 
     def __post_init__(self) -> None:
-        _require(self.tensors, np.int32)
+        _require_dtype_and_finite(self.tensors, np.int32)
 
 
 @dataclass(frozen=True)
 class MaskedBlob:
-    """A member's part of its group's sum under its mask, int32: see `fabric_fl.aggregation.masking`.
+    """A member's weighted and masked update for secure aggregation, int32; see `fabric_fl.aggregation.masking`.
 
-    Alone it says nothing about the update, so anybody may read it. `shift` says how many bits the sum is scaled down.
+    Without the rest of its group it reveals nothing about the update, so anyone may read it. `shift` is the number of
+    bits by which the values are scaled down.
     """
 
     header: UpdateHeader
@@ -109,18 +110,21 @@ class MaskedBlob:
     tensors: Tensors
 
     def __post_init__(self) -> None:
-        _require(self.tensors, np.int32)
+        _require_dtype_and_finite(self.tensors, np.int32)
 
 
 @dataclass(frozen=True)
 class MaskedUpdateBlob:
-    """An update of the kind `masked-update`, int64, which no task uses; those of masked tasks are `MaskedBlob`."""
+    """An int64 update of the kind `masked-update`: the secret shares of a linked analysis.
+
+    Tasks with secure aggregation use `MaskedBlob` instead.
+    """
 
     header: UpdateHeader
     tensors: Tensors
 
     def __post_init__(self) -> None:
-        _require(self.tensors, np.int64)
+        _require_dtype_and_finite(self.tensors, np.int64)
 
 
 @dataclass(frozen=True)
@@ -130,7 +134,7 @@ class ModelBlob:
     tensors: Tensors
 
     def __post_init__(self) -> None:
-        _require(self.tensors, np.float32)
+        _require_dtype_and_finite(self.tensors, np.float32)
 
     @property
     def layout(self) -> Layout:
@@ -139,7 +143,7 @@ class ModelBlob:
 
 @dataclass(frozen=True)
 class StateBlob:
-    """The server's state, float64 and finite: the weights `w`, and whatever else a server step remembers, by slot."""
+    """The server optimiser's state by slot, float64 and finite: the weights `w`, and others such as the momentum."""
 
     slots: Mapping[str, Tensors]
 
@@ -149,7 +153,7 @@ class StateBlob:
         if "w" not in ordered or not all(map(_SLOT.fullmatch, ordered)):
             raise BlobError("a state has a slot w, and names of one to eight letters", code="FL-BLOB-NAMES")
         for tensors in ordered.values():
-            _require(tensors, np.float64)
+            _require_dtype_and_finite(tensors, np.float64)
             if tensors.layout != self.layout:
                 raise BlobError("the state's slots are laid out differently", code="FL-BLOB-SHAPE")
 
@@ -167,7 +171,7 @@ def model_header(layout: Layout) -> Header:
 
 
 def state_header(layout: Layout, slots: tuple[str, ...]) -> Header:
-    """Slot by slot in the order of their names, each laid out as the model is."""
+    """Return the header of a server state: slots in name order, each with the model's layout."""
     entries = (
         (f"{slot}/{name}", shape)
         for slot in sorted(slots)
@@ -177,7 +181,7 @@ def state_header(layout: Layout, slots: tuple[str, ...]) -> Header:
 
 
 def update_header(header: UpdateHeader, layout: Layout) -> Header:
-    """Return the only header that an update with these facts can have."""
+    """Return the canonical file header of an update with this metadata and layout."""
     return Header("I32", tuple(zip(layout.names, layout.shapes, strict=True)), header.metadata())
 
 
@@ -187,29 +191,29 @@ def with_any_salt(encoded: bytes) -> bytes:
 
 
 def masked_header(header: UpdateHeader, shift: int, layout: Layout) -> Header:
-    """Return the only header that a masked blob with these facts can have."""
+    """Return the canonical file header of a `MaskedBlob` with this metadata, shift and layout."""
     metadata = header.metadata() | {"kind": "masked", "shift": str(shift)}
     return Header("I32", tuple(zip(layout.names, layout.shapes, strict=True)), metadata)
 
 
 def masked_update_header(header: UpdateHeader, layout: Layout) -> Header:
-    """Return the only header that a masked update with these facts can have."""
+    """Return the canonical file header of a `MaskedUpdateBlob` with this metadata and layout."""
     metadata = header.metadata() | {"kind": "masked-update"}
     return Header("I64", tuple(zip(layout.names, layout.shapes, strict=True)), metadata)
 
 
 def update_size(header: UpdateHeader, layout: Layout) -> int:
-    """Bytes of an update with this header for a model of this layout: no other size is worth fetching."""
+    """Return the exact size in bytes of an update with this header and layout. Any other size is invalid."""
     return update_header(header, layout).file_size
 
 
 def model_size(layout: Layout) -> int:
-    """Bytes of every model of this layout."""
+    """Return the size in bytes of a model blob with this layout."""
     return model_header(layout).file_size
 
 
 def chunks(blob: Blob) -> Iterator[bytes | memoryview]:
-    """Yield the blob's bytes, a tensor at a time and not copied."""
+    """Yield the blob's canonical bytes without copying: the header, then one tensor at a time."""
     if isinstance(blob, StateBlob):
         header = state_header(blob.layout, tuple(blob.slots))
         arrays = [array for tensors in blob.slots.values() for array in tensors.arrays()]
@@ -231,7 +235,7 @@ def encode(blob: Blob) -> bytes:
 
 
 def digest(data: bytes) -> str:
-    """SHA-256 in hex: what `sha256sum` says of the same file."""
+    """Return the SHA-256 of `data` in hex, as `sha256sum` prints it."""
     return hashlib.sha256(data).hexdigest()
 
 
@@ -239,7 +243,7 @@ def decode(data: bytes | memoryview) -> Blob:
     """Read a blob without copying its tensors.
 
     Raises:
-        BlobError: The bytes are anything else than `encode` makes.
+        BlobError: The bytes are not a canonical encoding, as `encode` produces it.
     """
     length = header_length(bytes(data[:8]), len(data))
     header = decode_header(bytes(data[8 : 8 + length]))
@@ -250,7 +254,7 @@ def decode(data: bytes | memoryview) -> Blob:
         count = prod(shape)
         parts[name] = np.frombuffer(data, DTYPES[header.dtype], count, start).reshape(shape)
         start += count * ITEM_SIZE[header.dtype]
-    return _blob(header, parts)
+    return _build_blob(header, parts)
 
 
 def decode_model(data: bytes | memoryview) -> ModelBlob:
@@ -279,10 +283,10 @@ def decode_masked_update(data: bytes | memoryview) -> MaskedUpdateBlob:
 
 
 def read_layout(header: Header) -> tuple[Layout, tuple[str, ...]]:
-    """Layout and slots (none but for a state) that a header states.
+    """Return the layout and the slot names that a header describes. Only a server state has slots.
 
     Raises:
-        BlobError: Kind and tensors do not fit together.
+        BlobError: The blob's kind is unknown or does not match its tensors.
     """
     kind = header.metadata.get("kind")
     if kind == "state":
@@ -298,9 +302,9 @@ def read_layout(header: Header) -> tuple[Layout, tuple[str, ...]]:
         elif kind == "update":
             expected = update_header(UpdateHeader.from_metadata(header.metadata), layout)
         elif kind == "masked":
-            expected = masked_header(*_masked_facts(header), layout)
+            expected = masked_header(*_masked_metadata(header), layout)
         elif kind == "masked-update":
-            expected = masked_update_header(_masked_update_facts(header), layout)
+            expected = masked_update_header(_masked_update_metadata(header), layout)
         else:
             raise BlobError(f"a blob of the kind {str(kind)[:40]!r} is unknown here", code=HEADER)
     if header.dtype != expected.dtype:
@@ -310,7 +314,7 @@ def read_layout(header: Header) -> tuple[Layout, tuple[str, ...]]:
     return layout, slots
 
 
-def _blob(header: Header, parts: dict[str, Array]) -> Blob:
+def _build_blob(header: Header, parts: dict[str, Array]) -> Blob:
     layout, slots = read_layout(header)
     if slots:
         return StateBlob(
@@ -319,13 +323,13 @@ def _blob(header: Header, parts: dict[str, Array]) -> Blob:
     if header.metadata["kind"] == "model":
         return ModelBlob(Tensors(parts))
     if header.metadata["kind"] == "masked":
-        return MaskedBlob(*_masked_facts(header), Tensors(parts))
+        return MaskedBlob(*_masked_metadata(header), Tensors(parts))
     if header.metadata["kind"] == "masked-update":
-        return MaskedUpdateBlob(_masked_update_facts(header), Tensors(parts))
+        return MaskedUpdateBlob(_masked_update_metadata(header), Tensors(parts))
     return UpdateBlob(UpdateHeader.from_metadata(header.metadata), Tensors(parts))
 
 
-def _masked_facts(header: Header) -> tuple[UpdateHeader, int]:
+def _masked_metadata(header: Header) -> tuple[UpdateHeader, int]:
     metadata = {**header.metadata, "kind": "update"}
     shift = metadata.pop("shift", "")
     if not _SHIFT.fullmatch(shift):
@@ -333,7 +337,7 @@ def _masked_facts(header: Header) -> tuple[UpdateHeader, int]:
     return UpdateHeader.from_metadata(metadata), int(shift)
 
 
-def _masked_update_facts(header: Header) -> UpdateHeader:
+def _masked_update_metadata(header: Header) -> UpdateHeader:
     return UpdateHeader.from_metadata({**header.metadata, "kind": "update"})
 
 
@@ -343,7 +347,7 @@ def _expect(blob: Blob, kind: type[_B]) -> _B:
     return blob
 
 
-def _require(tensors: Tensors, dtype: type[np.generic]) -> None:
+def _require_dtype_and_finite(tensors: Tensors, dtype: type[np.generic]) -> None:
     if tensors.dtype != np.dtype(dtype):
         raise BlobError(f"tensors of {tensors.dtype}, where {np.dtype(dtype)} is needed", code="FL-BLOB-DTYPE")
     if np.issubdtype(dtype, np.floating):

@@ -1,11 +1,11 @@
-"""What goes wrong between a blob and the next model.
+"""Errors raised while decoding, masking and aggregating updates.
 
 FabricFLError
-├── BlobError            bytes that are not what they should be; its code is one of `REFUSALS` or FL-BLOB-…
+├── BlobError            an invalid blob; its code is one of `REFUSALS` or FL-BLOB-…
 ├── NotFiniteError       a training result that holds NaN or an infinity
-├── AggregationError     a round that cannot be summed here and now
+├── AggregationError     a round that this validator cannot aggregate at present
 ├── MaskingError         an update that cannot be masked, and is therefore not sent
-└── WorkerError          the process that sums did not answer
+└── WorkerError          the aggregation worker process failed
 """
 
 from __future__ import annotations
@@ -21,29 +21,29 @@ HEADER = "FL-BLOB-HEADER"
 BOUND = "FL-BLOB-BOUND"
 
 REFUSALS = (SIZE, HEADER, BOUND, TOO_LONG, DISTANT, INCOMPLETE, MISMASKED)
-"""The codes an attestation's `refused` can hold. They are part of the result, so every validator must find the same."""
+"""Rejection codes for an attestation's `refused`. They are part of the result, so all validators must agree on them."""
 
 
 class BlobError(FabricFLError):
-    """Bytes that are not the canonical encoding of what they should be."""
+    """A blob is not the canonical encoding of the expected model, update or state."""
 
     code = "FL-BLOB-INVALID"
     remedy = "Fetch the blob again. If the error remains, its author must publish it again."
 
 
 class NotFiniteError(FabricFLError):
-    """A number that is NaN or infinite where the protocol has none."""
+    """An update contains NaN or infinity, which the protocol does not allow."""
 
     code = "FL-UPDATE-NOT-FINITE"
     remedy = "Lower the learning rate, or look for NaN and outliers in the training data."
 
 
 class AggregationError(FabricFLError):
-    """A round that cannot be summed here and now.
+    """A round that this validator cannot aggregate at present.
 
     Attributes:
-        participants: Whose update is concerned.
-        refused: The code for each update whose content is invalid.
+        participants: The participants whose updates caused the error.
+        refused: The rejection code of each invalid update, by participant.
     """
 
     code = "FL-AGGREGATE-FAILED"
@@ -71,7 +71,7 @@ class MaskingError(FabricFLError):
 
 
 class WorkerError(FabricFLError):
-    """The aggregation worker ended, twice, or could not be started."""
+    """The aggregation worker could not be started, or died twice during one request."""
 
     code = "FL-WORKER-FAILED"
     remedy = (

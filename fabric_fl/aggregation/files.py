@@ -1,4 +1,4 @@
-"""Blobs as files: opened with care, verified before use, written whole or not at all."""
+"""Blob files on disk: safe opening, digest verification and atomic writing."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from fabric_fl.aggregation.errors import SIZE, BlobError
 from hlf.osutil import portability
 from hlf.osutil.atomic_write import sync
 
-_PIECE = 1 << 20  # bytes that are hashed while they are in the processor's cache
-_AHEAD = 1 << 24  # bytes, for each of which the disk is set to work while the rest is hashed
+_HASH_CHUNK = 1 << 20  # bytes that are hashed while they are in the processor's cache
+_SYNC_INTERVAL = 1 << 24  # bytes between background syncs, so that the disk writes while the rest is hashed
 
 Fingerprint = tuple[int, int, int, int]
-"""What changes when a file's content does: its change time cannot be set back by its owner."""
+"""A file's inode, size, mtime and ctime. It changes with the content, because an owner cannot set ctime back."""
 
 
 def fingerprint(status: os.stat_result) -> Fingerprint:
@@ -32,10 +32,10 @@ def fingerprint(status: os.stat_result) -> Fingerprint:
 
 @dataclass(frozen=True)
 class BlobFile:
-    """A local file and what it must contain.
+    """A local blob file with its expected digest and size.
 
     Attributes:
-        verified: The file's fingerprint when its digest was found right; then it is not taken again while it is used.
+        verified: The file's fingerprint when its digest was verified. While it matches, the file is not hashed again.
     """
 
     path: Path
@@ -48,8 +48,8 @@ def open_blob(path: Path, size: int) -> FileIO:
     """Open a regular file of exactly `size` bytes; nothing is read yet.
 
     Raises:
-        BlobError: It is a link, a pipe or anything else, or of another size.
-        OSError: It cannot be opened.
+        BlobError: The file is not a regular file, or has a different size.
+        OSError: The file cannot be opened, for example because it is a symbolic link.
     """
     descriptor = os.open(path, os.O_RDONLY | portability.NO_LINK | portability.NO_WAIT)
     status = os.fstat(descriptor)
@@ -60,15 +60,15 @@ def open_blob(path: Path, size: int) -> FileIO:
 
 
 def file_digest(file: FileIO) -> str:
-    """SHA-256 of a file from its present position on, in constant memory."""
+    """Return the SHA-256 of a file from its current position to the end, in constant memory."""
     return hashlib.file_digest(file, "sha256").hexdigest()
 
 
 def read_verified(file: BlobFile) -> memoryview:
-    """Return a blob's bytes, after their digest was found right; now, or before if the file has not changed since.
+    """Return a blob's bytes after verifying their digest, unless the file is unchanged since it was last verified.
 
-    They lie in memory of numpy's, for which the kernel gives huge pages: a page fault for every 4 KB of a large model
-    takes longer than reading it.
+    The buffer is allocated by numpy, which gets huge pages from the kernel. For a large model, a page fault every 4 KB
+    would take longer than the read.
 
     Raises:
         BlobError: Size or digest differ, or the file cannot be read.
@@ -76,11 +76,11 @@ def read_verified(file: BlobFile) -> memoryview:
     try:
         with open_blob(file.path, file.size) as opened:
             memory = np.empty(file.size, np.uint8)
-            whole = read_into(opened, memory.data)
+            is_complete = read_into(opened, memory.data)
             unchanged = fingerprint(os.fstat(opened.fileno())) == file.verified
     except OSError as error:
         raise BlobError(f"{file.path} cannot be read: {error.strerror}", code="FL-BLOB-UNREADABLE") from error
-    if not (whole and (unchanged or hashlib.sha256(memory.data).hexdigest() == file.digest)):
+    if not (is_complete and (unchanged or hashlib.sha256(memory.data).hexdigest() == file.digest)):
         raise BlobError(f"{file.path} does not have the digest {file.digest}", code="FL-BLOB-DIGEST")
     memory.flags.writeable = False
     return memory.data
@@ -97,19 +97,19 @@ def read_state(path: Path, digest: str, size: int) -> StateBlob:
 
 
 def write(blob: Blob, path: Path) -> BlobFile:
-    """Write a blob whole or not at all, readable by its owner only, and on the disk when this returns."""
+    """Write a blob atomically and durably, readable only by its owner."""
     hasher, size = hashlib.sha256(), 0
     descriptor, temporary = tempfile.mkstemp(dir=path.parent, prefix=f".{path.name}-")
     try:
         with FileIO(descriptor, "wb") as file, ThreadPoolExecutor(1) as disk:
-            begun: list[Future[None]] = []
-            for piece in _pieces(blob):
+            syncs: list[Future[None]] = []
+            for piece in _hash_chunks(blob):
                 write_all(file, piece)
                 hasher.update(piece)
                 size += len(piece)
-                if size >= _AHEAD * (len(begun) + 1):
-                    begun.append(disk.submit(os.fsync, descriptor))
-            for job in begun:
+                if size >= _SYNC_INTERVAL * (len(syncs) + 1):
+                    syncs.append(disk.submit(os.fsync, descriptor))
+            for job in syncs:
                 job.result()
             os.fsync(descriptor)
         Path(temporary).replace(path)
@@ -121,7 +121,7 @@ def write(blob: Blob, path: Path) -> BlobFile:
 
 
 def read_into(file: FileIO, view: memoryview) -> bool:
-    """Fill a block with a file's next bytes, and return whether there were so many."""
+    """Fill `view` with the file's next bytes, and return whether the file had enough."""
     done = file.readinto(view)
     while done < len(view):
         count = file.readinto(view[done:])
@@ -132,14 +132,14 @@ def read_into(file: FileIO, view: memoryview) -> bool:
 
 
 def write_all(file: FileIO, view: memoryview) -> None:
-    """Write all bytes to an unbuffered file, however few it takes at a time."""
+    """Write all of `view` to an unbuffered file, continuing after partial writes."""
     done = 0
     while done < len(view):
         done += file.write(view[done:])
 
 
-def _pieces(blob: Blob) -> Iterator[memoryview]:
+def _hash_chunks(blob: Blob) -> Iterator[memoryview]:
     for chunk in chunks(blob):
         view = memoryview(chunk)
-        for start in range(0, len(view), _PIECE):
-            yield view[start : start + _PIECE]
+        for start in range(0, len(view), _HASH_CHUNK):
+            yield view[start : start + _HASH_CHUNK]

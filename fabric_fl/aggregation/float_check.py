@@ -1,4 +1,4 @@
-"""Whether this thread computes as IEEE 754 says, subnormal numbers included.
+"""Check that floating-point arithmetic follows IEEE 754 and does not flush subnormal numbers to zero.
 
 Importing TensorFlow (or a library built with -ffast-math) can set the processor to flush subnormal numbers to zero. The
 sum would still be right, the next model would not be: validators would disagree in the last bits of a few tiny weights.
@@ -10,14 +10,14 @@ import numpy as np
 
 from fabric_fl.aggregation.errors import AggregationError
 
-_LENGTH = 64  # enough for the vectorised loops, which obey the same processor flags by other instructions
+_LENGTH = 64  # long enough to reach numpy's vectorised loops, which use different instructions
 
 
 def require_subnormals() -> None:
-    """Refuse to work where subnormal results or operands are flushed to zero.
+    """Check that this thread does not flush subnormal results or operands to zero.
 
     Raises:
-        AggregationError: They are.
+        AggregationError: Subnormal numbers are flushed to zero.
     """
     smallest, half_smallest_normal = _float64(1), _float64(1 << 51)
     smallest_normal, one_and_a_half = _float64(1 << 52), _float64(3 << 51)
@@ -28,7 +28,7 @@ def require_subnormals() -> None:
         (np.sqrt(smallest), np.ldexp(1.0, np.full(_LENGTH, -537))),
         (np.ldexp(1.0, np.full(_LENGTH, -149)).astype(np.float32), np.full(_LENGTH, 1, np.uint32).view(np.float32)),
     )
-    # Compared as bytes: under these flags a comparison of numbers calls a subnormal equal to zero.
+    # Compare bytes: with flush-to-zero flags set, a numeric comparison treats a subnormal as equal to zero.
     if any(computed.tobytes() != expected.tobytes() for computed, expected in exact):
         raise AggregationError(
             "this process flushes subnormal numbers to zero, so its models would differ from the others'",

@@ -1,4 +1,4 @@
-"""The canonical safetensors header: one set of bytes for one meaning.
+"""Encode and parse the canonical safetensors header, so that equal content always has the same digest.
 
 A file is the header's length (8 bytes, little-endian), the header, and the tensors' bytes one after the other. The
 header is JSON with sorted keys and no spaces, padded with spaces to a multiple of 8; every tensor has the same dtype,
@@ -22,10 +22,10 @@ from typing import Any, NoReturn
 from fabric_fl.aggregation.errors import HEADER, BlobError
 
 HEADER_LIMIT = 1 << 20
-"""Bytes. Ten thousand tensors have room in it; reading one costs nobody's memory."""
+"""Maximum header size in bytes: enough for ten thousand tensors, and small enough to read safely."""
 
 MAX_RANK = 16
-"""Axes of a tensor. Bounded before lengths are multiplied, which would be slow for a hostile thousand of them."""
+"""Maximum number of axes. It is checked first, because multiplying thousands of hostile axis lengths is slow."""
 
 ITEM_SIZE: dict[str, int] = {"F32": 4, "F64": 8, "I32": 4, "I64": 8}
 _VALUE = re.compile(r"[ !#-\[\]-~]{0,256}")
@@ -37,7 +37,7 @@ Shape = tuple[int, ...]
 
 @dataclass(frozen=True)
 class Header:
-    """What a file says about itself: `entries` are names and shapes in the order of the data."""
+    """A parsed safetensors header. `entries` lists the tensors' names and shapes in the order of their data."""
 
     dtype: str
     entries: tuple[tuple[str, Shape], ...]
@@ -53,7 +53,7 @@ class Header:
 
     def encode(self) -> bytes:
         """Return the length prefix and the header, padded."""
-        before, after = _described(self.dtype, self.entries)
+        before, after = _tensor_entries_json(self.dtype, self.entries)
         metadata = f'"__metadata__":{_CANONICAL.encode(dict(self.metadata))}'
         text = f"{{{','.join(filter(None, (before, metadata, after)))}}}".encode()
         text += b" " * (-len(text) % 8)
@@ -63,7 +63,7 @@ class Header:
 
 
 @lru_cache(maxsize=16)  # every update of a task describes the same tensors
-def _described(dtype: str, entries: tuple[tuple[str, Shape], ...]) -> tuple[str, str]:
+def _tensor_entries_json(dtype: str, entries: tuple[tuple[str, Shape], ...]) -> tuple[str, str]:
     """Return the members of the header's JSON that sort before `__metadata__`, and those that sort after it."""
     parts, start = {}, 0
     for name, shape in entries:
@@ -76,10 +76,10 @@ def _described(dtype: str, entries: tuple[tuple[str, Shape], ...]) -> tuple[str,
 
 
 def header_length(prefix: bytes, size: int) -> int:
-    """Length in bytes of the header that a file of `size` bytes begins with.
+    """Return the header's length in bytes, from the 8-byte prefix of a file of `size` bytes.
 
     Raises:
-        BlobError: The file is too short for it, or it is over the limit.
+        BlobError: The file is too short, or the length is over the limit or not a multiple of 8.
     """
     if len(prefix) < 8:
         raise BlobError(f"{size} bytes are too few for a blob", code="FL-BLOB-SIZE")
@@ -92,10 +92,10 @@ def header_length(prefix: bytes, size: int) -> int:
 
 
 def decode_header(text: bytes) -> Header:
-    """Read a header, refusing all but the bytes that `Header.encode` makes.
+    """Parse a header, accepting only the exact bytes that `Header.encode` produces.
 
     Raises:
-        BlobError: It is not JSON, not canonical, or states what no blob of ours states.
+        BlobError: The header is not JSON, is not canonical, or has an unsupported dtype, shape or metadata.
     """
     fields = _parse(text)
     metadata = fields.pop("__metadata__", None)
@@ -126,10 +126,10 @@ def _parse(text: bytes) -> dict[str, Any]:
     try:
         fields = json.loads(
             text.decode("ascii"),
-            object_pairs_hook=_unique,
-            parse_float=_refuse,
-            parse_constant=_refuse,
-            parse_int=_small,
+            object_pairs_hook=_reject_duplicate_keys,
+            parse_float=_reject_non_integer,
+            parse_constant=_reject_non_integer,
+            parse_int=_parse_bounded_int,
         )
     except (ValueError, RecursionError) as error:
         raise BlobError(f"the header is not JSON: {str(error)[:120]}", code=HEADER) from error
@@ -138,18 +138,18 @@ def _parse(text: bytes) -> dict[str, Any]:
     return fields
 
 
-def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def _reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     fields = dict(pairs)
     if len(fields) != len(pairs):
         raise ValueError("a key appears twice")
     return fields
 
 
-def _refuse(text: str) -> NoReturn:
+def _reject_non_integer(text: str) -> NoReturn:
     raise ValueError(f"{text[:40]} is not an integer")
 
 
-def _small(text: str) -> int:
+def _parse_bounded_int(text: str) -> int:
     if len(text) > 16:
         raise ValueError("an integer out of range")
     return int(text)

@@ -1,8 +1,8 @@
-"""Exact inner products of quantised updates, a block at a time: what norms and distances are made of.
+"""Exact inner products of quantised updates, computed block by block, for the norms and distances of robust rules.
 
 q = high * 2^16 + low with |high| <= 2^15 and 0 <= low < 2^16, so that a product of parts is below 2^32 and the sum of
 2^20 such products below 2^52: float64 holds every partial sum exactly, in whatever order a linear algebra library
-adds. The parts' sums are put together in integers without limit.
+adds. The partial sums are combined as arbitrary-precision integers.
 """
 
 from __future__ import annotations
@@ -12,17 +12,17 @@ import numpy as np
 from fabric_fl.aggregation.quantisation import Float64, Int32
 
 SLICE = 1 << 20
-"""Elements whose products are summed in float64."""
+"""Maximum number of elements whose products are summed in float64."""
 
 _PENDING = 512  # slices, so that int64 holds their sums: 2^9 * 2^52 < 2^63
 
 
 class Products:
-    """Sum q_i * q_j over all elements for each pair of updates, or for i = j alone.
+    """Accumulate the inner product of q_i and q_j for every pair of updates, or only for i = j.
 
     Args:
-        count: How many updates there are.
-        pairs: Whether products of different updates are wanted too.
+        count: Number of updates.
+        pairs: Whether to compute products of different updates too, as `distances` requires.
     """
 
     def __init__(self, count: int, *, pairs: bool) -> None:
@@ -33,7 +33,7 @@ class Products:
         self._exact = np.zeros(shape, object)
 
     def add(self, q: Int32) -> None:
-        """Take the next elements of all updates, `[updates, elements]`."""
+        """Add the products of the next block of all updates, `[updates, elements]`."""
         for start in range(0, q.shape[1], SLICE):
             self._add(q[:, start : start + SLICE])
 
@@ -44,7 +44,7 @@ class Products:
             mixed = high @ low.T
             sums = (high @ high.T, mixed + mixed.T, low @ low.T)
         else:
-            sums = (_rows(high, high), 2 * _rows(high, low), _rows(low, low))
+            sums = (_row_dot_products(high, high), 2 * _row_dot_products(high, low), _row_dot_products(low, low))
         self._pending += np.stack(sums).astype(np.int64)
         self._slices += 1
         if self._slices == _PENDING:
@@ -70,5 +70,5 @@ class Products:
         ]
 
 
-def _rows(left: Float64, right: Float64) -> Float64:
+def _row_dot_products(left: Float64, right: Float64) -> Float64:
     return np.array([np.dot(a, b) for a, b in zip(left, right, strict=True)])

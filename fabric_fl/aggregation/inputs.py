@@ -1,4 +1,4 @@
-"""What goes into the sum of a round and what comes out of it."""
+"""Data classes for the inputs and the result of aggregating a round, and the file header that each update must have."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class UpdateInput:
-    """A reveal, and where its blob lies on this machine.
+    """A revealed update: its digest, size and weight from the ledger, and the local path of its blob.
 
     Attributes:
-        path: None when its size forbade fetching it.
-        verified: The file's fingerprint when its digest was found right; then it is not taken again.
-        copy: Where the file is copied to while it is read, because it is not ours. Nothing stands there before its
-            digest was found right.
+        path: The blob's file, or None if it was not fetched because its size is invalid.
+        verified: The file's fingerprint when its digest was verified. While it matches, the file is not hashed again.
+        copy: Where to copy the file while it is read, if `path` is in another organisation's store. The copy appears
+            only after its digest is verified.
     """
 
     participant: str
@@ -42,18 +42,18 @@ class UpdateInput:
 
 @dataclass(frozen=True)
 class RoundInputs:
-    """Everything that decides the next model. Two validators with equal inputs get equal results.
+    """All inputs that determine the next model. Two validators with equal inputs get equal results.
 
     Attributes:
-        base: The digest that the updates were made from, as the round's record states it.
+        base: Digest of the model that the updates were trained from, as the round's record states it.
         model: The last committed model, or the initial one.
         state: The last committed server state; None before the first commit, when it is made from `model`.
         f: Fraction bits of the quantisation.
         bound: The largest magnitude of a quantised value.
-        server: The task's server step.
-        rule: How the task combines updates.
-        groups: In a masked round, the weight of each member by group; a group is summed whole or not at all.
-        pieces: In a linked analysis, how many numbers each update has, by name; see secret_shares.py.
+        server: Specification of the task's server optimiser; see `server_step`.
+        rule: Specification of the task's aggregation rule; see `robust_rule`.
+        groups: In a masked round, each group's members and their weights. Only complete groups are summed.
+        pieces: In a linked analysis, the length of each secret share, by participant and name; see secret_shares.py.
         is_salted: Whether each update has a salt, as with `sending: sealed`.
     """
 
@@ -74,42 +74,44 @@ class RoundInputs:
     is_salted: bool = False
 
     def header(self, update: UpdateInput) -> UpdateHeader:
-        """Return what this update must say about itself."""
+        """Return the metadata that this update's file must contain."""
         salt = ANY_SALT if self.is_salted else None
         return UpdateHeader(self.task, self.round, update.participant, self.base, update.num_examples, self.f, salt)
 
     def pieces_layout(self, participant: str) -> Layout:
-        """Return the layout of a participant's pieces."""
+        """Return the layout of a participant's secret shares."""
         return layout_of(self.pieces[participant])
 
     def file_header(self, update: UpdateInput, layout: Layout) -> Header | None:
-        """Return the only header that this update's file can have; None if the round does not admit its weight."""
+        """Return the header that this update's file must have, or None if the round does not allow its weight."""
         admitted = 1 <= update.num_examples <= self.max_examples
         return header_of(self.header(update), layout, self.bound, self.groups) if admitted else None
 
     def rows(self, updates: Sequence[UpdateInput]) -> tuple[tuple[UpdateInput, ...], ...]:
-        """Return what is summed: each update by itself, or in a masked round those of each complete group."""
+        """Return the round's summands: single updates, or complete groups of updates in a masked round."""
         return summands(updates, self.groups)
 
 
 def summands(
     updates: Sequence[UpdateInput], groups: Sequence[Mapping[str, int]] = ()
 ) -> tuple[tuple[UpdateInput, ...], ...]:
-    """Each update by itself, or in a masked round those of each group of which none is missing."""
+    """Return one tuple per summand: a single update, or the updates of a complete group in a masked round."""
     if not groups:
         return tuple((update,) for update in updates)
     by_participant = {update.participant: update for update in updates}
-    whole = (sorted(group) for group in groups if all(member in by_participant for member in group))
-    return tuple(sorted((tuple(by_participant[member] for member in group) for group in whole), key=_first))
+    complete_groups = (sorted(group) for group in groups if all(member in by_participant for member in group))
+    return tuple(
+        sorted((tuple(by_participant[member] for member in group) for group in complete_groups), key=_first_participant)
+    )
 
 
 def layout_of(pieces: Mapping[str, int]) -> Layout:
-    """Return the layout of an update that holds pieces of totals."""
+    """Return the layout of an update that holds secret shares with these names and lengths."""
     return Layout(numbered(pieces), tuple((size,) for size in pieces.values()))
 
 
 def expected_header(task: Task, round_: Round, participant: str, num_examples: int) -> UpdateHeader:
-    """Return what an update of a round must say about itself, by the ledger's records."""
+    """Return the metadata that a participant's update must contain, according to the ledger's records."""
     salt = None if round_.sending is None else ANY_SALT
     return UpdateHeader(task.id, round_.number, participant, round_.base, num_examples, task.quantisation.f, salt)
 
@@ -121,14 +123,14 @@ def header_of(
     groups: Sequence[Mapping[str, int]] = (),
     pieces: Mapping[str, Mapping[str, int]] = MappingProxyType({}),
 ) -> Header | None:
-    """Return the only header that the file of an update with these facts can have, by what its round sums.
+    """Return the file header that an update must have in a plain, masked or linked round; None if none is valid.
 
     Args:
-        header: What is public about the update.
-        layout: The model's.
-        bound: Of the task.
-        groups: As in `RoundInputs`.
-        pieces: Likewise.
+        header: The update's public metadata.
+        layout: Names and shapes of the model's tensors.
+        bound: The task's largest allowed magnitude of a quantised value.
+        groups: In a masked round, each group's members and their weights.
+        pieces: In a linked analysis, the length of each secret share, by participant and name.
     """
     if pieces:
         known = header.participant in pieces
@@ -141,7 +143,7 @@ def header_of(
     return None
 
 
-def _first(row: tuple[UpdateInput, ...]) -> str:
+def _first_participant(row: tuple[UpdateInput, ...]) -> str:
     return row[0].participant
 
 
@@ -150,11 +152,12 @@ class AggregationResult:
     """The outcome of a round as one validator computed it.
 
     Attributes:
-        aggregate: A, the digest of the sum. Whoever knows it can prove to have summed, so it stays here until Commit.
+        aggregate: A, the digest of the sum. Knowing it proves that a validator computed the sum, so it stays secret
+            until Commit.
         included: Participants whose updates were summed, sorted.
-        refused: Code by participant.
-        result: What the quorum is on.
-        num_examples: Of all included updates together.
+        refused: The rejection code of each excluded update, by participant.
+        result: The result digest, on which a quorum of validators must agree.
+        num_examples: Total number of examples of the included updates.
     """
 
     aggregate: str
@@ -167,9 +170,9 @@ class AggregationResult:
 
     @property
     def invalid(self) -> dict[str, str]:
-        """Code by participant whose update is at fault; see `BLAMELESS` for the others."""
+        """The entries of `refused` that are the participant's fault, that is, whose code is not in `BLAMELESS`."""
         return {who: code for who, code in self.refused.items() if code not in BLAMELESS}
 
     def proof(self, task: str, round: int, attempt: int, organisation: str) -> str:  # noqa: A002 - the protocol's word
-        """Show that this organisation has summed the updates, without telling the sum."""
+        """Return a hash that proves that this organisation computed the sum, without revealing the sum's digest."""
         return hashes.proof(task, round, attempt, organisation, self.aggregate)

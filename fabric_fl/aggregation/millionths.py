@@ -1,4 +1,4 @@
-"""Metrics as the ledger has them, in whole millionths, and as ordinary numbers."""
+"""Convert evaluation metrics between floats and the ledger's fixed-point format, integer millionths."""
 
 from __future__ import annotations
 
@@ -8,37 +8,37 @@ from collections.abc import Mapping
 from fl_chaincode.training import metric_digits
 
 CAP = metric_digits.CAP
-"""In millionths, a value beyond a million, or NaN, counts as a million; differences stay far below 2^53."""
+"""The largest magnitude, in millionths. NaN and values beyond a million are capped, so differences stay below 2^53."""
 
 NUM_EXAMPLES = "num_examples"
-"""How many examples a validator has measured on. It stands beside the metrics, in millionths like them."""
+"""Key for the number of examples that a validator evaluated. It is stored with the metrics, also in millionths."""
 
 ERRORS = ("loss", "mae", "rmse")
-"""Metrics that say how far off a model is. The others are shares, between 0 and 1."""
+"""Metrics that measure a model's error. All other metrics are proportions between 0 and 1."""
 
 _LONGEST_NAME = 63
 
 
 def millionths(value: float) -> int:
-    """Round to integer millionths, halves to even, within ±CAP; what is not a number is the worst: CAP."""
+    """Round to integer millionths, halves to even, within ±CAP. NaN becomes CAP, the worst value."""
     if math.isnan(value):
         return CAP
     return round(min(max(value * 1e6, -CAP), CAP))
 
 
 def opened_metrics(values: Mapping[str, float]) -> dict[str, int]:
-    """Return metrics as a validator opens them: in millionths, with their digits where those are not enough.
+    """Encode metrics as a validator reveals them: in millionths, plus significant digits for tiny or huge values.
 
     Digits are added from a tenth of the cap, so that all validators have them if the median is capped.
     """
-    opened = {name: millionths(value) for name, value in values.items()}
+    encoded = {name: millionths(value) for name, value in values.items()}
     for name, value in values.items():
         is_writable = 10.0**-metric_digits.EXPONENT <= abs(value) < 10.0**metric_digits.EXPONENT
         key = name + metric_digits.SUFFIX
-        if is_writable and not metric_digits.FINE <= abs(opened[name]) < CAP // 10 and len(key) <= _LONGEST_NAME:
+        if is_writable and not metric_digits.FINE <= abs(encoded[name]) < CAP // 10 and len(key) <= _LONGEST_NAME:
             digits, _, exponent = f"{value:.{metric_digits.DIGITS - 1}e}".partition("e")
-            opened[key] = metric_digits.packed(int(digits.replace(".", "")), int(exponent))
-    return dict(sorted(opened.items()))
+            encoded[key] = metric_digits.packed(int(digits.replace(".", "")), int(exponent))
+    return dict(sorted(encoded.items()))
 
 
 def with_examples(metrics: Mapping[str, int]) -> dict[str, float]:
@@ -51,7 +51,7 @@ def with_examples(metrics: Mapping[str, int]) -> dict[str, float]:
 
 
 def metric_values(metrics: Mapping[str, int]) -> dict[str, float]:
-    """Return the metrics of an opening or a settlement as ordinary numbers, without the number of examples.
+    """Decode the metrics of a validator's opening or a round's settlement to floats, without the number of examples.
 
     A metric that was not finite is 1e6 or -1e6, as `is_capped` detects.
     """
@@ -59,10 +59,10 @@ def metric_values(metrics: Mapping[str, int]) -> dict[str, float]:
 
 
 def is_capped(value: float) -> bool:
-    """Return whether one of `metric_values` stands for a value that was too large to record, or not a number."""
+    """Return whether a value from `metric_values` was capped, because it was too large to record or was NaN."""
     return abs(value) == CAP / 1e6
 
 
 def examples_in(metrics: Mapping[str, int]) -> int | None:
-    """Return on how many held-out records metrics were measured; None if the task does not reveal it."""
+    """Return the number of held-out records behind the metrics, or None if the task does not reveal it."""
     return metrics[NUM_EXAMPLES] // 10**6 if NUM_EXAMPLES in metrics else None

@@ -1,8 +1,8 @@
-"""Step through the same blocks one after the other, on as many cores as there are.
+"""A multi-threaded pipeline that runs a sequence of steps on each block of data, with deterministic results.
 
-Each thread takes a block through all steps, so what one step read stays in that core's cache for the next. An ordered
-step does its blocks in order and one at a time, so it may keep a running hash or a file position: a thread waits with
-its block until the one before has left the step. The result does not depend on who did what.
+Each thread takes one block through all steps, so the data stays in that core's cache. An ordered step processes blocks
+in order and one at a time, so it may keep a running hash or a file position: a thread waits until the previous block
+has left that step. The result does not depend on which thread processed which block.
 
 References:
     Cytron 1986, Doacross: Beyond Vectorization for Multiprocessors.
@@ -20,16 +20,16 @@ from fabric_fl.aggregation.errors import AggregationError
 from hlf.osutil import portability
 
 THREADS = "FABRIC_FL_THREADS"
-"""The environment variable with the number of cores for sums, where organisations share a machine."""
+"""The environment variable that limits the number of aggregation threads, for organisations that share a machine."""
 
 
 @dataclass(frozen=True)
 class Step:
-    """Something to be done for every block, after the steps before it.
+    """One stage of the pipeline, run on every block after the earlier stages.
 
     Attributes:
-        work: Does it to a block, by number. It releases the interpreter's lock while it computes, or nothing is gained.
-        ordered: Whether blocks come in order and one at a time; otherwise nobody waits here for anybody.
+        work: Function that processes the block with the given number. It must release the GIL to run in parallel.
+        ordered: Whether blocks must pass in order and one at a time. Otherwise threads do not wait for each other.
     """
 
     work: Callable[[int], None]
@@ -37,30 +37,30 @@ class Step:
 
 
 def cores() -> int:
-    """How many cores this process may use: all that it may run on, or the share that `FABRIC_FL_THREADS` says.
+    """Return the number of cores that this process may use, limited by `FABRIC_FL_THREADS` if that is set.
 
     Raises:
-        AggregationError: FL-AGGREGATE-THREADS where that is not a number of threads.
+        AggregationError: FL-AGGREGATE-THREADS if the variable is not a positive integer.
     """
     available = portability.cores()
-    share = os.environ.get(THREADS, str(available))
-    if not (share.isascii() and share.isdigit() and int(share) > 0):
+    limit = os.environ.get(THREADS, str(available))
+    if not (limit.isascii() and limit.isdigit() and int(limit) > 0):
         raise AggregationError(
-            f"{THREADS} is {share!r}, not a number of threads",
+            f"{THREADS} is {limit!r}, not a number of threads",
             code="FL-AGGREGATE-THREADS",
             remedy="Set it to 1 or more; or unset it, and all cores are used.",
         )
-    return min(available, int(share))
+    return min(available, int(limit))
 
 
 def run(steps: Sequence[Step], count: int, threads: int) -> None:
     """Take `count` blocks through every step, in this thread and up to `threads` - 1 others.
 
-    No more than `threads` blocks are under way at the same time, and their numbers differ modulo `threads`. The others
+    At most `threads` blocks are in progress at once, and their numbers differ modulo `threads`. The other threads
     inherit this thread's floating-point environment (POSIX), so they compute in the same way.
 
     Raises:
-        Exception: The first that a step raised; the others stop before their next step.
+        Exception: The first exception that a step raised. The other threads stop before their next step.
     """
     threads = min(threads, count)
     if threads <= 1:
@@ -72,14 +72,15 @@ def run(steps: Sequence[Step], count: int, threads: int) -> None:
 
 
 class _Run:
-    """What the threads share. Whoever waits here lets its core fall asleep, which costs as much as a small block.
+    """The threads' shared state in one run. A waiting thread's core goes idle, which costs as much as a small block.
 
-    Nothing here refers to itself unless a step raised: blocks are free as soon as a run has ended, and the next run
-    finds them in the cache.
+    This object has no reference cycles unless a step raised. Buffers are therefore freed as soon as the run ends, and
+    the next run reuses them while they are still in the CPU cache.
     """
 
     def __init__(self, steps: Sequence[Step], count: int) -> None:
-        # they end in order too: a block that overtook another would let a third begin in that one's place
+        # An empty last step makes blocks finish in order. Otherwise a block could overtake another, and a third would
+        # start in a buffer that is still in use.
         self._steps = (*steps, Step(lambda number: None))
         self._numbers = iter(range(count))
         self._done = [0] * len(self._steps)
@@ -92,7 +93,7 @@ class _Run:
     def work(self, threads: int) -> None:
         self._helpers = threads - 1
         for _ in range(threads - 1):
-            # threading.Thread.start would wait until the other core is awake: meanwhile we do the first block
+            # threading.Thread.start would wait for the new thread to run; this thread starts the first block instead.
             _thread.start_new_thread(self._help, ())
         self._blocks()
         with self._lock:
@@ -119,13 +120,13 @@ class _Run:
                     step.work(number)
                     if step.ordered:
                         self._leave(index)
-        except BaseException as error:  # noqa: BLE001 - whatever it is, the thread that called raises it
+        except BaseException as error:  # noqa: BLE001 - re-raised in the calling thread
             with self._lock:
                 self._error = self._error or error
                 self._tell()
 
     def _enter(self, index: int, number: int) -> None:
-        """Wait until the block before has left the step, or there was an error."""
+        """Wait until the previous block has left the step, or a step has raised."""
         with self._lock:
             while self._done[index] < number and self._error is None:
                 self._wait()

@@ -1,4 +1,4 @@
-"""The ring of signed 64-bit integers in which updates are summed, so that order cannot matter.
+"""Fixed-point quantisation of updates, so that they are summed exactly as 64-bit integers, in any order.
 
 q = rint(clip(initial - final) * 2^f) with |q| <= Q; S = sum(n * q); d = (float64(S) / float64(sum(n))) * 2^-f.
 """
@@ -23,11 +23,13 @@ Float64 = npt.NDArray[np.float64]
 
 MAX_BOUND = (1 << 31) - 1
 BLOCK = 1 << 17
-"""Elements that go through one step after the other while a core's cache still has most of them. With fewer, threads
-wait more for the interpreter's lock, which each needs for a moment between two steps."""
+"""Block length in elements, small enough to stay mostly in a core's cache from one step to the next.
+
+With shorter blocks, threads wait longer for the GIL, which each needs briefly between two steps.
+"""
 
 Finish = Callable[[Int32, Iterator[int]], None]
-"""Changes those blocks of an array that begin at the given elements."""
+"""A callback that modifies, in place, the blocks of an array that start at the given offsets."""
 
 _log = logging.getLogger(__name__)
 
@@ -44,7 +46,7 @@ def quantise(delta: Tensors, f: int, bound: int) -> Tensors:
         The same names and shapes, int32.
 
     Raises:
-        NotFiniteError: A value is NaN or infinite; nothing sensible could be sent.
+        NotFiniteError: A value is NaN or infinite.
     """
     if not 0 <= f <= 52 or not 1 <= bound <= MAX_BOUND:
         raise ValueError(f"f is 0 to 52 and the bound 1 to {MAX_BOUND}, not {f} and {bound}")
@@ -52,28 +54,28 @@ def quantise(delta: Tensors, f: int, bound: int) -> Tensors:
 
 
 def fixed_point(delta: Tensors, limit: float, scale: float, threads: int = 1, finish: Finish | None = None) -> Tensors:
-    """Limit each value to ±limit and round `value * scale` to an integer, halves to even; see `quantise`.
+    """Clip each value to ±limit and round `value * scale` to an integer, halves to even; see `quantise`.
 
-    The caller sees to it that limit * scale is an int32. As soon as a thread finds nothing more to round, it calls
-    `finish` with all integers in flat order and the blocks that are rounded, which it shares with the other threads.
-    Rounding and finishing each block in turn would take longer: processors slow their clock for a while after the wide
-    instructions that round.
+    The caller must ensure that limit * scale fits int32. When a thread finds no more blocks to round, it calls `finish`
+    with the flat array of integers and an iterator, shared between threads, over the offsets of rounded blocks.
+    Alternating between rounding and finishing would be slower, because processors lower their clock rate for a while
+    after the wide vector instructions used for rounding.
     """
     q = np.empty(delta.size, np.int32)
     blocks = list(_blocks(delta))
-    remaining = iter(blocks)  # whoever is free takes the next: a core may be busy with something else
+    remaining = iter(blocks)  # shared: each free thread takes the next block, as some cores may be busy
     threads = min(threads, len(blocks))
     clipped = [0] * threads
     rounded: list[int] = []
 
     def work(thread: int) -> None:
-        rounding = _Rounding(delta.dtype, limit, scale)
+        rounding = _BlockQuantiser(delta.dtype, limit, scale)
         for block in remaining:
             for name, start, values in block:
                 clipped[thread] += rounding.block(name, values, q[start : start + values.size])
             rounded.append(block[0][1])
         if finish is not None:
-            finish(q, _taken(rounded))
+            finish(q, _drain(rounded))
 
     pipeline.run([Step(work, ordered=False)], threads, threads)
     if any(clipped):
@@ -84,7 +86,7 @@ def fixed_point(delta: Tensors, limit: float, scale: float, threads: int = 1, fi
 
 
 def _blocks(delta: Tensors) -> Iterator[list[tuple[str, int, Array]]]:
-    """Cut the tensors wherever a block ends, and yield each block's parts: name, start and values."""
+    """Split the tensors at block boundaries, and yield each block as a list of (name, offset, values)."""
     block: list[tuple[str, int, Array]] = []
     start = 0
     for name, array in delta.items():
@@ -100,18 +102,18 @@ def _blocks(delta: Tensors) -> Iterator[list[tuple[str, int, Array]]]:
         yield block
 
 
-def _taken(blocks: list[int]) -> Iterator[int]:
-    """Take blocks away until there are none; several threads may do so."""
+def _drain(blocks: list[int]) -> Iterator[int]:
+    """Pop and yield blocks until the list is empty. Several threads may drain the same list."""
     while True:
         try:
             block = blocks.pop()
-        except IndexError:  # a thread that still rounds finishes its own
+        except IndexError:  # a thread that is still rounding will finish its own block
             return
         yield block
 
 
-class _Rounding:
-    """Round blocks of values, in one thread."""
+class _BlockQuantiser:
+    """Clip, scale and round blocks of values. Each thread has its own instance, because of the scratch buffer."""
 
     def __init__(self, dtype: np.dtype[np.generic], limit: float, scale: float) -> None:
         exact = math.frexp(scale)[0] == 0.5  # a power of two, by which float32 is multiplied without rounding
@@ -138,7 +140,7 @@ class _Rounding:
 
 
 def check_capacity(num_examples: int, bound: int) -> None:
-    """Refuse a round whose sum could leave the ring.
+    """Check that a round's weighted sum cannot overflow int64.
 
     Raises:
         AggregationError: `num_examples * bound` reaches 2^63.
@@ -158,10 +160,10 @@ def largest(q: Int32) -> int:
 
 
 def dequantise(total: Int64, num_examples: int, f: int) -> Float64:
-    """Return the mean update, float64: a division, then a multiplication by a power of two, each correctly rounded.
+    """Convert the integer sum to the mean update, (total / num_examples) * 2^-f, correctly rounded in float64.
 
-    Multiplying the divisor is the same, bit for bit, and a pass less: neither under- nor overflows, since an S other
-    than 0 leaves at least 2^-63 * 2^-52, so that a power of two changes nothing but exponents.
+    Dividing once by num_examples * 2^f gives the same bits and saves a pass. Nothing underflows or overflows, because a
+    non-zero sum gives at least 2^-63 * 2^-52, so the power of two changes only the exponent.
     """
     mean = total.astype(np.float64)
     return np.divide(mean, np.float64(num_examples) * np.float64(2.0**f), out=mean)

@@ -1,8 +1,8 @@
-"""Robust rules: how updates become one sum when some of the participants may lie.
+"""Byzantine-robust aggregation rules: norm bound, coordinate-wise median, trimmed mean, Krum and Multi-Krum.
 
-Each works on the quantised integers, so that every validator gets the same bits. A rule may leave out whole updates,
-for which all of them are read once before any is summed; or it trims each element for itself and leaves out nobody.
-All but the norm bound disregard the number of examples, which a liar would exaggerate: every update weighs the same.
+Each rule works on the quantised integers, so that every validator gets the same bits. A rule either excludes whole
+updates, which takes an extra pass over all of them, or trims each coordinate separately and excludes no update. All
+rules except the norm bound weight updates equally, because an attacker could exaggerate its number of examples.
 
 References:
     Sun et al. 2019, Can You Really Backdoor Federated Learning? (norm bound).
@@ -28,22 +28,22 @@ from fabric_fl.aggregation.quantisation import Int32, Int64
 from fabric_fl.aggregation.tensors import Tensors
 from fl_chaincode.specification import DISTANT, TOO_LONG
 
-_FEW = 16  # rows
+_MAX_ROWS_TO_SWAP = 16  # up to this many rows, `_sort_columns` swaps whole rows
 
 
 class Selection(Protocol):
-    """Leave out whole updates. They are numbered in the order of their participants' ids."""
+    """A rule that excludes whole updates. Updates are indexed in the order of their participants' ids."""
 
     def products(self, count: int) -> Products:
-        """Return what to measure of `count` updates."""
+        """Return an accumulator for the inner products that the rule needs of `count` updates."""
 
     def left_out(self, products: Products, f: int) -> dict[int, str]:
-        """Return the code that says why, by update."""
+        """Return the rejection code of each excluded update, by index."""
 
 
 @dataclass(frozen=True)
 class NormBound:
-    """Leave out each update whose Euclidean norm, in weights, is above `norm`."""
+    """Exclude each update whose L2 norm, in unquantised weights, exceeds `norm`."""
 
     norm: Fraction
 
@@ -55,26 +55,26 @@ class NormBound:
         return {index: TOO_LONG for index, square in enumerate(products.squares()) if square > limit}
 
     def shorten(self, q: Tensors, f: int) -> Tensors:
-        """Scale an own update down to the bound, which its owner does before anybody else sees it."""
+        """Clip an update's L2 norm to the bound. Its author does this before publishing it."""
         return shorten(q, (self.norm * 2**f) ** 2)
 
 
 def shorten(q: Tensors, limit: Fraction) -> Tensors:
-    """Scale quantised values down until their squares add up to `limit` at most."""
+    """Clip the L2 norm: scale quantised values down so that their sum of squares is at most `limit`."""
     products = Products(1, pairs=False)
     for array in q.arrays():
         products.add(np.asarray(array, np.int32).reshape(1, -1))
     (square,) = products.squares()
     if square <= limit:
         return q
-    # A little less than the root, and rounded towards zero: no value can come out larger than it should.
+    # Scale by slightly less than the exact factor and round towards zero, so that the limit is never exceeded.
     scale = math.sqrt(limit / square) * (1 - 2**-50)
     return Tensors({name: np.trunc(np.multiply(array, scale)).astype(np.int32) for name, array in q.items()})
 
 
 @dataclass(frozen=True)
 class Krum:
-    """Keep the update that is nearest to its neighbours; or, if `multi`, as many as are not lying.
+    """Krum: keep the update nearest to its neighbours, or with `multi` (Multi-Krum) the n - byzantine nearest.
 
     An update's score is the sum of the squared distances to its n - byzantine - 1 nearest others. Among equal scores
     the lower participant id comes first.
@@ -99,7 +99,7 @@ class Krum:
 
 @dataclass(frozen=True)
 class Trim:
-    """For each element, leaves out the `byzantine` smallest and largest values; None leaves the middle one or two."""
+    """Coordinate-wise trimmed mean: drop the `byzantine` smallest and largest values. None gives the median."""
 
     byzantine: int | None
 
@@ -108,16 +108,16 @@ class Trim:
         return most if self.byzantine is None else min(self.byzantine, most)
 
     def total(self, q: Int32) -> Int64:
-        """Sum what is left of `[updates, elements]`; `q` is put in another order."""
+        """Return each column's sum after trimming. `q`, `[updates, elements]`, is sorted in place."""
         trimmed = self.each_side(len(q))
-        _sort(q)
+        _sort_columns(q)
         total: Int64 = np.add.reduce(q[trimmed : len(q) - trimmed], axis=0, dtype=np.int64)
         return total
 
 
-def _sort(q: Int32) -> None:
-    """Sort each column. Exchanging whole rows (odd-even transposition) is ten times as fast where there are few."""
-    if len(q) > _FEW:
+def _sort_columns(q: Int32) -> None:
+    """Sort in place. With few rows, swapping whole rows (odd-even transposition sort) is ten times as fast."""
+    if len(q) > _MAX_ROWS_TO_SWAP:
         q.sort(axis=0)
         return
     larger = np.empty_like(q[0])
@@ -130,14 +130,14 @@ def _sort(q: Int32) -> None:
 
 @dataclass(frozen=True)
 class Rule:
-    """What a task says about combining updates.
+    """A task's aggregation rule: how updates are selected, trimmed and weighted.
 
     Attributes:
-        selection: What leaves out whole updates, if anything does.
-        trim: What replaces the sum of all the others, if anything does.
-        weighted: Whether the number of examples counts.
-        least: How many updates it needs.
-        heaviest: By how many times an update may outweigh the lower median of all; None for any number.
+        selection: The rule that excludes whole updates, if any.
+        trim: The coordinate-wise trimming that replaces the weighted sum, if any.
+        weighted: Whether updates are weighted by their number of examples.
+        least: Minimum number of updates.
+        heaviest: Cap on an update's weight, as a multiple of the lower median of all weights. None means no cap.
     """
 
     selection: Selection | None = None
@@ -147,23 +147,23 @@ class Rule:
     heaviest: int | None = None
 
     def weights(self, num_examples: Sequence[int]) -> tuple[int, ...]:
-        """By what each update is multiplied in the sum."""
+        """Return each update's weight in the sum."""
         if not self.weighted:
             return (1,) * len(num_examples)
         if self.heaviest is None or not num_examples:
             return tuple(num_examples)
-        most = self.heaviest * sorted(num_examples)[(len(num_examples) - 1) // 2]
-        return tuple(min(number, most) for number in num_examples)
+        cap = self.heaviest * sorted(num_examples)[(len(num_examples) - 1) // 2]
+        return tuple(min(number, cap) for number in num_examples)
 
     def divisor(self, num_examples: Sequence[int]) -> int:
-        """By what the sum is divided."""
+        """Return the number by which the sum is divided to give the mean update."""
         if self.trim is not None:
             return len(num_examples) - 2 * self.trim.each_side(len(num_examples))
         return sum(self.weights(num_examples))
 
 
 def combining(spec: Mapping[str, str | int]) -> Mapping[str, str | int]:
-    """Return the rule that adds up the updates that this rule has kept.
+    """Return the specification of the rule without its selection, for summing updates that were already selected.
 
     Raises:
         AggregationError: As `robust_rule`.

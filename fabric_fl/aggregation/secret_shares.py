@@ -1,7 +1,8 @@
-"""The sum of a cross-industry round: four updates hold pieces of totals, each of which two of them have.
+"""Aggregate a round of a linked analysis, whose updates hold additive secret shares ("pieces") of totals.
 
-Copies of a piece must agree. All pieces of one total add up to it modulo 2^64, and the model holds totals in digits.
-docs/crossing-protocol.md says what they are; here they are names with numbers.
+There are four updates, and two of them hold each share. The two copies must agree. The shares of a total add up to it
+modulo 2^64, and the model stores the totals as base-256 digits. docs/crossing-protocol.md defines the totals; this
+module treats them as named arrays.
 """
 
 from __future__ import annotations
@@ -21,43 +22,43 @@ from fl_chaincode import hashes
 from fl_chaincode.specification import INCOMPLETE
 
 DIFFERENT = "FL-EXCHANGE-DIFFERS"
-"""Why the updates of two authors are left out that have different copies of one piece."""
+"""Rejection code for the updates of two authors whose copies of a share differ."""
 UInt64 = npt.NDArray[np.uint64]
 
 
 def aggregate_pieces(inputs: RoundInputs, directory: Path) -> AggregationResult:
-    """Add up the pieces of a round and write model and state into `directory`.
+    """Add up a round's secret shares, and write the model and state into `directory`.
 
     Raises:
-        AggregationError: FL-AGGREGATE-UNAVAILABLE where files are missing or differ from their digests,
-            FL-AGGREGATE-EMPTY where an update is missing or invalid.
+        AggregationError: FL-AGGREGATE-UNAVAILABLE if files are missing or do not match their digests;
+            FL-AGGREGATE-EMPTY if an update is missing or invalid.
     """
     updates = sorted(inputs.updates, key=lambda update: update.participant)
     refused: dict[str, str] = {}
-    read = {update.participant: _read(inputs, update, refused) for update in updates}
-    kept: dict[str, dict[str, UInt64]] = {}
-    for participant, tensors in read.items():
+    shares_by_author = {update.participant: _read_shares(inputs, update, refused) for update in updates}
+    copies_by_name: dict[str, dict[str, UInt64]] = {}
+    for participant, tensors in shares_by_author.items():
         for name, numbers in ({} if tensors is None else tensors).items():
-            kept.setdefault(name, {})[participant] = numbers
-    for copies in kept.values():
+            copies_by_name.setdefault(name, {})[participant] = numbers
+    for copies in copies_by_name.values():
         first = next(iter(copies.values()))
         if any(not np.array_equal(first, other) for other in copies.values()):
             refused |= dict.fromkeys(copies, DIFFERENT)
-    missing = [participant for participant in inputs.pieces if participant not in read]
+    missing = [participant for participant in inputs.pieces if participant not in shares_by_author]
     if refused or missing:
-        told = ", ".join(f"{who} {why}" for who, why in refused.items()) or f"{', '.join(missing)} missing"
-        others = {participant: INCOMPLETE for participant in read if participant not in refused}
+        details = ", ".join(f"{who} {why}" for who, why in refused.items()) or f"{', '.join(missing)} missing"
+        others = {participant: INCOMPLETE for participant in shares_by_author if participant not in refused}
         raise AggregationError(
-            f"the pieces of this round do not add up to a result ({told})",
+            f"the pieces of this round do not add up to a result ({details})",
             code="FL-AGGREGATE-EMPTY",
             refused=others | refused,
         )
-    totals = _totals({name: next(iter(copies.values())) for name, copies in kept.items()})
+    totals = _totals({name: next(iter(copies.values())) for name, copies in copies_by_name.items()})
     digits = np.ascontiguousarray(totals.astype("<u8")).view(np.uint8)
     model = write(ModelBlob(Tensors.in_order([("sums", digits.astype(np.float32))])), directory / "model.safetensors")
     weights = Tensors.in_order([("sums", digits.astype(np.float64))])
     state = write(StateBlob({"w": weights}), directory / "state.safetensors")
-    included = tuple(read)
+    included = tuple(shares_by_author)
     result = hashes.result_digest(
         inputs.task, inputs.round, inputs.attempt, inputs.base, included, {}, model.digest, state.digest
     )
@@ -65,8 +66,8 @@ def aggregate_pieces(inputs: RoundInputs, directory: Path) -> AggregationResult:
     return AggregationResult(aggregate, included, {}, model, state, result, sum(each.num_examples for each in updates))
 
 
-def _read(inputs: RoundInputs, update: UpdateInput, refused: dict[str, str]) -> Mapping[str, UInt64] | None:
-    """Return an update's numbers by name; None where it is invalid, which is noted."""
+def _read_shares(inputs: RoundInputs, update: UpdateInput, refused: dict[str, str]) -> Mapping[str, UInt64] | None:
+    """Return an update's shares by name. If the update is invalid, add its code to `refused` and return None."""
     if update.path is None:
         refused[update.participant] = SIZE
         return None
@@ -93,13 +94,13 @@ def _read(inputs: RoundInputs, update: UpdateInput, refused: dict[str, str]) -> 
 
 
 def _totals(pieces: Mapping[str, UInt64]) -> UInt64:
-    """Return the totals in the order of their names; what has no authors in its name is taken as it is, at the end."""
+    """Concatenate the summed totals in name order, followed by the arrays whose names list no authors, unchanged."""
     sums: dict[str, UInt64] = {}
-    alone = []
+    unshared = []
     for name in sorted(pieces):
         total, _, authors = name.partition(".")
         if authors:
             sums[total] = sums[total] + pieces[name] if total in sums else pieces[name]
         else:
-            alone.append(pieces[name])
-    return np.concatenate([*sums.values(), *alone])
+            unshared.append(pieces[name])
+    return np.concatenate([*sums.values(), *unshared])

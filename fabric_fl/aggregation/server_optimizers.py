@@ -1,12 +1,13 @@
-"""Server steps: how the mean update becomes the next model.
+"""Server optimisers that turn the mean update into the next model: FedAvg, FedAvgM, FedAdagrad, FedAdam, FedYogi.
 
-A step is a frozen dataclass of two pure functions over blocks of float64, so that a model of any size streams through
-it. Both are elementwise and use only addition, subtraction, multiplication, division and square root, each a numpy call
-of its own: correctly rounded, in the order that docs/codec.md writes down, the same bytes on every machine.
+An optimiser (a "server step") is a frozen dataclass with two pure functions over float64 blocks, so a model of any size
+can be streamed through it. Both are elementwise and use only addition, subtraction, multiplication, division and square
+root, each as a separate, correctly rounded numpy call in the order that docs/codec.md specifies. Every machine
+therefore gets the same bytes.
 
 The adaptive steps are Algorithm 2 of Reddi et al., with names as in `tff.learning.optimizers`. TFF differs in two
-places: its Adam and Yogi correct the bias of the first rounds (a factor of the learning rate that depends on the round
-alone), which the paper's do not, and its Adagrad adds epsilon under the square root instead of to it.
+places: its Adam and Yogi correct the bias of the first rounds (a factor of the learning rate that depends only on the
+    round), which the paper's do not, and its Adagrad adds epsilon under the square root instead of to it.
 
 References:
     McMahan et al. 2017, Communication-Efficient Learning of Deep Networks from Decentralized Data (FedAvg).
@@ -31,11 +32,11 @@ from fabric_fl.aggregation.quantisation import Float64
 from fabric_fl.aggregation.tensors import Layout
 
 State = Mapping[str, Float64]
-"""A block of each slot; `w` is the weights."""
+"""One block of the optimiser's state, by slot. The slot `w` holds the weights."""
 
 
 class ServerStep(Protocol):
-    """What every server step offers. `slots` names all that it keeps between rounds, `w` among them."""
+    """The interface of a server optimiser. `slots` names the arrays that it keeps between rounds, including `w`."""
 
     slots: ClassVar[tuple[str, ...]]
 
@@ -43,7 +44,7 @@ class ServerStep(Protocol):
         """Make the state before the first round from the initial weights."""
 
     def apply(self, state: State, d: Float64) -> State:
-        """Take one step along the mean update `d`; what overflows is for the caller to find."""
+        """Return the state after one step along the mean update `d`. The caller must check for overflow."""
 
 
 @dataclass(frozen=True)
@@ -84,7 +85,7 @@ class FedAvgM:
 class FedAdagrad:
     """v <- v + d^2; w <- w - learning_rate * d / (sqrt(v) + epsilon).
 
-    The paper's experiments too leave out the momentum here. `epsilon` is its tau.
+    As in the paper's experiments, there is no momentum. `epsilon` is the paper's tau.
     """
 
     learning_rate: float
@@ -118,18 +119,18 @@ class FedAdam:
 
     def apply(self, state: State, d: Float64) -> State:
         with np.errstate(all="ignore"):
-            m = _average(self.beta_1, state["m"], d)
-            v = _average(self.beta_2, state["v"], d * d)
+            m = _moving_average(self.beta_1, state["m"], d)
+            v = _moving_average(self.beta_2, state["v"], d * d)
             return {"m": m, "v": v, "w": _descend(state["w"], m, v, self.learning_rate, self.epsilon)}
 
 
 @dataclass(frozen=True)
 class FedYogi(FedAdam):
-    """As FedAdam, but v <- v - (1 - b2) * d^2 * sign(v - d^2): v moves by d^2 alone, however large it is."""
+    """As FedAdam, but v <- v - (1 - b2) * d^2 * sign(v - d^2), so the size of v's change depends only on d^2."""
 
     def apply(self, state: State, d: Float64) -> State:
         with np.errstate(all="ignore"):
-            m = _average(self.beta_1, state["m"], d)
+            m = _moving_average(self.beta_1, state["m"], d)
             square = d * d
             sign = np.sign(state["v"] - square)
             square *= 1.0 - self.beta_2
@@ -138,7 +139,7 @@ class FedYogi(FedAdam):
             return {"m": m, "v": v, "w": _descend(state["w"], m, v, self.learning_rate, self.epsilon)}
 
 
-def _average(beta: float, before: Float64, now: Float64) -> Float64:
+def _moving_average(beta: float, before: Float64, now: Float64) -> Float64:
     average = beta * before
     average += (1.0 - beta) * now
     return average
@@ -158,10 +159,10 @@ STEPS: Mapping[str, type[Any]] = MappingProxyType(
 
 
 def server_step(spec: Mapping[str, str]) -> ServerStep:
-    """Build the step that a task names, e.g. `{"step": "fedavg", "learning_rate": "1"}`.
+    """Build a server optimiser from a task's specification, e.g. `{"step": "fedavg", "learning_rate": "1"}`.
 
     Raises:
-        AggregationError: The step, or a number in it, is unknown here.
+        AggregationError: The optimiser is unknown, or its parameters are invalid.
     """
     kind = STEPS.get(spec.get("step", ""))
     if kind is None or set(spec) != {"step", *(field.name for field in fields(kind))}:
@@ -175,7 +176,7 @@ def server_step(spec: Mapping[str, str]) -> ServerStep:
 
 
 def state_size(layout: Layout, spec: Mapping[str, str]) -> int:
-    """Bytes of every server state of a task: of this layout, under this server step."""
+    """Return the size in bytes of a server state blob for this layout and server optimiser."""
     return state_header(layout, server_step(spec).slots).file_size
 
 
@@ -183,7 +184,7 @@ def decimal(text: str) -> float:
     """Return the float64 nearest to a decimal number.
 
     Raises:
-        AggregationError: It is not finite, or no number at all.
+        AggregationError: The text is not a finite number.
     """
     try:
         value = float(text)

@@ -1,4 +1,4 @@
-"""Blob files read and written a block at a time, so that memory does not grow with the model."""
+"""Streaming readers for updates and the starting model or state, so that memory does not grow with the model."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ class UpdateStream:
     """One update, hashed, copied and checked in the same pass that reads it.
 
     Attributes:
-        update: Where to read it.
-        refused: Why its content is invalid, the same for every validator, once known.
-        missing: Whether the file is not there or not what the ledger names.
+        update: The update's path, digest and size.
+        refused: The rejection code, once the content has proved invalid. Every validator gets the same code.
+        missing: Whether the file is absent or does not match the digest on the ledger.
 
     Raises:
-        AggregationError: Its copy cannot be written.
+        AggregationError: The local copy cannot be written.
     """
 
     def __init__(self, update: UpdateInput, inputs: RoundInputs, layout: Layout) -> None:
@@ -56,7 +56,7 @@ class UpdateStream:
 
     def _open(self, layout: Layout) -> None:
         update, inputs = self.update, self._inputs
-        # Apart from its salt only one header is right, and one size: a hostile header is compared, never parsed.
+        # Apart from the salt, only one header and size are valid, so an untrusted header is compared, never parsed.
         expected = inputs.file_header(update, layout)
         if expected is None:
             self.refused = HEADER
@@ -76,9 +76,9 @@ class UpdateStream:
         self._trusted = update.verified == self._found
         if update.copy is not None:
             self._copy = CopyFile(update.copy)
-        begins = self._file.read(len(header))
-        self._take(begins)
-        if with_any_salt(begins) != header:
+        actual_header = self._file.read(len(header))
+        self._take(actual_header)
+        if with_any_salt(actual_header) != header:
             self.refused = HEADER
 
     @property
@@ -86,7 +86,7 @@ class UpdateStream:
         return self.refused is None and not self.missing
 
     def read(self, block: memoryview) -> None:
-        """Fill a block with the next values' bytes; `refused` or `missing` tells whether they may be used."""
+        """Fill `block` with the bytes of the next values. They are valid only if `usable` is still true."""
         if self._file is None:
             return
         if read_into(self._file, block):
@@ -101,12 +101,12 @@ class UpdateStream:
             self._copy.write(data)
 
     def check(self, block: Int32) -> None:
-        """Refuse the update where values that were read of it are out of bounds."""
+        """Mark the update as rejected if a value in `block` exceeds the task's bound."""
         if self.usable and quantisation.largest(block) > self._inputs.bound:
             self.refused = BOUND
 
     def finish(self) -> None:
-        """Now `missing` is final, because the digest is known."""
+        """Verify the digest after the last block, which makes `missing` final, and keep the copy if it matches."""
         if self._file is None:
             return
         self.missing = self.missing or not (self._trusted or self._hash.hexdigest() == self.update.digest)
@@ -114,13 +114,13 @@ class UpdateStream:
             self._copied = self._copy.finish()
 
     def verified(self) -> UpdateInput:
-        """Return the update with what `finish` found out about its file, so that it need not be hashed again."""
+        """Return the update with the fingerprint that `finish` verified, so that it need not be hashed again."""
         if self._copied is not None:
             return replace(self.update, path=self.update.copy, copy=None, verified=self._copied)
         return self.update if self.missing else replace(self.update, verified=self._found)
 
     def close(self) -> None:
-        """Close the files. What was copied is kept only after `finish` found it right."""
+        """Close the files, and delete the copy unless `finish` verified it."""
         if self._file is not None:
             self._file.close()
             self._file = None
@@ -130,16 +130,16 @@ class UpdateStream:
 
 
 class StartStream:
-    """Where the server step starts: the committed state, or the initial model in its place.
+    """Stream the server optimiser's starting point: the last committed state, or else the initial model.
 
-    Its digest is taken in the same pass that uses it; what was computed from it counts only after `require_verified`.
+    The file is hashed in the same pass that uses it, so results are valid only after `require_verified`.
 
     Attributes:
-        trusted: Whether its digest was found right before, and the file has not changed since.
+        trusted: Whether the digest was verified earlier and the file has not changed since.
 
     Raises:
-        AggregationError: The file is missing or not what the ledger names.
-        BlobError: The right bytes, but no state, or no model.
+        AggregationError: The file is missing or does not match the digest on the ledger.
+        BlobError: The digest matches, but the file is not a valid state or model.
     """
 
     def __init__(self, inputs: RoundInputs) -> None:
@@ -151,14 +151,14 @@ class StartStream:
             self._read_header("model" if inputs.state is None else "state")
         except BlobError:
             try:
-                self.require_verified()  # what is wrong with the bytes matters only where they are the right ones
+                self.require_verified()  # if the digest is wrong, report that instead of the format error
             finally:
                 self._file.close()
             raise
 
     def _read_header(self, kind: str) -> None:
         length = header_length(self._file.read(8), self._blob.size)
-        header, self.layout, self.slots = _understood(self._file.read(length))
+        header, self.layout, self.slots = _parse_header_and_layout(self._file.read(length))
         self._dtype = DTYPES[header.dtype]
         self._data = 8 + length
         if self._data + header.data_size != self._blob.size:
@@ -168,7 +168,7 @@ class StartStream:
             raise BlobError(message, code=HEADER)
 
     def verify(self, part: int, parts: int) -> None:
-        """Hash the file up to the end of one of equal parts, from where the last call stopped."""
+        """Continue hashing the file up to the end of part number `part`, out of `parts` equal parts."""
         stop = self._blob.size * (part + 1) // parts
         chunk = memoryview(bytearray(_CHUNK))
         while self._hashed < stop:
@@ -179,7 +179,7 @@ class StartStream:
             self._hashed += count
 
     def require_verified(self) -> None:
-        """Refuse what was read so far, if the file is not what the ledger names."""
+        """Finish hashing the file, and raise AggregationError if it does not match the digest on the ledger."""
         if self.trusted:
             return
         self.verify(0, 1)
@@ -206,7 +206,7 @@ class StartStream:
 
 
 @lru_cache(maxsize=4)  # a task's models, and its states, all begin with the same bytes
-def _understood(text: bytes) -> tuple[Header, Layout, tuple[str, ...]]:
+def _parse_header_and_layout(text: bytes) -> tuple[Header, Layout, tuple[str, ...]]:
     header = decode_header(text)
     return header, *read_layout(header)
 

@@ -85,7 +85,7 @@ class Tensors(Mapping[str, Array]):
         self._arrays = kept
         try:
             self.layout = Layout(tuple(kept), tuple(array.shape for array in kept.values()))
-        except BlobError as error:  # here no blob was fetched, so the remedy is another one
+        except BlobError as error:  # no blob was fetched here, so the default remedy does not apply
             raise BlobError(error.message, code=error.code, remedy=_IN_ORDER) from None
         kinds = {array.dtype for array in kept.values()}
         if len(kinds) > 1:
@@ -96,7 +96,7 @@ class Tensors(Mapping[str, Array]):
 
     @classmethod
     def in_order(cls, named: Iterable[tuple[str, Array]]) -> Tensors:
-        """Give the tensors numbers in this order."""
+        """Build tensors from (name, array) pairs, prefixing each name with its position; see `numbered`."""
         pairs = list(named)
         return cls(dict(zip(numbered(name for name, _ in pairs), (array for _, array in pairs), strict=True)))
 
@@ -141,11 +141,11 @@ class Tensors(Mapping[str, Array]):
         return self.layout.size * self.dtype.itemsize
 
     def arrays(self) -> list[Array]:
-        """Return the arrays alone, in model order."""
+        """Return the arrays without their names, in model order."""
         return list(self._arrays.values())
 
     def flat(self) -> Array:
-        """All elements in one new array `[size]`."""
+        """Return all elements in one new array, `[size]`."""
         return np.concatenate([array.reshape(-1) for array in self._arrays.values()])
 
     def astype(self, dtype: npt.DTypeLike) -> Tensors:

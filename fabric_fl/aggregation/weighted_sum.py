@@ -9,46 +9,46 @@ import numpy as np
 from fabric_fl.aggregation.quantisation import Int32, Int64
 
 NARROW = 1 << 31
-"""Below it int32 holds every sum."""
+"""Sums below this limit fit int32."""
 
 EXACT = 1 << 53
-"""Below it float64 holds every integer."""
+"""Integers below this limit are exact in float64."""
 
-_SMALL = 1 << 51
+_SHIFT_LIMIT = 1 << 51
 _SHIFT = np.float64(3 * 2**51)
-"""Added to an integer below `_SMALL` it makes that the low bits of the sum: faster than converting."""
+"""Adding this to an integer below `_SHIFT_LIMIT` puts the integer in the float's low bits, faster than a conversion."""
 
 _SHIFT_BITS = _SHIFT.view(np.int64)
 
 SLICE = 1 << 13
 """Elements that are converted at a time, so that they stay within a core's cache."""
 
-_CONVERTED = 1 << 17
-"""Elements of all updates that are converted at a time; with many updates a slice gets shorter."""
+_BUFFER_ELEMENTS = 1 << 17
+"""Elements converted at a time across all updates. With many updates, slices shrink to fit."""
 
 
 class Adder:
-    """Sum blocks of `count` updates.
+    """Compute exact weighted sums of blocks of `count` updates.
 
-    How depends on what a block's sum can reach at most, the weights' sum times the largest magnitude in it. Where int32
-    holds that, nothing need be converted. Below 2^53 every partial sum is an integer that float64 holds, in whatever
-    order and with whatever fused operations a linear algebra library adds: two thirds of the time of 64-bit integers.
+    The method depends on the largest possible sum: the total weight times the block's largest magnitude. If that fits
+    int32, no conversion is needed. Below 2^53, every partial sum is exact in float64, whatever order and fused
+    operations the linear algebra library uses, and this takes two thirds of the time of int64. Larger sums use int64.
     """
 
     def __init__(self, count: int) -> None:
         self._count = count
-        self._length = max(256, min(SLICE, _CONVERTED // count))
+        self._length = max(256, min(SLICE, _BUFFER_ELEMENTS // count))
         self._values = np.empty((count + 1, self._length), np.float64)
-        self._values[count] = _SHIFT  # a summand like the others: what is added up already is shifted
+        self._values[count] = _SHIFT  # an extra summand, so that the dot product also adds the shift
         self._sum = np.empty(self._length, np.float64)
 
     def add(self, q: Int32, weights: Sequence[int], total: Int64, largest: int) -> None:
         """Write the sum over i of `weights[i] * q[i]` into `total`; no magnitude in `q` is above `largest`."""
-        most = sum(weights) * max(1, largest)
-        if most < NARROW:
+        max_sum = sum(weights) * max(1, largest)
+        if max_sum < NARROW:
             np.copyto(total, np.einsum("i,ij->j", np.array(weights, np.int32), q))  # multiplies and adds in one pass
-        elif most < EXACT:
-            self._add_exactly(q, weights, total, shifted=most < _SMALL)
+        elif max_sum < EXACT:
+            self._add_exactly(q, weights, total, shifted=max_sum < _SHIFT_LIMIT)
         else:
             np.einsum("i,ij->j", np.array(weights, np.int64), q, out=total)
 

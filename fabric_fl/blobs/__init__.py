@@ -1,4 +1,4 @@
-"""Blob stores: content-addressed, verified, one of its own for each organisation."""
+"""Content-addressed blob stores for off-chain models and updates. Each organisation has its own store."""
 
 from fabric_fl.blobs.errors import (
     BlobCorruptError,

@@ -1,4 +1,4 @@
-"""Local copies of what lies behind a URL: nothing is left of them once nobody uses them."""
+"""A reference-counted local cache of blobs from remote stores, which deletes copies that are no longer used."""
 
 from __future__ import annotations
 
@@ -17,32 +17,32 @@ from hlf.osutil import portability
 
 _PREFIX = "fabric-fl-"
 _LOCK = ".lock"
-_AT_HAND = 4
-"""Copies that stay although nobody uses them: a round asks for the same model and state several times."""
+_MAX_UNUSED_COPIES = 4
+"""Unused copies that are kept, because a round asks for the same model and state several times."""
 
 
 class LentPath(type(Path())):  # type: ignore[misc]  # whichever class this system's paths have
-    """The path of a copy, which stays as long as somebody has this object."""
+    """The path of a cached copy. The file is kept for as long as this object is referenced."""
 
 
 class LentCopies(Directory):
-    """A folder of this process, from which a copy goes when nobody has its path any more and newer ones came.
+    """A per-process cache folder. Copies that no `LentPath` refers to are evicted, least recently used first.
 
-    The folder ends with this object. What a killed process left is removed by the next one.
+    The folder is deleted with this object. If the process is killed, the next process removes the folder.
 
     Args:
-        parent: Where the folder is made.
+        parent: The directory in which the cache folder is created.
     """
 
     def __init__(self, parent: Path) -> None:
         self._lock = threading.Lock()
         self._users: Counter[str] = Counter()
-        self._unused: dict[str, None] = {}  # the longest unused first
-        self._returned: deque[str] = deque()  # by the garbage collector, at any moment
+        self._unused: dict[str, None] = {}  # least recently used first
+        self._returned: deque[str] = deque()  # finalisers append digests at any moment, without the lock
         super().__init__(_make_folder(self, parent))
 
     def path(self, digest: str, size: int) -> Path:
-        """As of every directory; the copy stays for as long as what this returns is kept."""
+        """Return the verified copy's path. The copy is kept for as long as the returned object is referenced."""
         with self._lock:
             self._users[digest] += 1
             self._unused.pop(digest, None)
@@ -56,7 +56,7 @@ class LentCopies(Directory):
         return lent
 
     def adopt(self, digest: str, path: Path, *, durable: bool) -> bool:
-        """As of every directory; the copy waits for somebody who uses it."""
+        """Move a verified file into the cache, where it counts as unused until `path` is called for it."""
         adopted = super().adopt(digest, path, durable=durable)
         with self._lock:
             if adopted and not self._users[digest]:
@@ -72,7 +72,7 @@ class LentCopies(Directory):
                 if not self._users[digest]:
                     del self._users[digest]
                     self._unused[digest] = None
-            while len(self._unused) > _AT_HAND:
+            while len(self._unused) > _MAX_UNUSED_COPIES:
                 digest = next(iter(self._unused))
                 del self._unused[digest]
                 with suppress(BlobStoreError):
@@ -80,25 +80,25 @@ class LentCopies(Directory):
 
 
 def temporary_copies(owner: object) -> Directory:
-    """Return a temporary directory that ends with its owner."""
+    """Return a temporary blob directory that is deleted when `owner` is garbage-collected."""
     return Directory(_make_folder(owner, Path(tempfile.gettempdir())))
 
 
 def _make_folder(owner: object, parent: Path) -> Path:
-    """Make a folder that ends with its owner, after those of killed processes were removed."""
+    """Remove the folders of killed processes, then create one that is deleted together with `owner`."""
     try:
         parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        _remove_left(parent)
+        _remove_stale_folders(parent)
         folder = Path(tempfile.mkdtemp(prefix=_PREFIX, dir=parent))
-        lock = _locked(folder)
+        lock = _lock_folder(folder)
     except OSError as error:
         raise BlobStoreError(f"no copies of blobs can be kept in {parent}: {error.strerror}") from error
     weakref.finalize(owner, _remove, folder, lock)
     return folder
 
 
-def _locked(folder: Path) -> IO[bytes]:
-    """Lock a folder until this process ends; it has the lock's name only once it is locked."""
+def _lock_folder(folder: Path) -> IO[bytes]:
+    """Lock a folder for this process. The lock file gets its final name only after it is locked."""
     lock = (folder / f"{_LOCK}-new").open("wb")
     portability.lock(lock, wait=False)
     if portability.is_posix():
@@ -111,8 +111,8 @@ def _remove(folder: Path, lock: IO[bytes]) -> None:
     lock.close()
 
 
-def _remove_left(parent: Path) -> None:
-    """Remove the folders whose processes have ended without doing so."""
+def _remove_stale_folders(parent: Path) -> None:
+    """Remove cache folders whose processes exited without cleaning up."""
     for lock in parent.glob(f"{_PREFIX}*/{_LOCK}"):
         with suppress(OSError), ExitStack() as stack:  # the folder belongs to another user, or its process still runs
             if not lock.parent.is_symlink():

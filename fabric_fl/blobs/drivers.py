@@ -1,4 +1,4 @@
-"""What speaks to object stores, and how it is installed."""
+"""The fsspec drivers for S3, Google Cloud Storage and Azure Blob Storage: selection by URL, and default options."""
 
 from __future__ import annotations
 
@@ -11,24 +11,24 @@ from fabric_fl.blobs.errors import StoreDriverError
 from hlf.osutil.pip_hint import package_command
 
 _S3 = {
-    # A single error of the server is no outage, so each request is made twice. More would hide for a minute that a
-    # store wants fewer requests, because the driver repeats those by itself, too.
+    # Each request is tried twice, because a single server error is not an outage. More attempts would hide throttling
+    # for a minute, because the driver also retries throttled requests.
     "config_kwargs": {"connect_timeout": 10, "read_timeout": 30, "retries": {"total_max_attempts": 2}},
-    "max_concurrency": 2,  # parts of 50 MB of a large blob
+    "max_concurrency": 2,  # concurrent 50 MB parts of a large blob
 }
 
 
 @dataclass(frozen=True)
 class Driver:
-    """What speaks to a kind of store.
+    """The fsspec driver for one kind of object store.
 
     Attributes:
-        package: Its name on PyPI, and in Python.
-        filesystem: Its class for fsspec.
-        options: With which it is started, unless somebody says otherwise.
-        hides: Whether the store answers 403 also for what is not there, when somebody may not list.
-        repeats_s: For how many seconds the driver tries again before it says what a store has answered.
-        trusted: The environment variable in which it looks for certificate authorities.
+        package: Name of the driver's package, both on PyPI and for import.
+        filesystem: Name of the package's fsspec file system class.
+        options: Default arguments of the file system, which the store's options override.
+        hides: Whether the store answers 403 for a missing object if the caller may not list the bucket.
+        repeats_s: Seconds for which the driver retries before it reports the store's error.
+        trusted: The environment variable from which the driver reads trusted CA certificates.
     """
 
     package: str
@@ -41,15 +41,15 @@ class Driver:
     def open(self, url: str, options: dict[str, Any]) -> tuple[Any, str]:
         """Return the file system for a URL, and the path in it.
 
-        fsspec's own registry has another class for Google's buckets, which first asks what kind of bucket it is: over a
-        second protocol, for a right of its own, and for a minute where nobody answers.
+        This bypasses fsspec's registry, whose class for Google's buckets first queries the bucket type. That query uses
+        a second protocol, needs an extra permission, and takes a minute to time out.
         """
         module = importlib.import_module(f"{self.package}.core" if self.package == "gcsfs" else self.package)
         kind = getattr(module, self.filesystem)
-        # not shared with others: new credentials are read by making a new one
-        given = {**self.options, "skip_instance_cache": True, **kind._get_kwargs_from_urls(url), **options}
-        filesystem = kind(**given)
-        if hasattr(filesystem, "connect"):  # s3fs would read its 300 kB of rules in the time of the first blob
+        # Skip the instance cache, so that a new file system rereads the credentials.
+        arguments = {**self.options, "skip_instance_cache": True, **kind._get_kwargs_from_urls(url), **options}
+        filesystem = kind(**arguments)
+        if hasattr(filesystem, "connect"):  # otherwise s3fs loads its 300 kB of rules within the first blob's timeout
             filesystem.connect()
         return filesystem, kind._strip_protocol(url)
 
@@ -67,10 +67,10 @@ def driver_of(url: str) -> Driver | None:
 
 
 def require_driver(url: str) -> Driver | None:
-    """Return what `driver_of` does, if it is installed.
+    """Return the URL's driver as `driver_of` does, and check that its package is installed.
 
     Raises:
-        StoreDriverError: Its remedy is the command that installs it.
+        StoreDriverError: The package is not installed. The remedy contains the command that installs it.
     """
     driver = driver_of(url)
     if driver is not None and importlib.util.find_spec(driver.package) is None:

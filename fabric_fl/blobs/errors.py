@@ -1,16 +1,16 @@
-"""What goes wrong with blob stores.
+"""Errors of blob stores.
 
 FabricFLError
 └── BlobStoreError
-    ├── BlobMissingError        a store does not have it
-    ├── BlobCorruptError        a store has something else under this digest
+    ├── BlobMissingError        a store does not have the blob
+    ├── BlobCorruptError        a store's content does not match the digest
     ├── BlobUnreachableError    a store does not answer
     │   ├── BlobRefusedError    a store does not let this organisation read, or delete
-    │   └── StoreDriverError    the package that speaks to such stores is not installed
-    ├── BlobUnavailableError    none of several stores could give it
-    ├── StoreUnknownError       nobody has said where an organisation's blobs are read
-    ├── StoreFullError          no room in the own store
-    └── StoreWaitError          the own store takes nothing at the moment
+    │   └── StoreDriverError    the store's driver package is not installed
+    ├── BlobUnavailableError    none of the stores tried could supply the blob
+    ├── StoreUnknownError       no store is configured for an organisation
+    ├── StoreFullError          this organisation's store is full
+    └── StoreWaitError          this organisation's store does not accept writes at the moment
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from fabric_fl.errors import FabricFLError
 
 
 class BlobStoreError(FabricFLError):
-    """A store that cannot do what it was asked."""
+    """A blob store operation failed."""
 
     code = "FL-STORE-FAILED"
     remedy = (
@@ -38,14 +38,14 @@ class BlobMissingError(BlobStoreError):
 
 
 class BlobCorruptError(BlobStoreError):
-    """What lies under this digest is not the blob: it has other bytes, another size, or is not a plain file."""
+    """The file stored under this digest has the wrong content or size, or is not a regular file."""
 
     code = "FL-BLOB-CORRUPT"
     remedy = "The store's owner removes the file; it is then fetched again or published again."
 
 
 class BlobUnreachableError(BlobStoreError):
-    """The store does not answer, so nobody knows whether it has the blob."""
+    """The store does not answer, so it is unknown whether it has the blob."""
 
     code = "FL-BLOB-UNREACHABLE"
     remedy = "Check that the store is mounted or online and that its credentials are valid, then try again."
@@ -59,7 +59,7 @@ class BlobRefusedError(BlobUnreachableError):
 
 
 class StoreDriverError(BlobUnreachableError):
-    """The package that speaks to such stores is not installed."""
+    """The driver package for this kind of store is not installed."""
 
     code = "FL-STORE-DRIVER"
     remedy = "Install the package that the message names, then run again."
@@ -69,7 +69,7 @@ DELETION_REFUSED = "Let this organisation delete in its own store, or set the st
 
 
 class StoreUnknownError(BlobStoreError):
-    """Nobody has said where an organisation's blobs are read."""
+    """No blob store is configured for an organisation."""
 
     code = "FL-STORE-UNKNOWN"
     remedy = (
@@ -79,12 +79,12 @@ class StoreUnknownError(BlobStoreError):
 
 
 class BlobUnavailableError(BlobStoreError):
-    """No store that was tried could give the blob.
+    """None of the stores that were tried could supply the blob.
 
     Attributes:
-        reasons: The code of what went wrong, by store: an MSP id, or `own`.
-        away: Whether a store behind a URL did not answer, and so may have it.
-        unknown: Organisations that should have it, and of which no store is known.
+        reasons: The error code from each store, by MSP id or `own`.
+        away: Whether a remote store did not answer, and so may still have the blob.
+        unknown: Organisations that should have the blob, but for which no store is configured.
     """
 
     code = "FL-BLOB-UNAVAILABLE"
@@ -101,11 +101,11 @@ class BlobUnavailableError(BlobStoreError):
         remedy: str | None = None,
     ) -> None:
         tried = ", ".join(f"{store}: {said.get(store, code)}" for store, code in reasons.items())
-        gone = set(reasons.values()) == {BlobMissingError.code}
-        nowhere = f", and participant.json names no store of {' and '.join(unknown)}" if unknown else ""
+        all_missing = set(reasons.values()) == {BlobMissingError.code}
+        unconfigured = f", and participant.json names no store of {' and '.join(unknown)}" if unknown else ""
         super().__init__(
-            f"no store returned the blob {digest} ({tried}){nowhere}",
-            remedy=StoreUnknownError.remedy if unknown else BlobMissingError.remedy if gone else remedy,
+            f"no store returned the blob {digest} ({tried}){unconfigured}",
+            remedy=StoreUnknownError.remedy if unknown else BlobMissingError.remedy if all_missing else remedy,
         )
         self.reasons = dict(reasons)
         self.away = away
@@ -122,7 +122,7 @@ class StoreFullError(BlobStoreError):
 
 
 class StoreWaitError(BlobStoreError):
-    """A store behind a URL takes nothing at the moment. Nothing is lost: a running job tries again by itself."""
+    """A remote store does not accept writes at the moment. Nothing is lost: a running job retries automatically."""
 
     code = "FL-STORE-WAIT"
     remedy = (

@@ -1,4 +1,4 @@
-"""A store that is a directory: a file a blob, named by its digest."""
+"""A blob store in a local directory, with one file per blob, named by its digest."""
 
 from __future__ import annotations
 
@@ -27,16 +27,15 @@ from hlf.osutil.atomic_write import sync
 
 CHUNK = 1 << 20
 MODE = 0o640
-"""Blobs are readable by the owner's group, so that an operator can let others read them, and by nobody else."""
+"""File mode of blobs. The owner's group may read them, so that an operator can grant access; other users may not."""
 
 
 class Directory:
     """A directory of blobs.
 
-    Files appear whole or not at all, and are on the disk when a call returns, unless `durable` says else.
-
-    A file is hashed once while it is written. A process that did not write it hashes it once more before it first reads
-    it, because somebody could have changed it; and again only when its fingerprint has changed.
+    Writes are atomic, and are synced to disk before a call returns unless `durable` is false. A file is hashed while it
+    is written. Any other process hashes it before the first read, because it could have been modified, and again only
+    if its fingerprint changes.
     """
 
     def __init__(self, root: Path) -> None:
@@ -51,7 +50,7 @@ class Directory:
         return path.is_file() and not path.is_symlink()
 
     def path(self, digest: str, size: int) -> Path:
-        """Return the blob's file, after its digest was found right; once, as long as the file does not change."""
+        """Return the path of a blob after verifying its digest. An unchanged file is hashed only once."""
         path = self.root / digest
         with self._reading(digest), open_blob(path, size) as file:
             present = fingerprint(os.fstat(file.fileno()))
@@ -62,11 +61,11 @@ class Directory:
         return path
 
     def held(self, digest: str, size: int) -> Path:
-        """As `path`: all of it lies here."""
+        """Return the same as `path`, because every blob in a directory is local."""
         return self.path(digest, size)
 
     def verified(self, digest: str) -> Fingerprint | None:
-        """Return the fingerprint of the blob's file when its digest was found right."""
+        """Return the fingerprint that the blob's file had when its digest was verified, or None."""
         return self._verified.get(digest)
 
     def nearby(self, digest: str, size: int) -> Path | None:
@@ -79,7 +78,7 @@ class Directory:
         return path if stat.S_ISREG(status.st_mode) and status.st_size == size else None
 
     def chunks(self, digest: str, size: int) -> Iterator[bytes]:
-        """Yield the blob's bytes, at most `size` of them; whoever receives them checks the digest."""
+        """Yield the bytes of a blob of this size. The caller must verify the digest."""
         with self._reading(digest), open_blob(self.root / digest, size) as file:
             while chunk := file.read(CHUNK):
                 yield chunk
@@ -88,7 +87,7 @@ class Directory:
         """Write a blob and return its size.
 
         Raises:
-            BlobCorruptError: The chunks have another digest; nothing was kept.
+            BlobCorruptError: The chunks do not match the digest; nothing was kept.
             StoreFullError: There is no room; nothing was kept.
         """
         hasher, size = hashlib.sha256(), 0
@@ -108,14 +107,14 @@ class Directory:
         return size
 
     def write(self, digest: str, data: bytes) -> int:
-        """Write a blob that lies in memory and return its size."""
+        """Write a blob from memory and return its size."""
         return self.receive(digest, [data])
 
     def take(self, digest: str, path: Path) -> int | None:
-        """Publish a local file without copying it, where both lie on one file system; None where they do not.
+        """Publish a local file by hard-linking it. Return its size, or None if it cannot be linked.
 
         Raises:
-            BlobCorruptError: The file has another digest; nothing was kept.
+            BlobCorruptError: The file does not match the digest; nothing was kept.
         """
         with self._new(digest, create=False) as temporary:
             try:
@@ -133,7 +132,7 @@ class Directory:
         return size
 
     def adopt(self, digest: str, path: Path, *, durable: bool) -> bool:
-        """Move a file here that has this digest, without reading it; False where it lies on another file system."""
+        """Move an already verified file into the store without reading it. Return False if it is on another device."""
         with self._writing():
             self.root.mkdir(parents=True, exist_ok=True)
         with self._reading(digest), open_blob(path, path.lstat().st_size) as file, self._writing():
@@ -149,7 +148,7 @@ class Directory:
         return True
 
     def sync(self, digests: Sequence[str]) -> None:
-        """Wait until these blobs, and their names, are on the disk."""
+        """Sync these blobs and their directory entries to disk."""
         for digest in digests:
             with self._writing():
                 sync(self.root / digest)
@@ -169,7 +168,7 @@ class Directory:
             raise BlobUnreachableError(f"{self.root / digest} cannot be deleted: {error.strerror}") from error
 
     def release(self, digest: str) -> None:
-        """Let the operating system forget what it holds of a blob, when it is on the disk."""
+        """Sync a blob to disk and evict it from the operating system's page cache."""
         if not hasattr(os, "posix_fadvise"):  # macOS
             return
         with suppress(OSError):
@@ -192,7 +191,7 @@ class Directory:
 
     @contextmanager
     def _new(self, digest: str, *, create: bool = True) -> Iterator[Path]:
-        """Yield a name for a file that is not a blob yet; whatever has it at the end is removed."""
+        """Yield a temporary path in the store. Any file left at that path afterwards is deleted."""
         with self._writing():
             self.root.mkdir(parents=True, exist_ok=True)
             descriptor, name = tempfile.mkstemp(dir=self.root, prefix=f".{digest[:16]}-", suffix=".part")

@@ -1,7 +1,7 @@
-"""Object stores as they are: S3, Google Cloud Storage, Azure Blob Storage.
+"""Blob stores in cloud object storage: S3, Google Cloud Storage and Azure Blob Storage.
 
-A put is atomic there, so a blob is put under its digest in one request, or in parts that appear together. There are no
-directories, nothing is moved or copied, and nothing is listed: the rights to get, put and delete objects suffice.
+Uploads are atomic there, so a blob is written directly under its digest, in one request or a multipart upload. Nothing
+is moved, copied or listed, so permission to get, put and delete objects is enough.
 """
 
 from __future__ import annotations
@@ -26,19 +26,19 @@ from fabric_fl.blobs.remote import Remote, longest
 from hlf.osutil import http_client
 
 _PART = 32 << 20
-"""Bytes that one request reads: they lie in memory until they are written to the local copy."""
+"""Bytes per range request. They are held in memory until they are written to the local copy."""
 
-_THROTTLED = {
+_THROTTLING_CODES = {
     *("SlowDown", "Throttling", "ThrottlingException", "RequestLimitExceeded", "TooManyRequests", "ServerBusy"),
     *("BandwidthLimitExceeded", "rateLimitExceeded", "userRateLimitExceeded"),
 }
-_CREDENTIALS = {
+_BAD_CREDENTIALS_CODES = {
     *("ExpiredToken", "ExpiredTokenException", "TokenRefreshRequired", "InvalidToken", "InvalidAccessKeyId"),
     *("SignatureDoesNotMatch", "RequestTimeTooSkewed", "AuthenticationFailed", "InvalidAuthenticationInfo"),
     *("NoAuthenticationInformation",),
 }
-"""What S3 and Azure answer where a key is unknown, has ended, or was used with a wrong clock."""
-_WITHOUT = {
+"""Error codes of S3 and Azure for a key that is unknown, has expired, or was used with a wrong clock."""
+_NO_CREDENTIALS_ERRORS = {
     *("NoCredentialsError", "PartialCredentialsError", "CredentialRetrievalError", "TokenRetrievalError"),
     *("SSOTokenLoadError", "UnauthorizedSSOTokenError", "ProfileNotFound", "RefreshError", "DefaultCredentialsError"),
     *("ClientAuthenticationError", "CredentialUnavailableError"),
@@ -46,11 +46,11 @@ _WITHOUT = {
 """The errors of drivers that find no credentials, or cannot renew them."""
 _NO_BUCKET = {"NoSuchBucket", "ContainerNotFound"}
 
-_FEWER = {
+_THROTTLED_ERROR = {
     "code": "FL-STORE-THROTTLED",
     "remedy": "A running job retries automatically. If it lasts, raise the store's limits, or use a dedicated store.",
 }
-_RENEW = {
+_CREDENTIALS_ERROR = {
     "code": "FL-STORE-CREDENTIALS",
     "remedy": (
         "Renew the credentials where the driver reads them, such as a profile of ~/.aws/credentials or "
@@ -62,11 +62,11 @@ _RENEW = {
 
 @dataclass(frozen=True)
 class Answer:
-    """The answer of a store, or of its driver, that has not done what it was asked.
+    """The error response of an object store or its driver.
 
     Attributes:
-        status: Of HTTP; 0 where nothing was answered.
-        code: The store's own word, such as SlowDown; "" where it gave none.
+        status: The HTTP status, or 0 if there was no response.
+        code: The store's error code, such as SlowDown, or "" if it gave none.
     """
 
     status: int = 0
@@ -74,7 +74,7 @@ class Answer:
 
     @classmethod
     def of(cls, error: BaseException) -> Answer:
-        """Find the answer in what a driver raises; each library keeps it in another place."""
+        """Extract the response from a driver's exception. Each library stores it differently."""
         for cause in http_client.causes(error):
             response = getattr(cause, "response", None)
             if isinstance(response, dict) and "Error" in response:  # botocore
@@ -88,22 +88,22 @@ class Answer:
                     return cls(int(getattr(cause, name)))
             if str(cause).startswith("Forbidden: "):  # gcsfs
                 return cls(403)
-            if type(cause).__name__ in _WITHOUT:
+            if type(cause).__name__ in _NO_CREDENTIALS_ERRORS:
                 return cls(401, type(cause).__name__)
         return cls()
 
     @property
     def throttled(self) -> bool:
-        return self.status == 429 or self.code in _THROTTLED
+        return self.status == 429 or self.code in _THROTTLING_CODES
 
     @property
     def unknown_here(self) -> bool:
-        """Whether the store does not know who asks."""
-        return self.status == 401 or self.code in _CREDENTIALS
+        """Whether authentication failed, because credentials are missing, invalid or expired."""
+        return self.status == 401 or self.code in _BAD_CREDENTIALS_CODES
 
     @property
     def ended(self) -> bool:
-        """Whether there is nothing so far behind an object's beginning."""
+        """Whether the requested range starts beyond the end of the object."""
         return self.status == 416 or self.code == "InvalidRange"
 
     def __str__(self) -> str:
@@ -114,9 +114,9 @@ class Answer:
 
 
 class Bucket(Remote):
-    """A bucket, or a folder of one: an object a blob, named by its digest."""
+    """A blob store in a bucket, or under a prefix in one, with one object per blob, named by its digest."""
 
-    opening_s = 300.0  # nobody is asked yet, but large libraries are loaded
+    opening_s = 300.0  # opening imports large libraries, which can be slow
 
     def __init__(self, url: str, cache: Path | None, scratch: Path | None, options: dict[str, Any]) -> None:
         super().__init__(url, cache, scratch, options)
@@ -129,7 +129,7 @@ class Bucket(Remote):
         return super()._open() if driver is None else driver.open(self._url, self._options)
 
     def has(self, digest: str) -> bool:
-        """Ask for the first byte: without the right to list, asking for an object's size gives no reason."""
+        """Return whether the blob exists. It reads the first byte, because a HEAD request's error has no code."""
         try:
             self._part(digest, 0, 1)
         except BlobMissingError:
@@ -137,10 +137,10 @@ class Bucket(Remote):
         return True
 
     def chunks(self, digest: str, size: int) -> Iterator[bytes]:
-        """Yield the blob's bytes, never many more than `size`; whoever receives them checks the digest."""
+        """Yield the blob's bytes, checking its size. The caller must verify the digest."""
         position = 0
         while position < size:
-            end = position + _PART if size - position > _PART else size + 1  # one more, which must not be there
+            end = position + _PART if size - position > _PART else size + 1  # an extra byte detects an oversized object
             part = self._part(digest, position, end)
             position += len(part)
             if position > size:
@@ -183,7 +183,7 @@ class Bucket(Remote):
     def _unread(self, error: BaseException, digest: str) -> BlobStoreError:
         answer = Answer.of(error)
         if answer.throttled:
-            return BlobUnreachableError(f"{self} is throttling requests ({answer})", **_FEWER)
+            return BlobUnreachableError(f"{self} is throttling requests ({answer})", **_THROTTLED_ERROR)
         if answer.unknown_here:
             return BlobRefusedError(f"{self} does not accept the credentials ({answer})", **self._renewed())
         if answer.code in _NO_BUCKET:
@@ -202,7 +202,7 @@ class Bucket(Remote):
     def _unwritten(self, error: BaseException) -> BlobStoreError:
         answer = Answer.of(error)
         if answer.throttled:
-            return StoreWaitError(f"{self} is throttling requests ({answer})", **_FEWER)
+            return StoreWaitError(f"{self} is throttling requests ({answer})", **_THROTTLED_ERROR)
         if answer.unknown_here:
             return StoreWaitError(f"{self} does not accept the credentials ({answer})", **self._renewed())
         if answer.status == 403:
@@ -219,6 +219,6 @@ class Bucket(Remote):
         return super()._unwritten(error)
 
     def _renewed(self) -> dict[str, str]:
-        """Have the next request read the credentials anew."""
+        """Drop the file system, so that the next request rereads the credentials. Return an error code and remedy."""
         self.__dict__.pop("_place", None)
-        return _RENEW
+        return _CREDENTIALS_ERROR

@@ -1,4 +1,4 @@
-"""Reading blobs wherever they are, and keeping what was read, so that others can read it here."""
+"""Fetch blobs from other organisations' stores, and keep a copy in this organisation's store for others to read."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ from fabric_fl.blobs.errors import (
 )
 from fabric_fl.blobs.store import BlobStore
 
-_NOT_THERE = (BlobMissingError, BlobCorruptError, BlobUnreachableError)
+_READ_ERRORS = (BlobMissingError, BlobCorruptError, BlobUnreachableError)
 
 _log = logging.getLogger(__name__)
 
 
 class BlobReader:
-    """The own store, and the others' by MSP id as the operator configured them.
+    """Read blobs from this organisation's store, falling back to the stores of other organisations.
 
     Args:
-        own: The own store.
-        others: The others', which may grow meanwhile.
-        msp_id: The own organisation; where it is given, errors name the organisations of which no store is known.
+        own: This organisation's store.
+        others: The other organisations' stores, by MSP id. Entries may be added later.
+        msp_id: This organisation's MSP id. If it is given, errors name the organisations with no configured store.
     """
 
     def __init__(self, own: BlobStore, others: Mapping[str, BlobStore], msp_id: str = "") -> None:
@@ -37,58 +37,58 @@ class BlobReader:
         self._msp_id = msp_id
 
     def fetch(self, digest: str, size: int, sources: Iterable[str]) -> Path:
-        """Get a blob as a verified local file, from the own store or else from the first source that has it.
+        """Return a blob as a verified local file, from this organisation's store or the first source that has it.
 
         Args:
-            digest: The blob's.
-            size: Bytes; nothing of another size is read.
+            digest: The blob's SHA-256, in hex.
+            size: The blob's size in bytes. A file of any other size is not read.
             sources: MSP ids in the order to try: the author, then the validators.
 
         Raises:
-            BlobUnavailableError: Nobody could give it; `reasons` says why, store by store.
-            StoreFullError: It was found, but there is no room in the own store.
-            StoreWaitError: It was found, but the own store takes nothing at the moment.
+            BlobUnavailableError: No store could supply the blob; `reasons` has each store's error code.
+            StoreFullError: The blob was found, but this organisation's store is full.
+            StoreWaitError: The blob was found, but this organisation's store does not accept writes at the moment.
         """
         sources = tuple(sources)
         reasons: dict[str, str] = {}
-        said: dict[str, str] = {}
+        details: dict[str, str] = {}
         remedies: list[str] = []
         away = False
         try:
             return self._own.path(digest, size)
-        except _NOT_THERE as error:
-            reasons["own"] = said["own"] = error.code
-            remedies += _own_remedy(error)
-            away = _is_away(self._own, error)
+        except _READ_ERRORS as error:
+            reasons["own"] = details["own"] = error.code
+            remedies += _specific_remedy(error)
+            away = _is_temporarily_unreachable(self._own, error)
         for source, store in self._stores(sources):
             try:
                 self._own.copy_from(store, digest, size, durable=False)  # the other store has it, too
                 return self._own.path(digest, size)
-            except _NOT_THERE as error:
+            except _READ_ERRORS as error:
                 _log.info("no blob %s from %s: %s", digest[:16], source, error)
-                reasons[source], said[source] = error.code, f"{error.code}, {error.message}"
-                remedies += _own_remedy(error)
-                away = away or _is_away(store, error)
+                reasons[source], details[source] = error.code, f"{error.code}, {error.message}"
+                remedies += _specific_remedy(error)
+                away = away or _is_temporarily_unreachable(store, error)
         raise BlobUnavailableError(
-            *(digest, reasons, said), away=away, unknown=self.unknown(sources), remedy=next(iter(remedies), None)
+            *(digest, reasons, details), away=away, unknown=self.unknown(sources), remedy=next(iter(remedies), None)
         )
 
     def unknown(self, organisations: Iterable[str]) -> tuple[str, ...]:
-        """Return the organisations of which no store is known, each once."""
+        """Return those of `organisations` that have no configured store, without duplicates."""
         if not self._msp_id:
             return ()
         others = (organisation for organisation in organisations if organisation != self._msp_id)
         return tuple(dict.fromkeys(other for other in others if other not in self._others))
 
     def held(self, digest: str, size: int) -> Path | None:
-        """Return the verified file of the own store, if it lies on this machine."""
+        """Return the blob's verified file if this organisation's store has it on this machine, else None."""
         try:
             return self._own.held(digest, size)
-        except _NOT_THERE:
+        except _READ_ERRORS:
             return None
 
     def verified(self, digest: str) -> Fingerprint | None:
-        """Return the fingerprint of the own file when its digest was found right."""
+        """Return the fingerprint that this organisation's copy had when its digest was verified, or None."""
         return self._own.verified(digest)
 
     def nearby(self, digest: str, size: int, sources: Iterable[str]) -> Path | None:
@@ -102,12 +102,12 @@ class BlobReader:
         return store is not None and store.is_directory and store.nearby(digest, size) is None
 
     def keep(self, path: Path, digest: str, size: int) -> Path:
-        """Move a file whose digest was found right while it was written into the own store; return where it is now.
+        """Move an already verified file into this organisation's store, and return its new path.
 
-        Nobody waits for the disk: others have the blob, too.
+        The file is not synced to disk, because other organisations also have the blob.
 
         Raises:
-            StoreFullError: There is no room in the own store.
+            StoreFullError: This organisation's store is full.
         """
         return self._own.keep(path, digest, size)
 
@@ -116,12 +116,12 @@ class BlobReader:
         return ((source, store) for source, store in known if store is not None)
 
 
-def _own_remedy(error: BlobStoreError) -> list[str]:
-    """Return what to do about just this error, where it says more than its kind does."""
+def _specific_remedy(error: BlobStoreError) -> list[str]:
+    """Return the error's remedy as a list, or an empty list if it is the default remedy of its class."""
     return [] if error.remedy == type(error).remedy else [error.remedy]
 
 
-def _is_away(store: BlobStore, error: BlobStoreError) -> bool:
-    """Tell whether a store behind a URL did not answer, which passes; a directory that is not there was misspelt."""
+def _is_temporarily_unreachable(store: BlobStore, error: BlobStoreError) -> bool:
+    """Return whether a remote store did not answer. A missing directory or driver is a configuration error instead."""
     waits = isinstance(error, BlobUnreachableError) and not isinstance(error, StoreDriverError)
     return waits and not store.is_directory

@@ -1,4 +1,4 @@
-"""A store behind a URL, over fsspec: http, sftp, whatever has a driver installed."""
+"""A remote blob store accessed through fsspec: HTTP, SFTP, or any other protocol with an installed driver."""
 
 from __future__ import annotations
 
@@ -37,32 +37,33 @@ from fabric_fl.blobs.local import CHUNK, Directory, file_chunks
 from hlf.osutil import http_client
 
 _ANSWER_S = 10.0
-"""Seconds for a question about a blob, and for the next bytes of one."""
-_SLOWEST = 100_000
-"""Bytes a second: a store that is slower keeps the others of a round waiting."""
-_REST_S = 15.0
-"""Seconds for which a store that did not answer is not asked again."""
-_REFUSALS = (401, 403, 407)
+"""Timeout in seconds for a metadata request, and for the next bytes of a download."""
+_MIN_BYTES_PER_S = 100_000
+"""The slowest acceptable transfer rate. A slower store would delay the round for all organisations."""
+_BACKOFF_S = 15.0
+"""Seconds for which no requests are sent to a store after a timeout."""
+_ACCESS_DENIED_STATUSES = (401, 403, 407)
 
 _Result = TypeVar("_Result")
 
 
 class Remote:
-    """A remote folder of blobs. What is read, and what came from other stores, has a local copy.
+    """A remote folder of blobs. Blobs that are read from it, or fetched from other stores, also get a local copy.
 
     Args:
-        url: The folder.
-        cache: Where copies stay for good.
-        scratch: Where they stay while they are used. Without both they stay as long as this object.
-        options: The driver's.
+        url: URL of the folder.
+        cache: Directory in which local copies are kept permanently.
+        scratch: Directory in which local copies are kept only while they are in use. Without `cache` or `scratch`,
+            copies last as long as this object.
+        options: Arguments for the fsspec driver.
     """
 
     opening_s = _ANSWER_S
-    """Seconds that the driver may take to begin."""
+    """Timeout in seconds for opening the driver."""
     trusted = "SSL_CERT_FILE"
-    """The environment variable in which the driver looks for certificate authorities."""
+    """The environment variable from which the driver reads trusted CA certificates."""
     repeats_s = 0.0
-    """Seconds for which the driver tries again before it says what the store has answered."""
+    """Seconds for which the driver retries before it reports the store's error."""
 
     def __init__(self, url: str, cache: Path | None, scratch: Path | None, options: dict[str, Any]) -> None:
         self._url = url
@@ -70,8 +71,8 @@ class Remote:
         self._scratch = scratch
         self._options = options
         self._rests_until = 0.0
-        self._silence = ""  # why it rests
-        self._unsent: dict[str, Path] = {}  # copies that the store did not take yet
+        self._silence = ""  # the timeout that caused the current backoff
+        self._unsent: dict[str, Path] = {}  # local copies that are not uploaded yet
 
     def __str__(self) -> str:
         return self._url.rpartition("@")[2]  # a URL may carry a password
@@ -85,7 +86,9 @@ class Remote:
         return filesystem, root.rstrip("/")
 
     def _open(self) -> tuple[Any, str]:
-        url, web = _web(self._url) if self._url.startswith(("http://", "https://")) else (self._url, {})
+        url, web = (
+            _http_url_and_options(self._url) if self._url.startswith(("http://", "https://")) else (self._url, {})
+        )
         opened: tuple[Any, str] = fsspec.core.url_to_fs(url, **{**web, **self._options})
         return opened
 
@@ -98,7 +101,7 @@ class Remote:
     # ---------------------------------------------------------------- reading
 
     def has(self, digest: str) -> bool:
-        try:  # `exists` of some drivers is False where nobody answers
+        try:  # not `exists`, which some drivers answer with False if the store is unreachable
             self._read(lambda filesystem, path: filesystem.info(path), digest)
         except BlobMissingError:
             return False
@@ -108,30 +111,30 @@ class Remote:
         """Return a local copy of the blob, its digest checked; a copy that was damaged since is replaced.
 
         Raises:
-            StoreWaitError: The store still lacks what was fetched before; more of that would fill the disk.
+            StoreWaitError: Earlier copies cannot be uploaded yet, and fetching more would fill the disk.
         """
-        with suppress(BlobMissingError, BlobCorruptError):  # which says nothing of what lies behind the URL
+        with suppress(BlobMissingError, BlobCorruptError):  # the local copy is missing or damaged, so download the blob
             return self.held(digest, size)
         self._copies.receive(digest, self.chunks(digest, size))
         return self._copies.path(digest, size)
 
     def held(self, digest: str, size: int) -> Path:
-        """Return the local copy. The store is asked for nothing, but given what it has not taken yet."""
+        """Return the verified local copy without downloading anything. Pending uploads are sent first."""
         self.sync(())
         if not self._copies.has(digest):
             raise BlobMissingError(f"there is no copy of {digest} here")
         return self._copies.path(digest, size)
 
     def verified(self, digest: str) -> Fingerprint | None:
-        """Return the fingerprint of the local copy when its digest was found right."""
+        """Return the fingerprint that the local copy had when its digest was verified, or None."""
         return self._copies.verified(digest)
 
     def nearby(self, digest: str, size: int) -> Path | None:
-        """Nothing behind a URL is near."""
+        """Return None, because a remote store's files cannot be read in place."""
         return None
 
     def chunks(self, digest: str, size: int) -> Iterator[bytes]:
-        """Yield the blob's bytes, never more than `size`; whoever receives them checks the digest."""
+        """Yield the blob's bytes, never more than `size`. The caller must verify the digest."""
         deadline = time.monotonic() + longest(size)
         actual = self._read(lambda filesystem, path: filesystem.info(path), digest).get("size")
         file = self._read(lambda filesystem, path: filesystem.open(path, "rb"), digest)
@@ -153,12 +156,12 @@ class Remote:
     # ---------------------------------------------------------------- writing
 
     def receive(self, digest: str, chunks: Iterable[bytes], *, durable: bool = True) -> int:
-        """Write a blob and return its size; nothing stands under its digest before all of it does.
+        """Write a blob atomically and return its size.
 
         Raises:
-            BlobCorruptError: The chunks have another digest; nothing was kept.
+            BlobCorruptError: The chunks do not match the digest; nothing was kept.
             StoreFullError: There is no room; nothing was kept.
-            StoreWaitError: The store takes nothing at the moment. The copy is kept, and sent before anything else.
+            StoreWaitError: The store does not accept writes at the moment. The local copy is kept for the next `sync`.
         """
         self.sync(())
         size = self._copies.receive(digest, chunks, durable=durable)
@@ -167,17 +170,17 @@ class Remote:
         return size
 
     def write(self, digest: str, data: bytes) -> int:
-        """Write a blob that lies in memory, without a local copy."""
+        """Upload a blob from memory, without keeping a local copy, and return its size."""
         if (present := hashlib.sha256(data).hexdigest()) != digest:
             raise BlobCorruptError(f"what was sent as {digest} has the digest {present}")
         self._write(lambda filesystem, path: self._pipe(filesystem, path, data), digest, len(data))
         return len(data)
 
     def take(self, digest: str, path: Path) -> int:
-        """Write a local file, without a copy of it.
+        """Verify and upload a local file, without keeping a local copy, and return its size.
 
         Raises:
-            BlobCorruptError: The file has another digest; nothing was sent.
+            BlobCorruptError: The file does not match the digest; nothing was sent.
         """
         size = path.lstat().st_size
         try:
@@ -190,14 +193,14 @@ class Remote:
         return size
 
     def adopt(self, digest: str, path: Path, *, durable: bool) -> bool:
-        """Write a local file that has this digest, and keep it as the copy; False where that takes copying."""
+        """Upload an already verified file, then move it to the local copies, or else delete it. Always return True."""
         self._send(digest, path, path.lstat().st_size)
         if not self._copies.adopt(digest, path, durable=False):
             path.unlink()
         return True
 
     def keep(self, digest: str, path: Path) -> Path:
-        """Move a file that has this digest to the copies, and send it now, or at the latest when `sync` is called."""
+        """Move an already verified file to the local copies, and upload it now or at the next `sync`."""
         size = path.lstat().st_size
         if not self._copies.adopt(digest, path, durable=False):
             self._copies.receive(digest, file_chunks(path, size))
@@ -208,15 +211,15 @@ class Remote:
         return copy
 
     def sync(self, digests: Sequence[str]) -> None:
-        """Send what the store has not taken yet; whatever else was sent has arrived.
+        """Upload all pending local copies. `digests` is ignored, because finished uploads are already durable.
 
         Raises:
-            StoreWaitError: It takes nothing at the moment.
+            StoreWaitError: The store does not accept writes at the moment.
         """
         for digest, copy in list(self._unsent.items()):
             if copy.exists():
                 self._send(digest, copy, copy.lstat().st_size)
-            else:  # somebody emptied the folder of copies
+            else:  # the local copy was deleted from outside
                 self._unsent.pop(digest, None)
 
     def delete(self, digest: str) -> None:
@@ -230,11 +233,11 @@ class Remote:
         except BlobUnreachableError as error:
             if isinstance(error, BlobRefusedError) or isinstance(error.__cause__, NotImplementedError):
                 raise BlobRefusedError(f"{self} does not allow deletion", remedy=DELETION_REFUSED) from error
-            if self.has(digest):  # drivers raise whatever they like for what is not there
+            if self.has(digest):  # drivers raise arbitrary errors for a missing file
                 raise
 
     def release(self, digest: str) -> None:
-        """Free the memory of the local copy, where there is one."""
+        """Evict the local copy, if there is one, from the operating system's page cache."""
         self._copies.release(digest)
 
     def _send(self, digest: str, source: Path, size: int) -> None:
@@ -242,7 +245,7 @@ class Remote:
         self._unsent.pop(digest, None)
 
     def _put(self, filesystem: Any, source: Path, path: str) -> None:
-        """Write a file under another name first: what is read meanwhile is whole."""
+        """Upload a file under a temporary name and then rename it, so that readers never see a partial blob."""
         self._whole(filesystem, path, lambda temporary: filesystem.put_file(str(source), temporary))
 
     def _pipe(self, filesystem: Any, path: str, data: bytes) -> None:
@@ -260,10 +263,10 @@ class Remote:
                 filesystem.rm_file(temporary)
             raise
 
-    # ---------------------------------------------------------------- asking the driver
+    # ---------------------------------------------------------------- driver calls
 
     def _read(self, call: Callable[[Any, str], _Result], digest: str, seconds: float | None = None) -> _Result:
-        """Return what the driver answers, within some seconds; what it raises becomes an error of this package."""
+        """Call the driver with a timeout, and convert its exceptions to `BlobStoreError`."""
         if time.monotonic() < self._rests_until:
             raise BlobUnreachableError(f"{self} cannot be read: {self._silence} a moment ago")
         try:
@@ -279,7 +282,7 @@ class Remote:
             raise self._unread(error, digest) from error
 
     def _write(self, call: Callable[[Any, str], _Result], digest: str, size: int) -> _Result:
-        """As `_read`, for a blob of some bytes on its way to the store."""
+        """As `_read`, but for an upload of `size` bytes."""
         if time.monotonic() < self._rests_until:
             raise StoreWaitError(f"the blob store {self} cannot be written: {self._silence} a moment ago")
         try:
@@ -294,29 +297,29 @@ class Remote:
             raise self._unwritten(error) from error
 
     def _rest(self, error: BaseException) -> None:
-        """Leave a store that did not answer alone, so that it costs a round its patience once, not for every blob."""
+        """Back off after a timeout, so that an unreachable store delays a round once rather than for every blob."""
         if any(isinstance(cause, TimeoutError) for cause in http_client.causes(error)):
-            self._rests_until, self._silence = time.monotonic() + _REST_S, _why(error)
+            self._rests_until, self._silence = time.monotonic() + _BACKOFF_S, _failure_reason(error)
 
     def _unread(self, error: BaseException, digest: str) -> BlobStoreError:
-        """Return what an error means for somebody who reads."""
+        """Convert a driver's exception during a read to the matching `BlobStoreError`."""
         if isinstance(error, FileNotFoundError):
-            # the driver for http says so of everything that goes wrong
+            # The HTTP driver raises FileNotFoundError for every failure, so look at the cause.
             status = getattr(error.__cause__, "status", None)
             if error.__cause__ is None or isinstance(error.__cause__, FileNotFoundError) or status in (404, 410):
                 return BlobMissingError(f"{self} does not have the blob {digest}")
             error = error.__cause__
         status = getattr(error, "status", None)
-        if isinstance(error, PermissionError) or status in _REFUSALS:
+        if isinstance(error, PermissionError) or status in _ACCESS_DENIED_STATUSES:
             return BlobRefusedError(f"{self} denies read access{f' (status {status})' if status else ''}")
         if isinstance(status, int) and status in http.HTTPStatus._value2member_map_:
             return BlobUnreachableError(f"{self} answers with status {status}, {http.HTTPStatus(status).phrase}")
         return BlobUnreachableError(
-            f"{self} cannot be read: {_why(error)}", remedy=http_client.trusting(error, self.trusted)
+            f"{self} cannot be read: {_failure_reason(error)}", remedy=http_client.trusting(error, self.trusted)
         )
 
     def _unwritten(self, error: BaseException) -> BlobStoreError:
-        """Return what an error means for somebody who writes: whether waiting helps."""
+        """Convert a driver's exception during a write to a `BlobStoreError`: `StoreWaitError` if a retry can help."""
         if isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT):
             return StoreFullError(f"the blob store {self} is full")
         if http_client.reason(error):
@@ -327,19 +330,19 @@ class Remote:
         return BlobStoreError(f"the blob store {self} cannot be written: {type(error).__name__}: {error}")
 
 
-def _why(error: BaseException) -> str:
+def _failure_reason(error: BaseException) -> str:
     return http_client.reason(error) or f"{type(error).__name__}: {error}"
 
 
 def longest(size: int) -> float:
-    """Return for how many seconds a blob may be on its way."""
-    return 2 * _ANSWER_S + size / _SLOWEST
+    """Return the timeout in seconds for transferring `size` bytes."""
+    return 2 * _ANSWER_S + size / _MIN_BYTES_PER_S
 
 
 async def _check_redirect(_session: Any, _context: Any, redirect: Any) -> None:
     """Reject a redirect that could lead into the reader's own network: another member runs the store.
 
-    It may stay on the same server, or go to a public address over TLS.
+    A redirect may stay on the same server, or go to a public address over TLS.
     """
     asked, headers = redirect.url, redirect.response.headers
     target = asked.join(type(asked)(headers.get("Location") or headers.get("URI") or ""))
@@ -355,10 +358,10 @@ async def _check_redirect(_session: Any, _context: Any, redirect: Any) -> None:
     raise ValueError(f"it redirects to {target.scheme}://{target.host}:{target.port}, which is no public https address")
 
 
-def _web(url: str) -> tuple[str, dict[str, Any]]:
+def _http_url_and_options(url: str) -> tuple[str, dict[str, Any]]:
     """Return a web server's URL without a password, which the driver would log, and the driver's options.
 
-    These are the credentials, the proxy, and an end for connections that were left behind.
+    The options carry the credentials, the proxy, the redirect check, and timeouts that end abandoned connections.
     """
     import aiohttp
 
@@ -368,8 +371,8 @@ def _web(url: str) -> tuple[str, dict[str, Any]]:
     redirects = aiohttp.TraceConfig()
     redirects.on_request_redirect.append(_check_redirect)
     client = {"timeout": limits, "trace_configs": [redirects]}
-    through = next(iter(http_client.proxies(url).values()), None)
-    options: dict[str, Any] = {"client_kwargs": client, **({"proxy": through} if through else {})}
+    proxy = next(iter(http_client.proxies(url).values()), None)
+    options: dict[str, Any] = {"client_kwargs": client, **({"proxy": proxy} if proxy else {})}
     if at:
         encoded = base64.b64encode(unquote_to_bytes(credentials)).decode()
         options["headers"] = {"Authorization": f"Basic {encoded}"}

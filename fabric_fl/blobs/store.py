@@ -1,4 +1,4 @@
-"""A content-addressed store of one organisation."""
+"""`BlobStore`: one organisation's content-addressed storage, in a local directory or at a remote URL."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 _DIGEST = re.compile(r"[0-9a-f]{64}")
 _LOCAL = re.compile(r"(?:file|local)://(.*)", re.DOTALL)
 
-_SERVERS = ("endpoint_url", "account_name")
-"""Options that tell apart buckets of one name."""
+_SERVER_OPTIONS = ("endpoint_url", "account_name")
+"""Driver options that distinguish buckets with the same name on different servers."""
 
 
 @dataclass(frozen=True)
@@ -35,14 +35,15 @@ class StoredBlob:
 class BlobStore:
     """Blobs by their SHA-256, in a directory or behind any URL that fsspec can open.
 
-    Nothing is returned before its digest was found right, and nothing stands under a digest before all of it does.
+    Writes are atomic, and `path` and `read` verify a blob's digest before they return it.
 
     Args:
         url: A directory, or a URL.
-        cache: For a URL: where local copies are kept. Default: a temporary directory that ends with the store.
-        scratch: For a URL, in place of `cache`: under which folder local copies lie for as long as they are used, which
-            means for as long as somebody keeps the object that `path` has returned.
-        options: What fsspec's driver needs besides, e.g. credentials.
+        cache: Directory for local copies of a remote store's blobs. Default: a temporary directory that is deleted with
+            this object.
+        scratch: Alternative to `cache`: a directory in which each local copy is kept only while the object that `path`
+            returned for it is referenced.
+        options: Further arguments for the fsspec driver, such as credentials.
     """
 
     def __init__(
@@ -58,7 +59,7 @@ class BlobStore:
             from fabric_fl.blobs.remote import Remote
 
             self._location = str(url).partition("://")[2].rpartition("@")[2].rstrip("/")
-            self._server = next((str(options[name]) for name in _SERVERS if name in options), "")
+            self._server = next((str(options[name]) for name in _SERVER_OPTIONS if name in options), "")
             kind = Remote if driver_of(str(url)) is None else Bucket
             self._place = kind(str(url), cache, scratch, options)
 
@@ -66,20 +67,20 @@ class BlobStore:
         return f"BlobStore({str(self._place)!r})"
 
     def put(self, data: bytes | Path, digest: str | None = None) -> StoredBlob:
-        """Publish bytes or a file, which must not be written to afterwards. Publishing again repairs what is damaged.
+        """Publish bytes or a file, which must not be modified afterwards. Publishing again repairs a damaged blob.
 
         Args:
-            data: The blob.
-            digest: What it must have; found out where it is not given.
+            data: The blob's bytes, or the path of its file.
+            digest: The expected SHA-256. It is computed if omitted.
 
         Raises:
-            BlobCorruptError: It has another digest.
+            BlobCorruptError: The data does not match `digest`.
             StoreFullError: There is no room. Nothing was changed.
-            StoreWaitError: The store takes nothing at the moment.
+            StoreWaitError: The store does not accept writes at the moment.
             BlobStoreError: The store cannot be written.
         """
         if isinstance(data, bytes):
-            expected = _checked(digest or digest_of(data))
+            expected = _require_digest(digest or digest_of(data))
             return StoredBlob(expected, self._place.write(expected, data))
         try:
             size = data.lstat().st_size
@@ -88,136 +89,136 @@ class BlobStore:
                     digest = file_digest(file)
         except OSError as error:
             raise BlobStoreError(f"{data} cannot be read: {error.strerror}") from error
-        taken = self._place.take(_checked(digest), data)
-        if taken is None:
-            taken = self._place.receive(digest, file_chunks(data, size))
-        return StoredBlob(digest, taken)
+        stored_size = self._place.take(_require_digest(digest), data)
+        if stored_size is None:
+            stored_size = self._place.receive(digest, file_chunks(data, size))
+        return StoredBlob(digest, stored_size)
 
     def adopt(self, path: Path, digest: str, *, durable: bool = True) -> None:
-        """Publish a file whose digest was taken while it was written and that may be moved away.
+        """Move a file into the store, trusting a digest that the caller computed while writing it.
 
-        If it can be moved, it is not read again.
+        The file is read again only if it cannot be moved and must be copied.
 
         Args:
-            path: The file.
-            digest: What it has.
-            durable: Whether it must be on the disk when this returns, instead of after `sync`. What a power cut damaged
-                is found when it is read again, so not where it can be had from others then.
+            path: The file, which no longer exists at this path afterwards.
+            digest: The file's SHA-256.
+            durable: Whether to sync the file to disk now rather than in `sync`. Damage from a power cut is detected at
+                the next read, so this can be false if other stores have the blob.
 
         Raises:
             As `put`.
         """
-        if not self._place.adopt(_checked(digest), path, durable=durable):
+        if not self._place.adopt(_require_digest(digest), path, durable=durable):
             self.put(path, digest)
             path.unlink()
 
     def keep(self, path: Path, digest: str, size: int) -> Path:
-        """Adopt a file without waiting, and return where it is now.
+        """Move a verified file into the store as `adopt` does, and return its new local path.
 
-        It needs to be neither on the disk nor behind a URL before `sync` returns.
+        The blob is guaranteed to be on disk, or uploaded, only after `sync` returns.
 
         Raises:
-            As `put`, but for StoreWaitError.
+            As `put`, except for StoreWaitError.
         """
         if not isinstance(self._place, Directory):
-            return self._place.keep(_checked(digest), path)
+            return self._place.keep(_require_digest(digest), path)
         self.adopt(path, digest, durable=False)
         return self.path(digest, size)
 
     def sync(self, digests: Iterable[str]) -> None:
-        """Wait until blobs that were adopted without waiting are on the disk, and all that was kept behind the URL.
+        """Wait until these blobs are synced to disk or, for a remote store, until all pending uploads have finished.
 
         Raises:
-            StoreWaitError: The store behind the URL takes nothing at the moment.
-            BlobStoreError: One is gone, or the disk reports an error.
+            StoreWaitError: The remote store does not accept writes at the moment.
+            BlobStoreError: A blob is missing, or the disk reports an error.
         """
-        self._place.sync([_checked(digest) for digest in digests])
+        self._place.sync([_require_digest(digest) for digest in digests])
 
     def has(self, digest: str) -> bool:
-        """Whether something stands under this digest; it is verified when it is read.
+        """Return whether the store has a file under this digest. The content is verified only when it is read.
 
         Raises:
             BlobUnreachableError: The store does not answer.
         """
-        return self._place.has(_checked(digest))
+        return self._place.has(_require_digest(digest))
 
     def path(self, digest: str, size: int) -> Path:
-        """Return a local file with exactly this blob.
+        """Return the path of a verified local file that holds the blob, downloading it if necessary.
 
         Raises:
-            BlobMissingError: The store does not have it.
-            BlobCorruptError: What it has is something else; by its size, without reading it.
+            BlobMissingError: The store does not have the blob.
+            BlobCorruptError: The stored file has the wrong size or digest.
             BlobUnreachableError: The store does not answer.
         """
-        return self._place.path(_checked(digest), size)
+        return self._place.path(_require_digest(digest), size)
 
     def held(self, digest: str, size: int) -> Path:
-        """As `path`, of what lies on this machine already.
+        """As `path`, but only for a blob that is already on this machine. Nothing is downloaded.
 
         Raises:
             As `path`.
-            StoreWaitError: The store behind a URL still lacks what was fetched for it, and takes nothing at the moment.
+            StoreWaitError: Uploads are pending, and the remote store does not accept writes at the moment.
         """
-        return self._place.held(_checked(digest), size)
+        return self._place.held(_require_digest(digest), size)
 
     def verified(self, digest: str) -> Fingerprint | None:
-        """Return the fingerprint of the file that `path` gives, as it was when its digest was found right."""
-        return self._place.verified(_checked(digest))
+        """Return the fingerprint that the blob's local file had when its digest was verified, or None."""
+        return self._place.verified(_require_digest(digest))
 
     def nearby(self, digest: str, size: int) -> Path | None:
         """Return the unverified local file with this name and size."""
-        return self._place.nearby(_checked(digest), size)
+        return self._place.nearby(_require_digest(digest), size)
 
     @property
     def is_directory(self) -> bool:
-        """Whether its files can be read where they lie; those behind a URL cannot."""
+        """Whether the store is a local directory, whose files can be read in place."""
         return isinstance(self._place, Directory)
 
     def is_same(self, other: BlobStore) -> bool:
-        """Whether both are one place, as far as their URLs tell: what is deleted in one is then gone from the other."""
-        elsewhere = self._server and other._server and self._server != other._server
-        return self._location == other._location and not elsewhere
+        """Return whether both stores have the same location, judging by their URLs and server options."""
+        different_servers = self._server and other._server and self._server != other._server
+        return self._location == other._location and not different_servers
 
     def read(self, digest: str, size: int) -> bytes:
-        """Return the blob itself; see `path`."""
+        """Return the blob's verified bytes; see `path`."""
         return self.path(digest, size).read_bytes()
 
     def release(self, digest: str) -> None:
-        """Free the memory in which the machine caches this blob, because nobody will read it soon.
+        """Evict a blob that will not be read soon from the operating system's page cache.
 
-        Otherwise every round would take more memory from training. What is not on the disk yet is waited for.
+        Otherwise every round would take more memory from training. The blob is synced to disk first.
         """
-        self._place.release(_checked(digest))
+        self._place.release(_require_digest(digest))
 
     def delete(self, digest: str) -> None:
-        """Remove a blob, here and from the local copies; one that is not there is no error.
+        """Delete a blob and its local copy. A missing blob is not an error.
 
         Raises:
             BlobRefusedError: The store does not let this organisation delete.
             BlobUnreachableError: The store does not answer.
         """
-        self._place.delete(_checked(digest))
+        self._place.delete(_require_digest(digest))
 
     def copy_from(self, other: BlobStore, digest: str, size: int, *, durable: bool = True) -> None:
         """Copy a blob from another store into this one, a block at a time, verified on the way.
 
         Args:
-            other: The store that has it.
-            digest: The blob's.
-            size: The blob's, in bytes.
-            durable: Whether it is on the disk when this returns; otherwise `sync` waits for that.
+            other: The source store.
+            digest: The blob's SHA-256, in hex.
+            size: The blob's size in bytes.
+            durable: Whether to sync the copy to disk now rather than in `sync`.
 
         Raises:
-            BlobMissingError: The other does not have it.
-            BlobCorruptError: What the other has is something else.
-            BlobUnreachableError: The other does not answer.
-            StoreFullError: There is no room in this one.
+            BlobMissingError: The source does not have the blob.
+            BlobCorruptError: The source's file has the wrong size or digest.
+            BlobUnreachableError: The source does not answer.
+            StoreFullError: This store is full.
         """
-        self._place.receive(_checked(digest), other._place.chunks(digest, size), durable=durable)
+        self._place.receive(_require_digest(digest), other._place.chunks(digest, size), durable=durable)
 
 
-def _checked(digest: str) -> str:
-    """Refuse text that is not a digest: it could be a path."""
+def _require_digest(digest: str) -> str:
+    """Reject text that is not a SHA-256 digest, because it is used as a file name and could be a path."""
     if not _DIGEST.fullmatch(digest):
         raise BlobStoreError(f"{digest[:80]!r} is not a SHA-256 in lower-case hex", code="FL-BLOB-DIGEST")
     return digest

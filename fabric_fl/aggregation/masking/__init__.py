@@ -1,13 +1,13 @@
-"""Masked updates: nobody reads one, and a quorum still recomputes their sum bit for bit.
+"""Secure aggregation with pairwise masks: single updates stay hidden, and validators recompute their sum exactly.
 
-Each pair of a group's members shares a secret. One adds the keystream that follows from it to its update, the other
-subtracts it, and what remains in the sum of the whole group is the sum of the updates. In anything less, masks remain.
+Each pair of members in a group shares a secret, from which both derive a keystream. One adds the keystream to its
+update and the other subtracts it, so the masks cancel in the sum of the whole group. Any partial sum stays masked.
 
-    keys.py        a member's key, and the secrets that it shares with the others for one round
-    keystream.py   from secrets to masks
-    weighting.py   a member's part of the sum, before it is masked
-    sums.py        what validators do: the sum of a group, and the ordinary update that it is worth
-    self_test.py   what a process checks of itself before it masks
+    keys.py        key agreement: a member's key, and its pairwise secrets for one round
+    keystream.py   expands the secrets into masks
+    weighting.py   weights, quantises and masks a member's update
+    sums.py        the validators' side: sums a group's masked updates into its mean update
+    self_test.py   a known-answer test that runs before a process masks anything
 
 References:
     Bonawitz et al. 2017, Practical Secure Aggregation for Privacy-Preserving Machine Learning: the pairwise masks.

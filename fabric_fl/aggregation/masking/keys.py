@@ -1,4 +1,4 @@
-"""A member's key of one task, and the secrets that it shares with each other member for one round."""
+"""X25519 key agreement for secure aggregation: a member's key for a task, and its pairwise secrets for each round."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ from fl_chaincode import canonical
 
 ROUND = "fl/mask/pair/v1"
 REHEARSAL = "fl/mask/rehearsal/v1"
-"""What a secret is for. Those of a rehearsal protect nothing and may be published."""
+"""Domain-separation labels for secrets. A rehearsal's secrets protect no data and may be published."""
 
 
 class MaskingKey:
-    """An X25519 key that was made for one task.
+    """A member's X25519 key pair for one task.
 
     Args:
-        private: 32 bytes.
+        private: The raw private key, 32 bytes.
     """
 
     def __init__(self, private: bytes) -> None:
         self._key = X25519PrivateKey.from_private_bytes(private)
-        self._shared: dict[str, bytes] = {}  # by the other's public key: what all secrets of a pair come from
+        self._shared: dict[str, bytes] = {}  # X25519 shared secrets, by the other member's public key
 
     @classmethod
     def generate(cls) -> MaskingKey:
@@ -37,30 +37,30 @@ class MaskingKey:
 
     @property
     def public(self) -> str:
-        """The public half, which the others need, as 64 hex digits."""
+        """The public key, as 64 hex digits."""
         return self._key.public_key().public_bytes_raw().hex()
 
     def secrets(
         self, purpose: str, task: str, number: int, me: str, others: Mapping[str, str], opened: str = ""
     ) -> dict[str, bytes]:
-        """Return the secret of each pair that this member is in, 32 bytes by the other's name.
+        """Derive the 32-byte secret that this member shares with each other member, by the other's MSP id.
 
         Args:
             purpose: `ROUND` or `REHEARSAL`.
             task: The task's id.
-            number: Of the round, or of the rehearsal.
+            number: Number of the round or rehearsal.
             me: This member's MSP id.
             others: The other members' public keys by MSP id.
-            opened: Id of the transaction that opened the round: another one after a ledger was restored. Empty in tasks
-                whose masks are of the first version.
+            opened: ID of the transaction that opened the round, so that a round repeated on a restored ledger gets new
+                secrets. Empty in tasks that use the first version of the masks.
 
         Raises:
             MaskingError: A public key is not valid.
         """
-        about = [purpose, task, number]
-        end = [opened] if opened else []
+        context = [purpose, task, number]
+        suffix = [opened] if opened else []
         return {
-            other: self._secret(canonical.encode([*about, *sorted((me, other)), *end]), other, public)
+            other: self._secret(canonical.encode([*context, *sorted((me, other)), *suffix]), other, public)
             for other, public in others.items()
         }
 
@@ -68,7 +68,7 @@ class MaskingKey:
         if public not in self._shared:
             try:
                 self._shared[public] = self._key.exchange(X25519PublicKey.from_public_bytes(bytes.fromhex(public)))
-            except ValueError as error:  # of another length, or a point of low order: everybody would know the secret
+            except ValueError as error:  # wrong length, or a low-order point, which would make the secret public
                 raise MaskingError(f"the masking key of {other} is not valid", code="FL-MASK-KEY") from error
         return HKDF(SHA256(), 32, salt=None, info=info).derive(self._shared[public])
 

@@ -1,4 +1,4 @@
-"""From secrets to masks: each secret's keystream, added by one member of a pair and subtracted by the other.
+"""Expand pairwise secrets into masks: one member of a pair adds the keystream, and the other subtracts it.
 
 The keystream is AES-256-CTR from counter block zero, read as little-endian uint32, one stream over all elements in flat
 order. Encrypting and adding release the interpreter's lock, so several threads can do it.
@@ -22,20 +22,20 @@ from fabric_fl.aggregation.quantisation import BLOCK, Int32
 
 UInt32 = npt.NDArray[np.uint32]
 
-_PER_COUNTER = 4  # elements in one block of AES
-_PLAIN = np.zeros(BLOCK, np.uint32)  # what is encrypted; nobody ever writes there, so it takes no room in a cache
-_PLAIN.flags.writeable = False
+_ELEMENTS_PER_AES_BLOCK = 4  # elements in one block of AES
+_ZEROS = np.zeros(BLOCK, np.uint32)  # the plaintext; never written, so it takes no room in the CPU cache
+_ZEROS.flags.writeable = False
 
 
 @dataclass(frozen=True)
 class PairMask:
-    """The sum of a member's masks modulo 2^32, which exists only where it is put on something.
+    """The sum of a member's pairwise masks modulo 2^32, generated block by block as it is applied.
 
-    It is not made while the model trains: that would slow training down and take the memory of another model.
+    It is not precomputed during training: that would slow training and need as much memory as a second model.
 
     Attributes:
         added: Secrets whose keystreams are added.
-        subtracted: Those whose keystreams are subtracted.
+        subtracted: Secrets whose keystreams are subtracted.
     """
 
     added: tuple[bytes, ...] = field(repr=False)
@@ -46,8 +46,8 @@ class PairMask:
         """Return a member's mask.
 
         Args:
-            me: The member. Of each pair, the later name adds and the earlier one subtracts.
-            secrets: That of each pair, by the other's name.
+            me: The member's MSP id. In each pair, the id that sorts later adds and the other subtracts.
+            secrets: The pairwise secrets, by the other member's MSP id.
         """
         return cls(
             tuple(secret for other, secret in secrets.items() if me > other),
@@ -55,12 +55,12 @@ class PairMask:
         )
 
     def instead_of(self, other: Self) -> Self:
-        """Return the numbers that replace the other mask by this one."""
+        """Return the mask that removes `other` and applies this mask in its place."""
         return type(self)(self.added + other.subtracted, self.subtracted + other.added)
 
     def put_on(self, values: Int32) -> None:
-        """Add the mask to all values, on all cores."""
-        starts = iter(range(0, values.size, BLOCK))  # whoever is free takes the next
+        """Add the mask to `values` in place, using all cores."""
+        starts = iter(range(0, values.size, BLOCK))  # shared: each free thread takes the next block
 
         def work(_thread: int) -> None:
             self.put_on_blocks(values, starts)
@@ -69,23 +69,23 @@ class PairMask:
         pipeline.run([Step(work, ordered=False)], threads, threads)
 
     def put_on_blocks(self, values: Int32, starts: Iterable[int]) -> None:
-        """Add the mask to the blocks that begin at `starts`, from which other threads may take theirs, too."""
+        """Add the mask to the blocks at the offsets in `starts`, an iterator that several threads may share."""
         ciphers: list[tuple[CipherContext, np.ufunc]] = [(_cipher(secret), np.add) for secret in self.added]
         ciphers += [(_cipher(secret), np.subtract) for secret in self.subtracted]
         stream = np.empty(min(values.size, BLOCK), np.uint32)
         for start in starts:
             part = values[start : start + BLOCK].view(np.uint32)
             keystream = stream[: part.size]
-            plain, into = _PLAIN[: part.size].view(np.uint8).data, keystream.view(np.uint8).data
-            counter = (start // _PER_COUNTER).to_bytes(16, "big")
+            plain, into = _ZEROS[: part.size].view(np.uint8).data, keystream.view(np.uint8).data
+            counter = (start // _ELEMENTS_PER_AES_BLOCK).to_bytes(16, "big")
             for cipher, combine in ciphers:
                 cipher.reset_nonce(counter)
                 cipher.update_into(plain, into)
-                combine(part, keystream, out=part)  # numpy's arrays wrap, as the ring does
+                combine(part, keystream, out=part)  # uint32 wraps around, which gives arithmetic modulo 2^32
 
 
 def pair_mask(me: str, secrets: Mapping[str, bytes], size: int) -> UInt32:
-    """Return a member's mask for `size` elements by itself; see `PairMask.of`."""
+    """Return a member's mask as an array of `size` elements; see `PairMask.of`."""
     mask = np.zeros(size, np.int32)
     PairMask.of(me, secrets).put_on(mask)
     return mask.view(np.uint32)

@@ -1,6 +1,6 @@
-"""What a process checks of itself before it masks: three members' masked values, as every other version makes them.
+"""Known-answer test of mask generation, which a process runs before it masks an update.
 
-A program that masks otherwise would spoil its group's sums, and nobody could tell whose fault it was.
+A process that computed different masks would corrupt its group's sum, and the faulty member could not be identified.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ MASKS = "dc329c1e2620a949c2d707a5733ea6dc0246d152e90d9bda8b732be4cc332036"
 
 
 def sample_key(member: str) -> MaskingKey:
-    """Return a key that protects nothing."""
+    """Return a test key that is derived from the member's name, and is therefore not secret."""
     return MaskingKey(hashlib.sha256(member.encode()).digest())
 
 
 @cache
 def require_masks() -> None:
-    """Refuse to mask where this process does it wrongly.
+    """Check that this process generates the reference masks of three sample members.
 
     Raises:
         MaskingError: FL-MASK-SELFTEST.

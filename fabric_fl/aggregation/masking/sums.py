@@ -1,4 +1,4 @@
-"""What validators make of a whole group's masked updates: their sum, and the ordinary update that it is worth."""
+"""The validators' side of secure aggregation: sum a group's masked updates and convert the sum to a mean update."""
 
 from __future__ import annotations
 
@@ -10,16 +10,16 @@ from fabric_fl.aggregation import quantisation
 from fabric_fl.aggregation.quantisation import Int32
 
 _SUM_BITS = 30
-"""How many bits the magnitude of a group's sum may have. int32 has one more, for what rounding adds."""
+"""Bits available for the magnitude of a group's sum. The remaining bit of int32 absorbs rounding errors."""
 
 
 def scale_shift(num_examples: int, bound: int) -> int:
-    """By how many bits the members of a group with so many examples scale their updates down."""
+    """Return the number of bits by which a group with `num_examples` scales its updates down, so that the sum fits."""
     return max(0, (num_examples * bound).bit_length() - _SUM_BITS)
 
 
 class Group:
-    """One group of a round.
+    """Compute the mean update of one masking group from its members' masked updates.
 
     Args:
         num_examples: The weight of each member.
@@ -30,19 +30,19 @@ class Group:
         self.num_examples = sum(num_examples)
         self._bound = bound
         self._shift = scale_shift(self.num_examples, bound)
-        # |S| * 2^(shift + 1) <= 2 * Q * N + members * 2^shift: what honest members can reach, with all that they round
+        # |S| * 2^(shift + 1) <= 2 * Q * N + members * 2^shift is the most that honest members reach, with rounding.
         most = 2 * bound * self.num_examples + (len(num_examples) << self._shift)
         self._most = most >> (self._shift + 1)
 
     def mean(self, rows: Int32, update: Int32) -> bool:
-        """Add the members' values up, `[members, elements]`, and write the group's mean update, within ±bound.
+        """Sum the masked `rows`, `[members, elements]`, and write the group's mean into `update`, clipped to ±bound.
 
         Returns:
-            Whether honest members can have made this sum; otherwise `update` holds nothing of use.
+            Whether honest members could have produced this sum. If not, the content of `update` is meaningless.
         """
         np.copyto(update, rows[0])
         for row in rows[1:]:
-            np.add(update, row, out=update)  # wraps: modulo 2^32 the masks are gone
+            np.add(update, row, out=update)  # wraps around: the masks cancel modulo 2^32
         if quantisation.largest(update) > self._most:
             return False
         mean = update.astype(np.float64)

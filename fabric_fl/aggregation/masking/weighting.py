@@ -1,4 +1,4 @@
-"""A member's part of its group's sum, before it is masked: its update times its weight, so scaled that the sum fits."""
+"""A member's side of secure aggregation: weight, quantise and mask its update, scaled so that the sum fits int32."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ from fabric_fl.aggregation.tensors import Tensors
 
 @dataclass(frozen=True)
 class Weighing:
-    """What every member of a group multiplies and rounds with, in all rounds of a task.
+    """The parameters with which a member weights and quantises its updates, fixed for all rounds of a task.
 
     Attributes:
         num_examples: The member's own weight.
-        group: The weights of the whole group, added up.
+        group: Total weight of the member's group.
         f: Fraction bits of the task's quantisation.
-        bound: Its largest magnitude.
-        rule: How the task combines what the groups give.
+        bound: The largest magnitude of a quantised value.
+        rule: The task's aggregation rule, which combines the groups' mean updates.
     """
 
     num_examples: int
@@ -56,8 +56,8 @@ class Weighing:
         Raises:
             NotFiniteError: A value is NaN or infinite.
         """
-        if isinstance(robust_rule(self.rule).selection, NormBound):  # which needs all of x before it masks any
-            return _masked(self.weigh(delta), mask)
+        if isinstance(robust_rule(self.rule).selection, NormBound):  # norm clipping needs all of x before masking
+            return _apply_mask(self.weigh(delta), mask)
         return self._fixed_point(delta, mask.put_on_blocks)
 
     def _fixed_point(self, delta: Tensors, finish: Finish | None = None) -> Tensors:
@@ -65,20 +65,20 @@ class Weighing:
         return quantisation.fixed_point(delta, self.bound * 2.0**-self.f, scale, pipeline.cores(), finish)
 
     def _shortened(self, x: Tensors, bound: NormBound) -> Tensors:
-        """Keep the own part within the norm bound, so that the group's mean is: also after it was rounded."""
-        rounding = isqrt(x.size) // 2 + 1  # of the mean, whose every element is off by half a unit at most
-        longest = max(Fraction(0), bound.norm * 2**self.f - rounding) * self.num_examples / 2**self.shift
-        return shorten(x, longest**2)
+        """Clip this member's L2 norm, so that the group's mean stays within the norm bound even after rounding."""
+        rounding_error = isqrt(x.size) // 2 + 1  # each element of the mean is off by at most half a unit
+        max_norm = max(Fraction(0), bound.norm * 2**self.f - rounding_error) * self.num_examples / 2**self.shift
+        return shorten(x, max_norm**2)
 
 
-def _masked(x: Tensors, mask: PairMask) -> Tensors:
+def _apply_mask(x: Tensors, mask: PairMask) -> Tensors:
     values = x.flat().astype(np.int32, copy=False)
     mask.put_on(values)
     return x.layout.split(values)
 
 
 def masked_blob(header: UpdateHeader, weighing: Weighing, delta: Tensors, mask: PairMask) -> MaskedBlob:
-    """Put the mask on a member's part of its group's sum.
+    """Return a member's weighted, quantised and masked update as a blob.
 
     Raises:
         NotFiniteError: A value is NaN or infinite.
@@ -87,5 +87,5 @@ def masked_blob(header: UpdateHeader, weighing: Weighing, delta: Tensors, mask: 
 
 
 def exchange_mask(blob: MaskedBlob, header: UpdateHeader, old: PairMask, new: PairMask) -> MaskedBlob:
-    """Take the mask of one round off the own update and put on that of another."""
-    return MaskedBlob(header, blob.shift, _masked(blob.tensors, new.instead_of(old)))
+    """Return the member's update with the mask of one round replaced by the mask of another."""
+    return MaskedBlob(header, blob.shift, _apply_mask(blob.tensors, new.instead_of(old)))

@@ -1,6 +1,6 @@
-"""A process of its own for exact arithmetic, kept for as long as the organisation's process runs.
+"""A long-lived child process that runs aggregation with exact floating-point arithmetic.
 
-TensorFlow can switch its process to flushing subnormal numbers to zero; the next model is computed where nothing does.
+TensorFlow can make its process flush subnormal numbers to zero, so the next model is computed in a separate process.
 """
 
 from __future__ import annotations
@@ -27,16 +27,19 @@ ENVIRONMENT = {
     "MALLOC_MMAP_THRESHOLD_": str(32 << 20),
     "MALLOC_TRIM_THRESHOLD_": str(32 << 20),
 }
-"""The child's environment. Linear algebra stays in its thread, because aggregation has one a core already. Blocks
-are allocated where others were, because the first touch of a page costs more than all that is done with it.
+"""Environment variables of the child process.
+
+Linear algebra is single-threaded, because aggregation already runs one thread per core. The malloc thresholds make
+freed memory be reused, because the first access to a new page costs more than all the computation on it.
 """
 
 
 class AggregationWorker:
     """Run `aggregate` and `leave_one_out_models` in a child process.
 
-    The child starts with the first call. When it is found dead the call is repeated once in a new one: it reads files
-    and writes files of its own, so repeating is safe. Threads may share a worker; their calls queue.
+    The child starts with the first call. If it has died, the call is repeated once in a new child. That is safe,
+    because the child only reads its inputs and writes its own output files. Threads may share a worker; their calls
+    queue.
     """
 
     def __init__(self) -> None:
@@ -60,8 +63,8 @@ class AggregationWorker:
         """Start the child now, instead of with the first call.
 
         Raises:
-            WorkerError: It could not be started.
-            AggregationError: It found that it cannot compute exactly.
+            WorkerError: The child could not be started.
+            AggregationError: The child flushes subnormal numbers to zero.
         """
         with self._lock:
             if self._process is None:
@@ -102,10 +105,10 @@ class AggregationWorker:
                 answer = self._ask(line)
         if answer is None:
             raise WorkerError("the aggregation worker ended twice while it worked on one round")
-        return _result(answer)
+        return _result_or_raise(answer)
 
     def _ask(self, line: str) -> messages.Json | None:
-        """Send a request. None means that the child is dead; it has been cleared away."""
+        """Send a request and return the response. If the child has died, clean it up and return None."""
         if self._process is None:
             self._start()
         try:
@@ -114,7 +117,7 @@ class AggregationWorker:
         except OSError:
             answer = None
         except BaseException:
-            # Interrupted half-way: the answer to this request must not be taken for that to the next.
+            # Interrupted part-way: kill the child, so that its response is not mistaken for the next request's.
             self._stop(kill=True)
             raise
         if answer is None:
@@ -123,7 +126,7 @@ class AggregationWorker:
 
     def _start(self) -> None:
         try:
-            # -P: the directory that we happen to be in is not a place to import from
+            # -P keeps the current directory off the import path.
             self._process = subprocess.Popen(
                 [sys.executable, "-P", "-m", "fabric_fl.aggregation.worker"],
                 env={**os.environ, **ENVIRONMENT},
@@ -138,7 +141,7 @@ class AggregationWorker:
             self._stop(kill=True)
             if greeting is None:
                 raise WorkerError("the aggregation worker ended while it started")
-            _result(greeting)
+            _result_or_raise(greeting)
 
     def _write(self, line: str) -> None:
         assert self._process is not None
@@ -160,7 +163,7 @@ class AggregationWorker:
             process.kill()
         assert process.stdin is not None
         assert process.stdout is not None
-        with suppress(OSError):  # what was still to be sent has no reader any more
+        with suppress(OSError):  # the pipe is broken if the child has already exited
             process.stdin.close()
         try:
             process.wait(timeout=5)
@@ -170,7 +173,7 @@ class AggregationWorker:
         process.stdout.close()
 
 
-def _result(answer: messages.Json) -> messages.Json:
+def _result_or_raise(answer: messages.Json) -> messages.Json:
     if "error" in answer:
         raise messages.error_from_json(answer["error"])
     result: messages.Json = answer["result"]

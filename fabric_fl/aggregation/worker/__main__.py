@@ -1,7 +1,7 @@
-"""The process that sums: `python -m fabric_fl.aggregation.worker`.
+"""Entry point of the aggregation worker process: `python -m fabric_fl.aggregation.worker`.
 
-It imports numpy and never TensorFlow, reads a request a line on standard input, and ends when that is closed, as it is
-when the process that started it is killed.
+It imports numpy but never TensorFlow, and reads one request per line from standard input. It exits when standard input
+closes, which also happens if its parent is killed.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ from hlf.osutil import portability
 def serve(requests: TextIO, answers: TextIO) -> None:
     """Answer every request until there are no more.
 
-    The next model goes to the disk while the others still sum and attest, so that nobody waits for it later.
+    The outputs are synced in the background while other validators aggregate and attest, so that a later sync is fast.
     """
     for line in requests:
-        answer, written = _answer(line)
+        answer, written = _handle_request(line)
         files = [path.open("rb", buffering=0) for path in written if path.exists()]  # before they are moved away
         answers.write(json.dumps(answer) + "\n")
         answers.flush()
@@ -41,12 +41,12 @@ def serve(requests: TextIO, answers: TextIO) -> None:
 
 def _sync(files: Sequence[FileIO]) -> None:
     for file in files:
-        with file, suppress(OSError):  # who needs it on the disk syncs it once more, and hears of what is wrong
+        with file, suppress(OSError):  # the blob store syncs the file again and reports any error
             os.fsync(file.fileno())
 
 
-def _answer(line: str) -> tuple[messages.Json, list[Path]]:
-    """Do what is asked; return the answer, and the files that are soon to be on the disk."""
+def _handle_request(line: str) -> tuple[messages.Json, list[Path]]:
+    """Run one request. Return the response, and the output files to sync in the background."""
     try:
         request = json.loads(line)
         inputs, directory = messages.inputs_from_json(request["inputs"]), Path(request["directory"])
@@ -57,16 +57,16 @@ def _answer(line: str) -> tuple[messages.Json, list[Path]]:
         return {"result": {participant: messages.file_to_json(model) for participant, model in models.items()}}, []
     except FabricFLError as error:
         return {"error": messages.error_to_json(error)}, []
-    except Exception as error:  # noqa: BLE001 - whatever it is, the caller must hear of it rather than wait
+    except Exception as error:  # noqa: BLE001 - the caller must get a response, or it would wait for ever
         return {"error": messages.error_to_json(WorkerError(f"{type(error).__name__}: {error}"))}, []
 
 
 def main() -> None:
-    # Ctrl-C reaches the whole process group; our end is when standard input closes.
+    # Ctrl-C reaches the whole process group. The worker ignores it and exits when standard input closes.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
-    # All updates of a round are open at once, and a round may have as many participants as the usual limit of files.
+    # All updates of a round are open at once, and their number can reach the default limit on open files.
     portability.allow_most_files()
-    # Answers go to a descriptor of our own, so that nothing printed by a library gets between them.
+    # Responses use a duplicate of stdout, so that output from libraries cannot corrupt them.
     with os.fdopen(os.dup(sys.stdout.fileno()), "w") as answers:
         os.dup2(sys.stderr.fileno(), sys.stdout.fileno())
         try:

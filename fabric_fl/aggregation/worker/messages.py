@@ -1,4 +1,4 @@
-"""What goes through the pipes: a line of JSON each way, over the same data classes that a direct call takes."""
+"""JSON serialisation of the aggregation worker's requests, results and errors, one line per message."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ _ERRORS: dict[str, type[FabricFLError]] = {kind.__name__: kind for kind in (Aggr
 
 
 def inputs_to_json(inputs: RoundInputs) -> Json:
-    return {**_shallow(inputs), **_files(inputs.model, inputs.state)} | {
+    return {**_shallow_asdict(inputs), **_files_to_json(inputs.model, inputs.state)} | {
         "server": dict(inputs.server),
         "rule": dict(inputs.rule),
-        "updates": [_plain(asdict(update)) for update in inputs.updates],
+        "updates": [_paths_to_strings(asdict(update)) for update in inputs.updates],
         "groups": [dict(group) for group in inputs.groups],
         "pieces": {participant: dict(pieces) for participant, pieces in inputs.pieces.items()},
     }
@@ -45,7 +45,7 @@ def inputs_from_json(value: Json) -> RoundInputs:
 
 
 def result_to_json(result: AggregationResult) -> Json:
-    return {**_shallow(result), "refused": dict(result.refused), **_files(result.model, result.state)}
+    return {**_shallow_asdict(result), "refused": dict(result.refused), **_files_to_json(result.model, result.state)}
 
 
 def result_from_json(value: Json) -> AggregationResult:
@@ -54,7 +54,7 @@ def result_from_json(value: Json) -> AggregationResult:
 
 
 def file_to_json(file: BlobFile) -> Json:
-    return _plain(asdict(file))
+    return _paths_to_strings(asdict(file))
 
 
 def file_from_json(value: Json) -> BlobFile:
@@ -88,13 +88,13 @@ def _fingerprint(value: Json) -> Fingerprint | None:
     return inode, size, modified, changed
 
 
-def _shallow(value: RoundInputs | AggregationResult) -> Json:
+def _shallow_asdict(value: RoundInputs | AggregationResult) -> Json:
     return {field.name: getattr(value, field.name) for field in fields(value)}
 
 
-def _files(model: BlobFile, state: BlobFile | None) -> Json:
+def _files_to_json(model: BlobFile, state: BlobFile | None) -> Json:
     return {"model": file_to_json(model), "state": None if state is None else file_to_json(state)}
 
 
-def _plain(value: Json) -> Json:
+def _paths_to_strings(value: Json) -> Json:
     return {name: str(item) if isinstance(item, Path) else item for name, item in value.items()}

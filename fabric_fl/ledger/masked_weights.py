@@ -71,12 +71,11 @@ class MaskedTasks:
                 who takes part.
 
         Raises:
-            LedgerFormatError: A task of the family, with a trainer of this one, needs a newer version.
+            LedgerFormatError: A task whose sums could be combined with this one's needs a newer version.
         """
         family = self._family(task)
-        for other in family:
-            if self._same_data(task, other) and not set(task.trainers).isdisjoint(other.trainers):
-                require_understood(other, f"it cannot be checked whether {task.id} reveals an organisation's update")
+        for other in _connected(task, [other for other in family if self._same_data(task, other)]):
+            require_understood(other, f"it cannot be checked whether {task.id} reveals an organisation's update")
         shown = shown_beside(task, family, self.same, self.weights if weighed else None)
         if not shown or not _adds_up(task):
             return shown
@@ -158,6 +157,15 @@ class MaskedTasks:
             models = self._ledger.records(Model, {"task": task.id})
             self._models[task.id] = frozenset([task.model.initial, *(model.digest for model in models)])
         return self._models[task.id]
+
+
+def _connected(task: Task, others: list[Task]) -> Iterator[Task]:
+    """Yield the tasks that share a trainer with this one, or with another that is yielded."""
+    trainers = set(task.trainers)
+    while more := [other for other in others if not trainers.isdisjoint(other.trainers)]:
+        others = [other for other in others if trainers.isdisjoint(other.trainers)]
+        trainers.update(*(other.trainers for other in more))
+        yield from more
 
 
 def _adds_up(task: Task) -> bool:

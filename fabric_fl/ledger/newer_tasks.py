@@ -8,7 +8,7 @@ from typing import Any
 
 from fabric_fl.ledger.transport import LedgerFormatError
 from fl_chaincode import canonical
-from fl_chaincode.codec import Value
+from fl_chaincode.codec import SCHEMA, Value
 from fl_chaincode.errors import FLError
 from fl_chaincode.records import Task
 from fl_chaincode.training.spec_parser import specification
@@ -30,11 +30,23 @@ def read_listed(value: Any) -> Task:
     try:
         return Task.from_json(value)
     except FLError:
-        unknown: list[str] = []
-        known = _known_part(Task, value, unknown)
+        unknown = [] if value["schema"] == SCHEMA else ["schema"]
+        known = known_part(Task, value, unknown)
         if not unknown:
             raise
-        return NewerTask.from_json(known | {"unknown": unknown})
+        return NewerTask.from_json(known | {"schema": SCHEMA, "unknown": unknown})
+
+
+def read_task(value: Any) -> Task:
+    """Read a task's JSON for a use that needs all of it.
+
+    Raises:
+        LedgerFormatError: It has a field that this version does not know.
+    """
+    task = read_listed(value)
+    if isinstance(task, NewerTask):
+        require_understood(task, "the task cannot be read")
+    return task
 
 
 def objection_to(spec: Mapping[str, Any]) -> str:
@@ -67,12 +79,12 @@ def require_understood(task: Task, consequence: str) -> None:
         )
 
 
-def _known_part(kind: type[Value], value: Mapping[str, Any], unknown: list[str], path: str = "") -> dict[str, Any]:
+def known_part(kind: type[Value], value: Mapping[str, Any], unknown: list[str], path: str = "") -> dict[str, Any]:
     """Return a record's JSON without the fields that its class lacks, and add their names to `unknown`."""
     names = {"schema", *(field.name for field in fields(kind))}  # type: ignore[arg-type]
     unknown += [path + name for name in value if name not in names]
     return {
-        name: _known_part(kind.NESTED[name], item, unknown, f"{name}.") if item and name in kind.NESTED else item
+        name: known_part(kind.NESTED[name], item, unknown, f"{name}.") if item and name in kind.NESTED else item
         for name, item in value.items()
         if name in names
     }

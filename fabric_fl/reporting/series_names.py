@@ -9,7 +9,7 @@ from dataclasses import replace
 from fabric_fl._command_text import command_line
 from fabric_fl._waivers import REVEALED_UPDATE
 from fabric_fl.learning.registry import kind_of
-from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger import FLLedger, LedgerFormatError
 from fabric_fl.ledger.client import LONGEST_ID
 from fabric_fl.ledger.display_names import all_of
 from fabric_fl.ledger.masked_weights import MaskedTasks
@@ -53,7 +53,10 @@ def disclosure(ledger: FLLedger, task: Task, name: str, absent: Collection[str])
         return ""
     trainers = tuple(trainer for trainer in task.trainers if trainer not in absent)
     masking = replace(task.masking, groups=min(task.masking.groups, len(trainers) // LEAST), v=MASKING)
-    shown = MaskedTasks(ledger).shown(replace(task, id=name, trainers=trainers, masking=masking))
+    try:
+        shown = MaskedTasks(ledger).shown(replace(task, id=name, trainers=trainers, masking=masking))
+    except LedgerFormatError:  # No waiver is recommended, so creating the continuation refuses and names the cause.
+        return ""
     if not shown:
         return ""
     members = all_of([case.member for case in shown])

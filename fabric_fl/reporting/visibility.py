@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from fabric_fl.learning.registry import imported, kind_of
+from fabric_fl.ledger import LedgerFormatError
 from fabric_fl.ledger.display_names import organisations
 from fabric_fl.ledger.masked_weights import MaskedTasks
 from fabric_fl.reporting.masking_notice import privacy, readers_apart
@@ -50,7 +51,12 @@ def _clauses(task: Task, member: str | None, known: MaskedTasks | None) -> Itera
             yield TWO, "any two of these together can read what the third one sends"
     if task.masking is None or known is None:
         return
-    yield from ((SEVERAL, str(case)) for case in (*known.shown(task), *known.nearly(task)))
+    try:
+        cases = (*known.shown(task), *known.nearly(task))
+    except LedgerFormatError as error:  # Creating and joining refuse then. A description only says so.
+        yield SEVERAL, error.message
+        return
+    yield from ((SEVERAL, str(case)) for case in cases)
     for three in known.readable_by_two(task):
         yield (
             SEVERAL,

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
-from dataclasses import fields
 from functools import lru_cache
 from typing import Any, TypeVar, cast
 
-from fl_chaincode.codec import SCHEMA, Record, Value
+from fabric_fl.ledger.newer_tasks import known_part
+from fl_chaincode.codec import SCHEMA, Record
 from fl_chaincode.errors import FLError
 
 R = TypeVar("R", bound=Record)
@@ -19,7 +19,7 @@ def typed(kind: type[R], value: dict[str, Any]) -> R:
     try:
         return kind.from_json(value)
     except FLError:
-        return kind.from_json({**_known(kind, value), "schema": SCHEMA})
+        return kind.from_json({**known_part(kind, value, []), "schema": SCHEMA})
 
 
 def decoded(kind: type[R], value: bytes) -> R:
@@ -32,12 +32,3 @@ def decoded(kind: type[R], value: bytes) -> R:
 def _remembered(kind: type[Record], value: bytes) -> Record:
     """Return a record from its bytes. A list shows the same ones again and again, and a task takes long to read."""
     return typed(kind, json.loads(value))
-
-
-def _known(kind: type[Value], value: dict[str, Any]) -> dict[str, Any]:
-    names = {field.name for field in fields(kind)}  # type: ignore[arg-type]  # all subclasses are data classes
-    return {
-        name: _known(kind.NESTED[name], item) if item is not None and name in kind.NESTED else item
-        for name, item in value.items()
-        if name in names
-    }

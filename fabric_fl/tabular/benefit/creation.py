@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from fabric_fl.blobs import BlobStore
-from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.ledger import FLLedger, LedgerFormatError, LedgerRefused
 from fabric_fl.ledger.client import LONGEST_ID, with_newest_versions
 from fabric_fl.ledger.display_names import all_of, listed, named
 from fabric_fl.ledger.masked_weights import MaskedTasks
@@ -59,7 +59,10 @@ def why_no_benefit(ledger: FLLedger, task: Task) -> str:
         judging = specification("task", canonical.encode(dict(spec)).decode())
     elif ledger.round(judging.id, 1).status != WAITING:
         return ""
-    shown = MaskedTasks(ledger).shown(judging)
+    try:
+        shown = MaskedTasks(ledger).shown(judging)
+    except LedgerFormatError as error:
+        return f"The combined benefit is not computed: {error.message}."
     if not shown:
         return ""
     others = listed(

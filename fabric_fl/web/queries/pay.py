@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
+from fabric_fl.ledger.mirror.records import typed
 from fabric_fl.ledger.status import Contribution, ScoreBoard
 from fabric_fl.reporting.contributions import Contributions, contributions
 from fabric_fl.reporting.pay import pay_rounds
@@ -185,7 +186,7 @@ def pay(reading: Snapshot, task: str, before: int | None = None, limit: int = PA
         LedgerRefused: There is no such task.
     """
     spec = needed(reading, Task, task)
-    specification = Task.from_json(spec)
+    specification = typed(Task, spec)
     start, end = span(Settlement, task)
     settled = reading.newest(start, Settlement.key_of(task, before) if before else end, limit + 1)
     board = mirrored_ledger(reading).scores(task)

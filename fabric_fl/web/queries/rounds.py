@@ -148,7 +148,7 @@ def round_report(reading: Snapshot, task: str, number: int) -> RoundReport:
     Raises:
         LedgerRefused: There is no such task or round.
     """
-    specification = Task.from_json(needed(reading, Task, task))
+    specification = typed(Task, needed(reading, Task, task))
     record = needed(reading, Round, task, number)
     round_ = _as_it_stands(reading, record)
     model = find(reading, Model, task, round_.j) if round_.status == COMMITTED else None

@@ -15,6 +15,7 @@ from starlette.routing import Route
 
 from fabric_fl.data.formats.export import XLSX, csv_line, write_workbook
 from fabric_fl.learning.models.model_file import SUFFIX, SavedModel
+from fabric_fl.ledger.newer_tasks import read_task
 from fabric_fl.models import CommittedModels
 from fabric_fl.reporting.round_scores import worth
 from fabric_fl.web.backend import Organisation
@@ -70,7 +71,7 @@ def model_route(service: Service, organisation: Organisation) -> Route:
     def model(name: str) -> Response:
         with service.reading() as reading:
             record = needed(reading, Task, name)
-            task, number = Task.from_json(record), number_to_use(reading, record)
+            task, number = read_task(record), number_to_use(reading, record)
         saved = SavedModel(task, number, organisation.model(task, number))
         headers = {"Content-Disposition": f'attachment; filename="{file_name(name, number)}"'}
         return Response(saved.to_bytes(), media_type="application/octet-stream", headers=headers)

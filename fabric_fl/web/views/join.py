@@ -17,6 +17,7 @@ from fabric_fl.analyses.jobs.external_validation import can_be_checked
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.models.model_file import SavedModel
 from fabric_fl.ledger.mirror import Snapshot
+from fabric_fl.ledger.newer_tasks import read_task
 from fabric_fl.web.auth.middleware import ANSWERS, Rules
 from fabric_fl.web.auth.roles import for_role
 from fabric_fl.web.backend import MemberQuestion, Organisation
@@ -71,7 +72,7 @@ def join_routes(service: Service, pages: Pages, organisation: Organisation, rule
     def model(name: str) -> bytes:
         with service.reading() as reading:
             record = needed(reading, Task, name)
-            task, number = Task.from_json(record), number_to_use(reading, record)
+            task, number = read_task(record), number_to_use(reading, record)
         return SavedModel(task, number, organisation.model(task, number)).to_bytes()
 
     def asks(_reading: Snapshot, request: Request) -> Page:

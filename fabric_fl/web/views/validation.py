@@ -20,6 +20,7 @@ from fabric_fl.data.mapping.replies import replied_to
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning import TrainingTask
 from fabric_fl.ledger.mirror import mirrored_ledger
+from fabric_fl.ledger.newer_tasks import read_task
 from fabric_fl.web import queries
 from fabric_fl.web.auth.middleware import posted
 from fabric_fl.web.auth.roles import for_role, held, require_signing
@@ -77,7 +78,7 @@ def check_routes(service: Service, pages: Pages, organisation: Organisation, des
         """Return a task, the model that people use, and who has checked it."""
         with service.reading() as reading:
             record, ledger = needed(reading, Task, name), mirrored_ledger(reading, service.caller)
-            task, model = Task.from_json(record), ledger.model(name, queries.number_to_use(reading, record))
+            task, model = read_task(record), ledger.model(name, queries.number_to_use(reading, record))
             return task, model, checked_by_others(task, model.digest, ledger.validations(name))
 
     def show(request: Request, table: TablePreview | None = None, problem: FabricFLError | None = None) -> Response:

@@ -115,6 +115,15 @@ def test_three_of_five_read_that_their_task_has_ended_and_why_nobody_adds_up_wha
             assert told in unescape(pages.get(path).text)
         assert "is not computed" not in pages.get("/tasks/all").text
 
+    # As if a newer version had created the earlier sum: the pages still open, and say what cannot be checked.
+    for call in (call for block in hospitals.chain.blocks for call in block.calls if "task/all-worth" in call.writes):
+        call.writes["task/all-worth"] = call.writes["task/all-worth"].replace(b"{", b'{"a":1,', 1)
+    (hospitals.folder / "later").mkdir()
+    with ServedPages(hospitals.chain, hospitals.folder / "later", organisation) as pages:
+        for path in ("/tasks/some", "/tasks/some/report"):
+            assert "is not computed: it cannot be checked whether some-worth reveals" in pages.get(path).text
+        assert "because a newer version has created all-worth" in pages.get("/tasks/all-worth/model").text
+
 
 def test_a_task_with_the_longest_id_runs_and_says_why_its_benefit_is_not_computed(hospitals):
     name = "x" * 63

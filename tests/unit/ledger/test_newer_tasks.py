@@ -1,13 +1,17 @@
 """A task that a newer version has created ends no job in another task, and blinds no privacy check."""
 
 import json
+from dataclasses import replace
 
 import pytest
 from organisations import ORGANISATIONS, TASK, task_specification
 
 from fabric_fl.ledger import FLLedger, LedgerFormatError
 from fabric_fl.ledger.masked_weights import MaskedTasks
+from fabric_fl.ledger.newer_tasks import read_listed
 from fabric_fl.reporting.nextstep import next_steps
+from fabric_fl.reporting.series_names import disclosure
+from fabric_fl.reporting.visibility import who_reads
 
 MASKED = {"masking": {"groups": 1}, "k": 3, "min_updates": 3}
 
@@ -73,5 +77,24 @@ def test_the_check_of_masked_sums_refuses_only_if_it_needs_the_newer_task(consor
     if is_masked:
         with pytest.raises(LedgerFormatError, match=r"whether task-1 reveals .* created newer: .* training\.warmup"):
             known.shown(task)
+        assert who_reads(task, known=known)[-1].startswith("it cannot be checked whether task-1 reveals")
+        assert disclosure(ledger, replace(task, trainers=(*task.trainers, "Org4MSP")), "next", ["Org4MSP"]) == ""
     else:
         assert known.shown(task) == ()
+
+
+@pytest.mark.parametrize("change", [{"sketch": 64}, {"schema": 2}])
+def test_the_check_needs_a_newer_task_that_only_a_third_one_connects_with_this_one(consortium, change):
+    """The sums of ABC and DEFG, less that of ABCDEF, are the update of G."""
+    consortium.create_task(**MASKED, scoring={"rule": "none"}, budget=0)
+    ledger = consortium.ledgers["Org1MSP"]
+    task, third, other = (
+        replace(ledger.task(TASK), id=names.lower(), trainers=tuple(names), k=len(names), min_updates=len(names))
+        for names in ("ABC", "ABCDEF", "DEFG")
+    )
+    newer = read_listed(other.to_json() | change)
+
+    assert [case.member for case in MaskedTasks(ledger, [third, other]).shown(task)] == ["G"]
+    assert MaskedTasks(ledger, [newer]).shown(task) == ()
+    with pytest.raises(LedgerFormatError, match=f"created defg: this version does not know its {next(iter(change))}"):
+        MaskedTasks(ledger, [third, newer]).shown(task)

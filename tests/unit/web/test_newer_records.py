@@ -6,10 +6,12 @@ import json
 import sqlite3
 
 import pytest
-from contract.contract_scenario import ORG1, ORG2, ORG3, TASK, Scenario
+from contract.contract_scenario import ORG1, ORG2, ORG3, TASK, Scenario, caller
 from mirrored import RecordedLedger, copy
+from specifications import specification
 
 from fabric_fl.web import queries
+from fabric_fl.web.task_form import judge
 from fl_chaincode.records import Settlement, Task
 
 NEW = "later"
@@ -92,7 +94,7 @@ def test_records_with_a_field_that_is_not_known_yet_are_shown_as_others_are(ledg
 
 
 def test_a_round_and_its_pay_are_shown_whose_records_have_a_field_that_is_not_known_yet(ledger, tmp_path):
-    usual, later = copy(ledger, tmp_path / "usual"), newer(copy(ledger, tmp_path / "later"), Task, Settlement)
+    usual, later = copy(ledger, tmp_path / "usual"), newer(copy(ledger, tmp_path / "later"), Settlement)
 
     with usual.reading() as before, later.reading() as after:
         for number in (1, 2, 3):
@@ -100,3 +102,17 @@ def test_a_round_and_its_pay_are_shown_whose_records_have_a_field_that_is_not_kn
             assert plain(shown) == plain(queries.round_report(before, TASK, number))
             assert shown.record[NEW] == ["new"]
         assert plain(queries.pay(after, TASK)) == plain(queries.pay(before, TASK))
+
+
+def test_the_form_rejects_a_masked_task_whose_sums_it_cannot_check_beside_a_newer_one(tmp_path):
+    scenario, masked = RecordedScenario(), {"masking": {"groups": 1}, "k": 3, "min_updates": 3, "budget": 0}
+    masked["scoring"] = {"rule": "none"}
+    scenario.create(**masked)
+    usual, later = copy(scenario.ledger, tmp_path / "usual"), newer(copy(scenario.ledger, tmp_path / "later"))
+
+    with usual.reading() as before, later.reading() as after:
+        assert judge(before, caller(ORG1), specification(id="next", **masked)).accepted
+        verdict = judge(after, caller(ORG1), specification(id="next", **masked))
+
+    assert not verdict.accepted
+    assert f"a newer version has created {TASK}: this version does not know its later" in verdict.message

@@ -1,6 +1,6 @@
 """Every allowed pair of a task's options and mishaps gives the oracle's models, keeps all tokens, and passes the audit.
 
-The ledger only says who was asked and who answered in each round. The oracle computes everything else.
+The ledger only gives the task, and says who answered in each round. The oracle computes everything else.
 """
 
 import random
@@ -21,6 +21,7 @@ from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.learning import describe_mlp
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.memory import MemoryLedger
+from fl_chaincode.specification import ALGORITHMS, RULES, SCORING, STEPS
 from hlf.gateway.errors import CommitStatusError, EvaluateError
 
 pytestmark = pytest.mark.soak
@@ -73,6 +74,20 @@ def covering(seed):
 
 def name_of(case):
     return "+".join(name if value is True else value for name, value in case.items() if value).replace(" ", "-")
+
+
+def options_of(task):
+    options = {
+        "algorithm": task.training.algorithm,
+        "server": task.server.step,
+        "rule": task.aggregation.rule,
+        "scoring": task.scoring.rule,
+        "masks": task.masking is not None,
+        "sampling": task.k < len(task.trainers),
+        "decay": task.training.decay == "0.7",
+        "own": task.own is not None,
+    }
+    return options if task.masking else options | {"sending": task.sending or "in two steps"}
 
 
 def examples(site, count):
@@ -219,6 +234,7 @@ def test_a_task_gives_the_oracles_models_keeps_all_tokens_and_passes_the_audit(c
     monkeypatch.setattr("fabric_fl.jobs.retry._LOOK_S", 0)
     trial = Trial(case, tmp_path, worker)
     task, ledger = trial.create(), trial.ledger
+    assert options_of(task).items() <= case.items()  # The oracle would follow a task that has lost an option.
 
     results = trial.run()
 
@@ -247,6 +263,11 @@ def test_a_task_gives_the_oracles_models_keeps_all_tokens_and_passes_the_audit(c
 
     replay = replay_task(ledger, BlobReader(BlobStore(tmp_path / "auditor"), trial.stores), TASK, tmp_path / "replay")
     assert replay.identical, replay
+
+
+def test_the_options_are_all_that_the_contract_knows():
+    known = {"algorithm": (None, *ALGORITHMS), "server": STEPS, "rule": RULES, "scoring": SCORING}
+    assert {name: set(OPTIONS[name]) for name in known} == {name: set(values) for name, values in known.items()}
 
 
 @pytest.mark.parametrize("pair", FORBIDDEN, ids=lambda pair: name_of(dict(pair)))

@@ -3,6 +3,8 @@
 import pytest
 from organisations import ORGANISATIONS, TASK, Consortium, specification, task_specification
 
+from fabric_fl.blobs import BlobUnavailableError
+from fabric_fl.jobs.scaffold import Scaffold
 from fabric_fl.ledger import FLLedger, LedgerRefused
 
 TRAINING = specification()["training"] | {"algorithm": "scaffold"}
@@ -67,3 +69,28 @@ def test_deleting_models_past_the_horizon_does_not_change_the_corrections(tmp_pa
 
     assert digests[0] == digests[1]
     assert not [notice for notice in told if "was deleted" in notice]
+
+
+@pytest.mark.parametrize("is_away", [True, False], ids=["store-away", "not-yet-published"])
+def test_a_model_that_is_briefly_unavailable_does_not_change_the_corrections(tmp_path, worker, monkeypatch, is_away):
+    mean_update, failed, digests = Scaffold._mean_update, set(), []
+
+    def unavailable(_):
+        raise BlobUnavailableError("0" * 64, {"Org2MSP": "FL-BLOB-UNREACHABLE"}, away=is_away)
+
+    def failing_once(scaffold, model):
+        with pytest.MonkeyPatch.context() as patch:
+            if model.j == 1 and scaffold not in failed:
+                failed.add(scaffold)
+                patch.setattr(scaffold._part.models, "read", unavailable)
+            return mean_update(scaffold, model)
+
+    for name, function in (("steady", mean_update), ("interrupted", failing_once)):
+        monkeypatch.setattr(Scaffold, "_mean_update", function)
+        consortium = Consortium(tmp_path / name, worker=worker)
+        consortium.create_task(**UNPAID, rounds=2, k=3, min_updates=3, patience_s=300)
+        consortium.run()
+        digests.append(consortium.ledgers["Org1MSP"].latest_model(TASK).digest)
+
+    assert len(failed) == 3
+    assert digests[0] == digests[1]

@@ -258,18 +258,25 @@ class CrossingSpec(Value):
     v: int
 
 
+STOP_RULE = 2
+"""The version of the stop rule that reads a metric's digits; see metric_digits.py."""
+
+
 @dataclass(frozen=True)
 class StopSpec(Value):
     """When a task ends before its maximum of rounds, judged by the opened metrics of its models: see stopping.py.
 
-    ``{"metric", "direction": "min" | "max", "target": int | null, "patience": int | null, "min_delta": int}``
+    ``{"metric", "direction": "min" | "max", "target": int | null, "patience": int | null, "min_delta": int, "v": 2}``
     """
+
+    ABSENT = ("v",)
 
     metric: str  # the name under which validators open it, such as "loss"
     direction: str  # whether less of it is better, or more
     target: int | None  # stop when a model is at least as good
     patience: int | None  # stop when so many models in a row have not been better than the best one before
     min_delta: int  # by less than this a model is not better
+    v: int | None = None  # without it, only millionths are compared
 
 
 @dataclass(frozen=True)

@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 
 from fl_chaincode.records import Head, StopSpec
 from fl_chaincode.training.early_stopping import judge
+from fl_chaincode.training.metric_digits import CAP, packed
 
 TARGET = {"metric": "loss", "direction": "min", "target": 50}
 PATIENCE = {"metric": "loss", "direction": "min", "patience": 2, "min_delta": 5}
@@ -51,6 +52,18 @@ def test_a_target_that_model_2_reaches_ends_the_task_in_the_transaction_that_com
     assert scenario.all_tokens() == (900, 900)
     # of three shares of 100 each has 33, the odd one goes to the first; the other six are the sponsor's again
     assert [scenario.balance(organisation) for organisation in scenario.organisations] == [102 + 600, 99, 99]
+
+
+@pytest.mark.parametrize(("version", "best"), [({}, 1), ({"v": 2}, 2)])
+def test_only_a_rule_with_a_version_reads_digits(version, best, monkeypatch):
+    scenario = Scenario()
+    falling = {number: {"loss": CAP, "loss.digits": packed((9 - number) * 10**6, 10)} for number in range(4)}
+    monkeypatch.setattr(scenario, "metrics_of", lambda _who, number: falling[number])
+    scenario.create(rounds=9, stop=PATIENCE | version)
+    for number in (1, 2, 3):
+        play(scenario, number, CAP)
+
+    assert scenario.head()["best_j"] == best
 
 
 def test_a_settlement_of_its_own_ends_the_task_with_the_round_that_runs():

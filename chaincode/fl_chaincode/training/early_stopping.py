@@ -7,7 +7,7 @@ order of their numbers, each as soon as it and all before it are settled:
 - `patience`: it is the patience-th in a row that is not better than the best before it by at least `min_delta` (and by
   at least 1). A model whose metric nobody opened is not better.
 
-A metric that was opened with its digits (metric_digits.py) is compared by these, and any gain counts as at least 1.
+A rule with `v` compares a metric by its digits (metric_digits.py) if they were opened; any gain then counts.
 
 When it takes effect: openings ride along with later rounds, so the judgement on model j falls when its round is
 settled, usually in the transaction that commits model j + 1 or j + 2. A task that is to stop opens no further round: it
@@ -43,7 +43,7 @@ def advance(state: KeyReader, task: Task, head: Head, settlements: Sequence[Sett
         if settled is None:
             break
         metric, exact = task.stop.metric, None
-        if metric + SUFFIX in settled.metrics:
+        if task.stop.v is not None and metric + SUFFIX in settled.metrics:
             best = head.best_j and (fresh.get(head.best_j) or _settled(state, head, head.best_j))
             exact = value_of(settled.metrics, metric), value_of(best.metrics, metric) if best else None
         head = judge(task.stop, head, j, settled.metrics.get(metric), exact)

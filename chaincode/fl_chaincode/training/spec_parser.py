@@ -18,6 +18,7 @@ from fl_chaincode.specification import (
     SCORING,
     SETTINGS,
     STEPS,
+    STOP_RULE,
     AggregationSpec,
     CrossingSpec,
     Decimal,
@@ -284,6 +285,7 @@ def _stop(what: str, value: Any) -> StopSpec:
             target=fields.take("target", args.nullable(_INTEGER)) if "target" in fields else None,
             patience=fields.take("patience", args.nullable(_PATIENCE)) if "patience" in fields else None,
             min_delta=fields.integer("min_delta", 0) if "min_delta" in fields else 0,
+            v=fields.integer("v", STOP_RULE, STOP_RULE) if "v" in fields else None,
         )
 
 

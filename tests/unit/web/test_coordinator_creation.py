@@ -253,7 +253,7 @@ EVERY_FIELD = {
     "budget": 50,
     "horizon_rounds": 7,
     "purpose": "sepsis",
-    "stop": {"metric": "auc", "direction": "max", "target": 950_000, "patience": 4, "min_delta": 1000},
+    "stop": {"metric": "auc", "direction": "max", "target": 950_000, "patience": 4, "min_delta": 1000, "v": 2},
     "start": "joined",
     "masking": {"groups": 1, "v": 2},
     "metrics": ["auc", "recall.each"],

@@ -13,7 +13,6 @@ import subprocess
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
-from functools import partial
 from importlib import import_module
 from pathlib import Path
 from types import SimpleNamespace
@@ -75,7 +74,8 @@ def end() -> None:
 def _compiled_quietly(computation: Any) -> Any:
     """Compile a computation as TFF does, but name the processor to its graph optimizer.
 
-    Otherwise the optimizer looks for devices each time, and reports that on standard error.
+    Otherwise the optimizer looks for devices each time, and reports that on standard error. What the program compiles
+    in other threads meanwhile is optimised as usual.
     """
     caller = federated("core.environments.tensorflow_backend.graph_optimizations")
     device = import_module("tensorflow.core.protobuf.device_properties_pb2").NamedDevice(
@@ -83,8 +83,13 @@ def _compiled_quietly(computation: Any) -> Any:
     )
     cluster = import_module("tensorflow.python.grappler.cluster").Cluster(devices=[device])
     with _compiling:
-        usual = caller.tf_optimizer
-        caller.tf_optimizer = SimpleNamespace(OptimizeGraph=partial(usual.OptimizeGraph, cluster=cluster))
+        usual, thread = caller.tf_optimizer, threading.get_ident()
+
+        def optimize(*arguments: Any, **options: Any) -> Any:
+            own = {"cluster": cluster} if threading.get_ident() == thread else {}
+            return usual.OptimizeGraph(*arguments, **(own | options))
+
+        caller.tf_optimizer = SimpleNamespace(OptimizeGraph=optimize)
         try:
             return federated("core.backends.native").desugar_and_transform_to_native(computation)
         finally:

@@ -11,6 +11,7 @@ import os
 import platform
 import signal
 import sys
+import traceback
 import warnings
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -58,16 +59,20 @@ def _keep_logging_unconfigured() -> None:
     """Stop TFF's messages from configuring the program's logging, as absl does even for those that it then drops.
 
     Every later warning would begin with `WARNING:` and a logger's name, and the program's own `basicConfig` would fail.
+    The program's own messages take absl's usual way, and so do TFF's if the program has asked for more of them.
     """
     absl = importlib.import_module("absl.logging")
-    log = absl.log
+    log, logger = absl.log, absl.get_absl_logger()
 
     def unobtrusive(level: int, message: object, *arguments: object, **options: Any) -> None:
-        if logging.root.handlers:
+        modules = (frame.f_globals.get("__name__", "") for frame, _ in traceback.walk_stack(sys._getframe(1)))
+        caller = next((name for name in modules if name != absl.__name__), "").partition(".")[0]
+        if logging.root.handlers or caller not in (_FEDERATED, "tensorflow") or logger.isEnabledFor(logging.INFO):
             log(level, message, *arguments, **options)
         else:
-            absl.get_absl_logger().log(absl.converter.absl_to_standard(level), message, *arguments, **options)
+            logger.log(absl.converter.absl_to_standard(level), message, *arguments, **options)
 
+    logger.register_frame_to_skip(__file__, unobtrusive.__name__)  # A record names the line that has logged it.
     vars(absl)["log"] = unobtrusive
 
 

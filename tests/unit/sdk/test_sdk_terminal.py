@@ -21,11 +21,23 @@ def test_a_warning_of_several_organisations_is_one_plain_line(monkeypatch, capsy
 
 
 @pytest.mark.tff
-def test_messages_of_tensorflow_federated_do_not_configure_logging(monkeypatch):
+def test_messages_of_tensorflow_federated_do_not_configure_logging(monkeypatch, capsys):
     libraries()
     from absl import logging as absl
 
     monkeypatch.setattr(logging.root, "handlers", [])
-    absl.info("Adding default num_examples metric to model")
-
+    exec("absl.info('Adding a metric')", {"__name__": "tensorflow_federated.python.learning", "absl": absl})
     assert not logging.root.handlers
+
+    absl.warning("The program's own message.")
+    assert capsys.readouterr().err == "WARNING:absl:The program's own message.\n"
+
+
+@pytest.mark.tff
+def test_a_message_to_absl_names_the_function_that_has_logged_it(caplog):
+    libraries()
+    from absl import logging as absl
+
+    absl.warning("The program's own message.")
+
+    assert caplog.records[-1].pathname == __file__

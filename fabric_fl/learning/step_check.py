@@ -37,16 +37,10 @@ def require_same_steps(what: str, names: Sequence[str], start: Sequence[Array], 
     Raises:
         ModelError: It names the weights that differ (FL-MODEL-OPTION).
     """
-    expected, actual = own(start), rebuilt(start)
-    with np.errstate(all="ignore"):  # Enlarged weights may overflow; what is not finite is not compared.
-        moves = [_largest(abs(after - before)) for after, before in zip(expected, start, strict=True)]
-        # A gradient that is 0 in theory is rounding noise, which is small only beside the other gradients.
-        differing = [
-            name
-            for name, before, mine, theirs, move in zip(names, start, expected, actual, moves, strict=True)
-            if _largest(abs(mine - theirs) - _ROUNDING * abs(before)) > 1e-3 * move + 1e-5 * max(moves)
-        ]
-    if differing:
+    expected = own(start)
+    differing = _differing(names, start, expected, rebuilt(start))
+    # A model that draws from a random generator of its own differs even from itself, which shows no loss.
+    if differing and not _differing(names, start, expected, own(start)):
         more = f" and {len(differing) - _SHOWN} more" if len(differing) > _SHOWN else ""
         raise ModelError(
             f"{what} has something that this task would lose: a training step with your objects gives other weights "
@@ -54,6 +48,20 @@ def require_same_steps(what: str, names: Sequence[str], start: Sequence[Array], 
             code="FL-MODEL-OPTION",
             remedy="Remove what acts on these weights. To train only some weights, freeze the others in the model.",
         )
+
+
+def _differing(
+    names: Sequence[str], start: Sequence[Array], expected: Sequence[Array], actual: Sequence[Array]
+) -> list[str]:
+    """Return the names of the weights in which two steps from the same start differ by more than rounding."""
+    with np.errstate(all="ignore"):  # Enlarged weights may overflow; what is not finite is not compared.
+        moves = [_largest(abs(after - before)) for after, before in zip(expected, start, strict=True)]
+        # A gradient that is 0 in theory is rounding noise, which is small only beside the other gradients.
+        return [
+            name
+            for name, before, mine, theirs, move in zip(names, start, expected, actual, moves, strict=True)
+            if _largest(abs(mine - theirs) - _ROUNDING * abs(before)) > 1e-3 * move + 1e-5 * max(moves)
+        ]
 
 
 def enlarged(weights: Sequence[Array], factor: float) -> list[Array]:

@@ -9,6 +9,7 @@ import pytest
 from network_in_memory import NAMES, network_in_memory
 
 from fabric_fl.learning import ModelError
+from fabric_fl.learning.step_check import MODEL, require_same_steps
 from fabric_fl.learning.tff.runtime import tensorflow
 
 pytestmark = pytest.mark.tff
@@ -44,6 +45,17 @@ def test_what_a_task_keeps_is_compared_and_accepted(caplog):
         keras_steps.drafted(model, **fields)
 
     assert "not compared" not in caplog.text
+
+
+def test_a_model_with_a_random_generator_of_its_own_is_accepted():
+    random = np.random.default_rng(0)
+
+    def step(start):
+        return [start[0] + random.normal(size=3)]
+
+    require_same_steps(MODEL, ["weight"], [np.ones(3)], step, step)
+    with pytest.raises(ModelError, match="would lose"):
+        require_same_steps(MODEL, ["weight"], [np.ones(3)], lambda start: [start[0] + 1], step)
 
 
 def test_a_constraint_holds_as_in_keras_and_the_result_is_compiled(tmp_path):

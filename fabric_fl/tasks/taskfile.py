@@ -37,7 +37,7 @@ from fabric_fl.tasks.dp_calibration import read_privacy
 from fabric_fl.tasks.taskfields import FIELDS, LEDGER_NAMES, NO_RULE, RECOMMENDED_SCORING, with_defaults
 from fabric_fl.tasks.taskgroup import CURVES
 from fabric_fl.tasks.training_checks import require_measured, require_own_layers, require_training
-from fabric_fl.tasks.warm_start import Fetch, earlier_model, names_earlier_model
+from fabric_fl.tasks.warm_start import Fetch, earlier_model, exists, names_earlier_model
 from fl_chaincode.records import Task
 from fl_chaincode.specification import AggregationSpec, Decimal, Fraction, ServerSpec, TrainingSpec, fields_of
 from hlf.osutil.strictyaml import Field, load, loads
@@ -146,8 +146,6 @@ def read_task(
     described: ModelDescription | None = None,
     scoring: Mapping[str, Any] | None = None,
     fetch: Fetch | None = None,
-    *,
-    inherits: bool = True,
 ) -> TaskDraft:
     """Check the fields of a task, as `read_task_file` describes them.
 
@@ -157,12 +155,33 @@ def read_task(
         described: The model, if a program brings it in place of the field `model`.
         scoring: The default for `scoring`, if it is not that of task files.
         fetch: Fetches the model of an earlier task.
-        inherits: Whether a task that continues another takes over its settings.
 
     Raises:
         TaskFileError: It names the field.
     """
     fields = root.mapping(_REQUIRED, (*_OPTIONAL, *LEDGER_NAMES.values()))
+    read = partial(_read_task, fields, root, path, described, scoring, fetch)
+    try:
+        return read(inherits=True)
+    except TaskFileError:
+        if not names_earlier_model(fields.get("model")) or not exists(str(fields["id"].plain()), fetch):
+            raise
+    draft = read(inherits=False)  # An earlier version may have created it, with fields that exclude inherited ones.
+    return replace(draft, defaults=draft.defaults | {"sending"})
+
+
+def _read_task(
+    fields: Mapping[str, Field],
+    root: Field,
+    path: Path,
+    described: ModelDescription | None,
+    scoring: Mapping[str, Any] | None,
+    fetch: Fetch | None,
+    *,
+    inherits: bool,
+) -> TaskDraft:
+    """Do what `read_task` describes. `inherits` says whether a task that continues another takes its settings."""
+    as_written = fields
     for name, ledger_name in LEDGER_NAMES.items():
         if name in fields and ledger_name in fields:
             raise fields[ledger_name].error(f"leave it out: it is the earlier name of `{name}`")
@@ -192,8 +211,11 @@ def read_task(
         given["start"] = _START[fields["start"].string("|".join(_START), " or ".join(_START))]
     if "sending" in fields and fields["sending"].string("sealed|in two steps", "sealed or in two steps") != "sealed":
         del given["sending"]
+        turned_off.append("sending")
     if "worth" in fields and (fields["worth"].is_text("none") or not fields["worth"].boolean()):  # as on the ledger
         given["worth"] = "none"
+    elif "worth" in fields:
+        turned_off.append("worth")
     trainers = sum(1 for _ in fields["trainers"].sequence())
     terms = _terms(fields, path)
     if "policy" in fields:
@@ -209,7 +231,8 @@ def read_task(
         if inherits:
             from fabric_fl.tasks.inheritance import inherited
 
-            earlier, uninherited = task, partial(read_task, root, path, None, scoring, fetch, inherits=False)
+            earlier = task
+            uninherited = partial(_read_task, as_written, root, path, None, scoring, fetch, inherits=False)
             completed = inherited(earlier, given, turned_off)
             given, taken = completed, completed.keys() - given.keys()
     usual = _MODEL if terms is None or terms.crossing is None else _CROSSED

@@ -33,6 +33,14 @@ def fetch_model(ledger: FLLedger, reader: BlobReader, task: str, number: int | N
     return CommittedModel(record, chosen, models.record(chosen).digest, models.read(chosen))
 
 
+def exists(task: str, fetch: Fetch | None) -> bool:
+    """Return whether a task exists, as far as fetching its initial model shows."""
+    try:
+        return fetch is not None and fetch(task, 0) is not None
+    except FabricFLError:
+        return False
+
+
 def names_earlier_model(model: Field | None) -> bool:
     """Return whether a task's field `model` has `from`."""
     return model is not None and model.is_mapping and "from" in dict(model.named(r".+", "the name of a field"))

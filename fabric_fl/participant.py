@@ -628,7 +628,7 @@ class Participant:
         def show(newest: Mapping[str, float]) -> None:
             self._member.logged = newest
 
-        return Site(record.name, LocalMetrics(self._member.private, task, show))
+        return Site(record.name, LocalMetrics(self._member.private, task, show), self._member.holdouts)
 
     def _add_local_metrics(self, task: Task, rows: list[dict[str, Any]]) -> None:
         if task.model.kind == TORCH or kind_of(task.model.kind).own_code:  # Only these tasks can have a `fit`.

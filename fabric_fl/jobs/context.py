@@ -20,7 +20,9 @@ from fabric_fl.jobs.privacy_budget import Spending, SpentFile
 from fabric_fl.jobs.retry import LedgerOutage
 from fabric_fl.jobs.wait_notices import Listener
 from fabric_fl.learning import Trainer, TrainingTask
+from fabric_fl.learning.datasets.holdout import HoldoutMemory
 from fabric_fl.learning.disclosure.rules import OwnRules
+from fabric_fl.learning.no_data import NoData
 from fabric_fl.learning.personalisation import OwnLayers, with_own_layers
 from fabric_fl.learning.registry import require_kind, trainer_in
 from fabric_fl.learning.trainer import abilities
@@ -99,6 +101,7 @@ class OrganisationContext:
         self.reader = BlobReader(self.store, self.others, self.msp_id)
         self.spending = Spending(self.msp_id, self.ledger, self.spent, self.notify)
         self.outage = LedgerOutage(self.ledger, self.notify)
+        self.holdouts = HoldoutMemory(self.private)
         self._sharers: list[str] = []
         self.use(self.trainer)
 
@@ -110,6 +113,10 @@ class OrganisationContext:
     def use(self, trainer: Trainer) -> None:
         """Train with this trainer from now on, under the organisation's rules."""
         self.trainer = trainer
+        if not isinstance(trainer, NoData):
+            self.holdouts.begin()
+        if (hold_out := abilities(trainer).hold_out_as_before) is not None:
+            hold_out(self.holdouts)
         if (keep_in := abilities(trainer).keep_in) is not None:
             keep_in(self.private / ".training")  # no task has such an id
         if self.table is not None:

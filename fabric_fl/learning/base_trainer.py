@@ -12,7 +12,7 @@ from fabric_fl.data import ReadingOptions
 from fabric_fl.data.sources import is_table
 from fabric_fl.data.values import Mask
 from fabric_fl.learning.datasets.examples import checked_class_weight
-from fabric_fl.learning.datasets.holdout import Share
+from fabric_fl.learning.datasets.holdout import HoldoutMemory, Share
 from fabric_fl.learning.datasets.packed import opened
 from fabric_fl.learning.disclosure.example_filter import Held, Parts
 from fabric_fl.learning.errors import DataError
@@ -41,6 +41,8 @@ class BaseTrainer(ABC):
     _class_weight: Mapping[int, float] | None = None  # A subclass sets it before it calls `__init__`.
     _terms: str | None = None  # in which the table was read
     _selected: tuple[Held, Held] | None = None  # all examples, and those that train
+    _share: Share | None = None
+    _unsplit: Any = None  # All examples, while their split may still depend on the organisation's memory.
 
     def __init__(self, data: Any, holdout: Any, reading: ReadingOptions | None) -> None:
         self._class_weight = checked_class_weight(self._class_weight)
@@ -57,10 +59,22 @@ class BaseTrainer(ABC):
         if share is None:
             self._hold(data, holdout)
             return
-        self._data, self._holdout = self._to_train_on(data).split(share)
+        self._share = share
+        self._split(self._to_train_on(data), share)
+
+    def hold_out_as_before(self, memory: HoldoutMemory) -> None:
+        """Split equal examples as the memory of the first organisation that uses this trainer requires."""
+        if self._share is not None and self._share.memory is None:
+            self._share.memory = memory
+            if self._unsplit is not None:
+                self._split(self._unsplit, self._share)
+
+    def _split(self, examples: Any, share: Share) -> None:
+        self._data, self._holdout = examples.split(share)
+        self._unsplit = examples if share.has_repetitions and share.memory is None else None
         if self._data is None:
             raise share.leaves_nothing(is_held_out=False)
-        if self._holdout is None:
+        if self._holdout is None and self._unsplit is None:
             logger.warning("%s, so this organisation gives no scores", share.leaves_nothing(is_held_out=True).message)
 
     @abstractmethod

@@ -25,6 +25,7 @@ from fl_chaincode.records import PrivacySpec, Task
 
 if TYPE_CHECKING:
     from fabric_fl.learning.datasets.convert import Array
+    from fabric_fl.learning.datasets.holdout import HoldoutMemory
     from fabric_fl.tabular.local_table import OwnTable
 
 _DIGITS = Context(prec=12)
@@ -251,6 +252,9 @@ class OptionalMethods(Protocol):
     def keep_in(self, private: Path) -> None:
         """Write files of training below this folder from now on, and remove there what killed processes have left."""
 
+    def hold_out_as_before(self, memory: HoldoutMemory) -> None:
+        """Choose a share of the data with the organisation's memory of the equal records that it has held out."""
+
     def stay_in_process(self) -> None:
         """Train without starting other processes from now on, which may change the last bits.
 
@@ -291,6 +295,7 @@ class Abilities:
     holdout_examples: Callable[[TrainingTask, ModelBlob], int] | None
     together: Callable[[str], AbstractContextManager[bool]] | None
     keep_in: Callable[[Path], None] | None
+    hold_out_as_before: Callable[[HoldoutMemory], None] | None
     stay_in_process: Callable[[], None] | None
 
 

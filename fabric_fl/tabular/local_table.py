@@ -21,7 +21,7 @@ from fabric_fl.data.subject_ids import HIGHEST
 from fabric_fl.data.values import Integers, Mask, missing_in
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import Examples
-from fabric_fl.learning.datasets.holdout import Share
+from fabric_fl.learning.datasets.holdout import HoldoutMemory, Share
 from fabric_fl.learning.datasets.lazy_array import Rows
 from fabric_fl.learning.disclosure.rules import OwnRules
 from fabric_fl.learning.errors import DataError
@@ -45,13 +45,14 @@ class OwnTable:
 
     Args:
         data: A file, a DataFrame, or a database cursor after its query.
-        holdout: Another table, or a share of this one: of equal records all are on one side, also after a new export,
-            and so are all records of one patient or machine where the schema names a `group`.
+        holdout: Another table, or a share of this one: a held-out record stays held out after a new export, and so do
+            all records of one patient or machine where the schema names a `group`.
         reading: What the file leaves open.
 
     Attributes:
         rules: What the organisation asks of studies.
         first: By which schemas it has held out records before; None where nobody remembers.
+        memory: Which equal records it has held out before; None where nobody remembers.
     """
 
     def __init__(self, data: Any, holdout: Any = None, reading: ReadingOptions | None = None) -> None:
@@ -62,6 +63,7 @@ class OwnTable:
         self.reading = reading
         self.rules = OwnRules()
         self.first: FirstSchemas | None = None
+        self.memory: HoldoutMemory | None = None
         self._schema: Schema | None = None
         self._whole: Table | None = None
         self._numbers: dict[str, tuple[int, Integers] | None] = {}
@@ -70,7 +72,7 @@ class OwnTable:
     def belongs_to(self, private: Path, rules: OwnRules | None) -> None:
         """Apply an organisation's rules, and remember in its private folder which records were held out."""
         self.rules = rules or self.rules
-        self.first = FirstSchemas(private)
+        self.first, self.memory = FirstSchemas(private), HoldoutMemory(private)
 
     @property
     def source(self) -> tuple[Any, Any]:
@@ -196,7 +198,7 @@ class OwnTable:
             return self._whole, None
         if self._parts is None:
             if isinstance(self._holdout, float):
-                kept = _chosen(self._as_first_read(self._whole), self._holdout)
+                kept = _chosen(self._as_first_read(self._whole), Share(self._holdout, self.memory))
                 self._parts = self._whole.take(~kept), self._whole.take(kept)
             else:
                 other = None if self._holdout is None else read_table(self._holdout, schema, self.reading)
@@ -263,7 +265,7 @@ class _Inputs:
         return self._terms.inputs(self._table.take(chosen).in_memory())
 
 
-def _chosen(table: Table, share: float) -> Mask:
+def _chosen(table: Table, share: Share) -> Mask:
     """Choose records by their patient or machine where that is known, and others by a hash of what they say.
 
     Raises:
@@ -271,7 +273,7 @@ def _chosen(table: Table, share: float) -> Mask:
     """
     if table.groups is None:
         return _chosen_alone(table, share)
-    chosen = table.groups < int(share * HIGHEST)
+    chosen = table.groups < int(share.value * HIGHEST)
     alone = table.groups == missing_in(table.groups)
     if alone.any():
         chosen[alone] = _chosen_alone(table.take(alone), share)
@@ -289,7 +291,7 @@ def _chosen(table: Table, share: float) -> Mask:
     return np.asarray(chosen)
 
 
-def _chosen_alone(table: Table, share: float) -> Mask:
+def _chosen_alone(table: Table, share: Share) -> Mask:
     """Choose records by a hash of what they say."""
     is_target = np.array([column.name == table.schema.target for column in table.schema.columns])
     rows = (_comparable(stretch) for stretch in table.stretches())
@@ -298,7 +300,7 @@ def _chosen_alone(table: Table, share: float) -> Mask:
         np.dtype((np.uint64, 2)),
         len(table),
     )
-    return Share(share).by_hashes(hashes[:, 0], hashes[:, 1])
+    return share.by_hashes(hashes[:, 0], hashes[:, 1])
 
 
 def _hashes(rows: Array) -> list[int]:

@@ -15,6 +15,7 @@ from fabric_fl.data.linked_schema import Crossing
 from fabric_fl.data.quality.smallgroups import SmallGroup, small_groups
 from fabric_fl.data.reader import unread_headers
 from fabric_fl.learning import DataError
+from fabric_fl.learning.datasets.holdout import HoldoutMemory
 from fabric_fl.learning.disclosure.rules import OwnRules
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.display_names import capitalised, listed
@@ -77,6 +78,7 @@ def leaving(
     is_counting, planned = task.model.kind == COUNTS, kind_of(planned_kind(task))
     table = OwnTable(file, holdout if planned.holds_out else None, reading)
     table.rules = OwnRules(settings.least, settings.alone, settings.copies)
+    table.memory = HoldoutMemory(private)
     if terms.crossing is not None:
         return _linked(terms, terms.crossing, table, file, settings.msp_id)
     if is_counting:

@@ -6,31 +6,103 @@ import hashlib
 import logging
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
 
 import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import DataError
+from hlf.osutil.atomic_write import PRIVATE, write_whole
 
 logger = logging.getLogger(__name__)
 
 Hashes = npt.NDArray[np.uint64]
 
+_REMEDY = "split the data yourself, and pass the held-out part as `holdout`."
+_DIVIDED = (
+    "Few of the records differ, so equal ones are divided between training and the holdout. If they are copies of "
+    f"each other, {_REMEDY}"
+)
+_TOGETHER = (
+    "Few of the records differ, so the holdout may be far from its share, and may take whole outcomes from training. "
+    f"Equal records stay together, because an earlier version may have held them out. To change that, {_REMEDY}"
+)
+_EARLIER_WORK = (".holdouts", "*/horizon.json", "*/masking.json", "*/*/update.json", "*/*/scores-*.json")
+"""What a private folder has once its organisation has used its data in a task."""
 
-@dataclass(frozen=True)
+
+class HoldoutMemory:
+    """What an organisation must remember of equal records, so that those which were held out stay held out.
+
+    Args:
+        private: Its private folder.
+    """
+
+    def __init__(self, private: Path) -> None:
+        self._private = private
+        self._rule = private / ".equal-records"  # No task has such an ID.
+
+    def may_divide(self) -> bool:
+        """Return whether equal records may be divided: not if an earlier version has worked in this folder."""
+        try:
+            return self._rule.read_bytes() == b"divided"
+        except OSError:
+            return not any(any(self._private.glob(pattern)) for pattern in _EARLIER_WORK)
+
+    def begin(self) -> None:
+        """Record what `may_divide` returns, before a job leaves the same files as an earlier version would."""
+        with suppress(OSError):  # The job reports a folder that cannot be written.
+            if not self._rule.exists():
+                self._write(self._rule, b"divided" if self.may_divide() else b"together")
+
+    def with_earlier(self, share: float, repetitions: Hashes, held: npt.NDArray[np.bool_]) -> npt.NDArray[np.bool_]:
+        """Return which repetitions are held out now or were before with this share, and remember them.
+
+        Whether few records differ can change as data grow, and with it the side that a repetition would get.
+
+        Raises:
+            DataError: The private folder cannot be read or written.
+        """
+        file = self._private / f".equal-records-{share}"
+        try:
+            earlier = np.frombuffer(file.read_bytes() if file.exists() else b"", "<u8")
+            known = np.isin(repetitions, earlier)
+            if (held & ~known).any():
+                self._write(file, np.union1d(earlier, repetitions[held]).astype("<u8").tobytes())
+        except OSError as error:
+            raise DataError(
+                f"the held-out records cannot be remembered in {file}: {error.strerror}",
+                code="FL-DATA-HOLDOUT",
+                remedy="Free some space, or let this process read and write there.",
+            ) from error
+        return np.asarray(held | known)
+
+    def _write(self, file: Path, content: bytes) -> None:
+        self._private.mkdir(parents=True, exist_ok=True, mode=0o700)
+        write_whole(file, content, mode=PRIVATE, durable=True)
+
+
+@dataclass
 class Share:
     """A share such as 0.2.
 
     A hash of each example decides its side. So equal examples are on one side, and an example stays on its side when
     others are added or the order changes. Only if few examples differ are equal ones divided, as `by_hashes` explains.
 
+    Attributes:
+        memory: That of the organisation. Without it, equal examples always stay together.
+        has_repetitions: Whether it has met equal examples, for which `memory` matters.
+
     Raises:
         DataError: It is not between 0 and 1.
     """
 
     value: float
+    memory: HoldoutMemory | None = None
+    has_repetitions: bool = field(default=False, init=False)
 
     def __post_init__(self) -> None:
         if not 0 < self.value < 1:
@@ -56,20 +128,21 @@ class Share:
 
         Among data of categories or counts, different people have equal examples. Holding all of them out would remove
         one outcome of one kind of person from training. So there, each repetition is hashed with its running number.
-        More examples then never lower the number of each kind that is held out.
         """
+        limit = np.uint64(int(self.value * 2**64))
+        held = np.asarray(whole < limit)
+        is_repeated = np.ones(len(whole), np.bool_)
+        is_repeated[np.unique(whole, return_index=True)[1]] = False
+        self.has_repetitions |= bool(is_repeated.any())
+        if self.memory is None or not is_repeated.any():
+            return held
+        numbered = np.fromiter(_numbered(whole[is_repeated]), np.uint64)
         if _few_differ(whole, features):
-            logger.warning(
-                "Few of the records differ, so equal ones are divided between training and the holdout. If they are "
-                "copies of each other, split the data yourself, and pass the held-out part as `holdout`."
-            )
-            seen: Counter[int] = Counter()
-            whole = whole.copy()
-            for place, hash_ in enumerate(whole.tolist()):
-                if seen[hash_]:
-                    whole[place] = _number(hashlib.sha256(f"{hash_}/{seen[hash_]}".encode()).digest())
-                seen[hash_] += 1
-        return np.asarray(whole < np.uint64(int(self.value * 2**64)))
+            if self.memory.may_divide():
+                held[is_repeated] = numbered < limit
+            logger.warning(_DIVIDED if self.memory.may_divide() else _TOGETHER)
+        held[is_repeated] = self.memory.with_earlier(self.value, numbered, held[is_repeated])
+        return held
 
     def leaves_nothing(self, *, is_held_out: bool) -> DataError:
         """Return the error for a side of the share that has no examples."""
@@ -101,3 +174,11 @@ def _few_differ(whole: Hashes, features: Hashes) -> bool:
     # Copies have the same label. Equal features with different labels are different people.
     _, kind, labels = np.unique(features[first], return_inverse=True, return_counts=True)
     return 2 * len(counts) <= len(whole) and 10 * int(counts[labels[kind] > 1].sum()) > len(whole)
+
+
+def _numbered(repetitions: Hashes) -> Iterator[int]:
+    """Yield a hash of each repetition with its running number among the equal ones."""
+    seen: Counter[int] = Counter()
+    for hash_ in repetitions.tolist():
+        seen[hash_] += 1
+        yield _number(hashlib.sha256(f"{hash_}/{seen[hash_]}".encode()).digest())

@@ -55,7 +55,7 @@ class FitTrainer(OwnCodeTrainer):
         _require_arguments(task, holdout, model, fit, evaluate, examples)
         self._is_share = isinstance(holdout, Real)
         if self._is_share:
-            share = Share(float(holdout))
+            share = Share(float(holdout), site.holdouts)
             data, holdout = split(data, share)
             if holdout is None:
                 logger.warning("%s, so %s gives no scores", share.leaves_nothing(is_held_out=True).message, site.name)

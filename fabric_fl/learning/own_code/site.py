@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 
+from fabric_fl.learning.datasets.holdout import HoldoutMemory
 from fabric_fl.learning.own_code.local_metrics import LocalMetrics
 
 
@@ -16,10 +17,12 @@ class Site:
     Attributes:
         name: Its registered name.
         metrics: Where it keeps the metrics that it does not send.
+        holdouts: Its memory of the equal records that it has held out.
     """
 
     name: str
     metrics: LocalMetrics
+    holdouts: HoldoutMemory | None = None
 
     @contextmanager
     def calling(self, function: str) -> Iterator[None]:

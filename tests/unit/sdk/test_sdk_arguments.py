@@ -6,8 +6,11 @@ import pytest
 from network_in_memory import NAMES, network_in_memory
 
 from fabric_fl import FabricFLError
+from fabric_fl.data.schema import Number, Schema
 from fabric_fl.learning import describe_mlp
-from fabric_fl.learning.datasets.holdout import Share, hashes_of
+from fabric_fl.learning.datasets.examples import Examples
+from fabric_fl.learning.datasets.holdout import HoldoutMemory, Share, hashes_of
+from fabric_fl.tabular.local_table import OwnTable
 from fabric_fl.tasks.arguments import draft_of
 from fabric_fl.tasks.create import create_task
 from fabric_fl.tasks.warm_start import fetch_model
@@ -25,25 +28,79 @@ def network(tmp_path_factory):
         yield started
 
 
+@pytest.fixture
+def share(tmp_path):
+    return Share(0.2, HoldoutMemory(tmp_path))
+
+
 @pytest.mark.parametrize("columns", [2, 7])
-def test_a_share_of_flags_holds_out_that_share_of_each_outcome_and_never_takes_a_record_back(columns, caplog):
+def test_a_share_of_flags_holds_out_that_share_of_each_outcome_and_never_takes_a_record_back(columns, share, caplog):
     random = np.random.default_rng(columns)
     x, y = random.integers(0, 2, (4000, columns)), random.integers(0, 2, 4000)
-    held = Share(0.2).chosen([(x, y)])
+    held = share.chosen([(x, y)])
     kinds = x @ 2 ** np.arange(1, columns + 1) + y
 
     assert [held[y == label].mean() for label in (0, 1)] == pytest.approx([0.2, 0.2], abs=0.03)
     assert set(kinds[~held]) == set(kinds)
-    assert (Share(0.2).chosen([(x[:3000], y[:3000])]) == held[:3000]).all()
-    assert (np.bincount(kinds[::-1], Share(0.2).chosen([(x[::-1], y[::-1])])) == np.bincount(kinds, held)).all()
+    assert (share.chosen([(x[:3000], y[:3000])]) == held[:3000]).all()
+    assert (np.bincount(kinds[::-1], share.chosen([(x[::-1], y[::-1])])) == np.bincount(kinds, held)).all()
     assert "Few of the records differ" in caplog.text
 
 
-def test_a_share_keeps_copies_together_as_before_if_many_records_differ(caplog):
+def test_a_share_keeps_copies_together_as_before_if_many_records_differ(share, caplog):
     x, y = np.tile(X, (12, 1)), np.tile(Y, 12)
 
-    assert Share(0.2).chosen([(x, y)]).tolist() == [hash_ < 0.2 * 2**64 for hash_ in hashes_of([(x, y)])]
+    assert share.chosen([(x, y)]).tolist() == [hash_ < 0.2 * 2**64 for hash_ in hashes_of([(x, y)])]
     assert not caplog.text
+
+
+@pytest.mark.parametrize("sizes", [(150, 4000), (4000, 150)])
+def test_held_out_records_stay_held_out_when_new_ones_change_whether_few_differ(sizes, tmp_path, caplog):
+    random = np.random.default_rng(0)
+    x, y = random.integers(0, 2, (sizes[0], 7)) * 1.0, random.integers(0, 2, sizes[0])
+    before = Share(0.2, HoldoutMemory(tmp_path)).chosen([(x, y)])
+    were_few = bool(caplog.text)
+    caplog.clear()
+    more = random.normal(size=(9000, 7)) if were_few else random.integers(0, 2, (sizes[1], 7)) * 1.0
+    after = Share(0.2, HoldoutMemory(tmp_path)).chosen([(x, y), (more, random.integers(0, 2, len(more)))])
+
+    assert bool(caplog.text) != were_few
+    assert after[: len(x)][before].all()
+
+
+def test_an_organisation_that_trained_with_an_earlier_version_holds_out_the_same_records(tmp_path, caplog):
+    random = np.random.default_rng(0)
+    x, y = random.integers(0, 3, (900, 2)).astype("float32"), random.integers(0, 2, 900)
+    earlier = tmp_path / "Org1MSP" / "private" / "earlier" / "00000001"
+    earlier.mkdir(parents=True)
+    (earlier / "update.json").write_text("{}")
+    with network_in_memory(tmp_path, []) as network:
+        north, sizes = network["North"], []
+        for task in ("first", "second"):  # The first task's files must not make South look like North.
+            north.create_task(task, MODEL, rounds=1, trainers=NAMES[:2])
+            network.train(task, dict.fromkeys(NAMES[:2], (x, y)), holdout=0.3)
+            sizes.append([sent.num_examples for _, sent in north.ledger.updates(task, 1)])
+
+    together = sum(hash_ >= 0.3 * 2**64 for hash_ in hashes_of(Examples.of((x, y)).parts()))
+    assert sizes[0] == sizes[1] == [together, pytest.approx(630, abs=40)]
+    assert sizes[0][1] != together
+    assert "Equal records stay together" in caplog.text
+
+
+def test_a_table_that_an_earlier_version_has_split_keeps_its_split(tmp_path):
+    frame = pd.DataFrame(np.random.default_rng(0).integers(0, 3, (900, 2)), columns=["visits", "days"])
+    schema = Schema(tuple(Number(name, low="0", high="9") for name in frame), "days")
+    (tmp_path / "used").mkdir()
+    (tmp_path / "used" / ".holdouts").write_text("[]")
+    shared = []
+    for name in ("used", "new"):
+        table = OwnTable(frame, 0.3)
+        table.belongs_to(tmp_path / name, None)
+        table.memory.begin()
+        sides = [set(zip(side.values["visits"], side.values["days"], strict=True)) for side in table.records(schema)]
+        shared.append(len(sides[0] & sides[1]))
+
+    assert shared == [0, 9]
 
 
 def test_train_says_each_time_that_an_ended_task_trains_nothing(network):
@@ -104,6 +161,34 @@ def test_repeating_the_call_returns_a_task_that_was_stored_without_inheriting(ne
 
     assert (stored.masking, stored.training.learning_rate) == (None, "0.1")
     assert north.create_task("stored", {"from": "first"}, **fields) == stored
+
+
+def test_repeating_the_call_returns_a_stored_task_whose_fields_exclude_inherited_ones(network):
+    north, fields = network["North"], {"server": {"step": "fedadam"}}
+    north.create_task("drift", MODEL, rounds=1, training={"algorithm": "scaffold"})
+    stored = north.create_task("adam", MODEL, **fields)  # As earlier versions made it from "drift".
+
+    assert north.create_task("adam", {"from": "drift"}, **fields) == stored
+    with pytest.raises(FabricFLError, match=r"(?i)scaffold"):
+        north.create_task("adam-2", {"from": "drift"}, **fields)
+
+
+def test_what_the_ledger_leaves_out_also_replaces_what_is_inherited(network):
+    north = network["North"]
+    sealed = north.create_task("sealed", MODEL, rounds=1, benefit=False)
+    other = north.create_task("two-steps", {"from": "sealed"}, sending="in two steps", benefit=True)
+
+    assert [(task.sending, task.worth) for task in (sealed, other)] == [("sealed", "none"), (None, None)]
+
+
+def test_repeating_the_call_returns_a_task_whose_stop_rule_has_no_version(network, monkeypatch):
+    north, fields = network["North"], {"stop": {"patience": 2}}
+    with monkeypatch.context() as earlier:
+        earlier.setattr("fabric_fl.ledger.client._ANALYSIS_METRIC", "loss")
+        stored = north.create_task("millionths", MODEL, **fields)
+
+    assert north.create_task("millionths", MODEL, **fields) == stored
+    assert (stored.stop.v, north.create_task("digits", {"from": "millionths"}).stop.v) == (None, 2)
 
 
 def test_own_layers_continue_as_if_the_task_had_been_longer(network):

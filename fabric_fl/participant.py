@@ -45,13 +45,10 @@ from fabric_fl.reporting.history import history_rows
 from fabric_fl.sdk import inference
 from fabric_fl.sdk.connection import open_organisation
 from fabric_fl.sdk.creation import Creator
-from fabric_fl.sdk.errors import UnknownNameError
 from fabric_fl.sdk.native_model import module_builder
 from fabric_fl.sdk.result import Result
 from fabric_fl.sdk.train_checks import require_same_columns, require_stop_signal
 from fabric_fl.tasks.keywords import with_task_fields
-from fabric_fl.tasks.resolve import msp_id_of
-from fabric_fl.tasks.taskfile import TaskFileError
 from fabric_fl.tasks.taskgroup import Question
 from fl_chaincode.records import Declaration, Offer, Order, Task, Transfer
 from hlf.gateway import GatewayError
@@ -658,10 +655,9 @@ class Participant:
         return Result.of_model_only(model, build)
 
     def _msp_id_of(self, name: str) -> str:
-        try:
-            return msp_id_of(name, self.ledger.participants(), "organisation")
-        except TaskFileError as error:
-            raise UnknownNameError(error.message, remedy=error.remedy) from None
+        from fabric_fl.sdk.names import organisation_id
+
+        return organisation_id(self.ledger, name)
 
     def await_task(self, task: str, counting: Task, stop: threading.Event | None = None) -> bool:
         """Wait until the task that follows the initial counts has been created.

@@ -35,9 +35,17 @@ class CAMissing(FabricError):  # noqa: N818 -- names the problem
     remedy = "Install fabric-sdk-py."
 
 
+_AUTHENTICATION = "FL-CA-AUTHENTICATION"
+"""The CA does not accept the secret or the certificate."""
+_AUTHORIZATION = "FL-CA-AUTHORIZATION"
+"""The CA does not allow this identity to make the request."""
+_LOCKED = "FL-CA-LOCKED"
+"""The CA has locked the identity."""
+_REGISTERED = "FL-CA-REGISTERED"
+"""The CA has already registered an identity with this enrolment ID."""
 _REFUSALS: dict[int, tuple[str | None, str | None]] = {
-    20: ("FL-CA-AUTHENTICATION", "Check enrolment id and secret, or whether the certificate is expired or revoked."),
-    71: ("FL-CA-AUTHORIZATION", "Ask a registrar with the role, affiliation and attributes that this requires."),
-    73: ("FL-CA-LOCKED", "Too many wrong secrets: a registrar must set a new one."),
-    74: ("FL-CA-REGISTERED", "The identity exists already: enrol it, or choose another id."),
+    20: (_AUTHENTICATION, "Check enrolment id and secret, or whether the certificate is expired or revoked."),
+    71: (_AUTHORIZATION, "Ask a registrar with the role, affiliation and attributes that this requires."),
+    73: (_LOCKED, "Too many wrong secrets: a registrar must set a new one."),
+    74: (_REGISTERED, "The identity exists already: enrol it, or choose another id."),
 }

@@ -27,17 +27,29 @@ def fields_of(part: type[Value], *types: Any) -> tuple[str, ...]:
 
 
 DISTANT = "FL-RULE-DISTANCE"
-"""Why Krum and Multi-Krum leave out an update: nothing is wrong with it, others are closer to each other."""
+"""Krum or Multi-Krum left out an update, because others are closer to each other.
 
+Nothing needs correcting: these rules leave out honest updates too.
+"""
 
 TOO_LONG = "FL-RULE-NORM"
-"""Why the norm bound leaves out an update."""
+"""An update was left out because its norm exceeds the task's bound.
+
+Its sender should check its data and its trainer. If honest updates are this large, create a task with a larger
+`aggregation.norm` or a lower learning rate.
+"""
 
 INCOMPLETE = "FL-MASK-GROUP"
-"""Why a masked update is left out whose group is not complete: nothing is wrong with it, somebody else is missing."""
+"""A masked update was left out because the update of another member of its group is missing or invalid.
+
+The update itself needs no correction. Ask that member to check its job.
+"""
 
 MISMASKED = "FL-MASK-SUM"
-"""Why the masked updates of a group are left out whose sum no honest members can have."""
+"""A group's masked updates were left out because honest members cannot produce their sum.
+
+Run `fabric-fl masks rehearse TASK`, which checks each member's masks.
+"""
 
 BLAMELESS = (DISTANT, INCOMPLETE)
 """Refusals that are not the fault of whose update it is."""

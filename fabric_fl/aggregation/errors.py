@@ -18,7 +18,15 @@ from fl_chaincode.specification import DISTANT, INCOMPLETE, MISMASKED, TOO_LONG
 
 SIZE = "FL-BLOB-SIZE"
 HEADER = "FL-BLOB-HEADER"
+"""A blob's header is damaged, or describes another round or other arrays than expected.
+
+Its author must publish it again. A custom trainer returns one array for each of the model's, of the same shape.
+"""
 BOUND = "FL-BLOB-BOUND"
+"""An update was left out because one of its values is outside the task's range.
+
+Its sender should check its trainer. If such values are intended, create a task with a larger `quantisation.bound`.
+"""
 
 REFUSALS = (SIZE, HEADER, BOUND, TOO_LONG, DISTANT, INCOMPLETE, MISMASKED)
 """Rejection codes for an attestation's `refused`. They are part of the result, so all validators must agree on them."""

@@ -46,12 +46,16 @@ _NO_CREDENTIALS_ERRORS = {
 """The errors of drivers that find no credentials, or cannot renew them."""
 _NO_BUCKET = {"NoSuchBucket", "ContainerNotFound"}
 
+_THROTTLED = "FL-STORE-THROTTLED"
+"""The store is rejecting requests because it receives too many."""
 _THROTTLED_ERROR = {
-    "code": "FL-STORE-THROTTLED",
+    "code": _THROTTLED,
     "remedy": "A running job retries automatically. If it lasts, raise the store's limits, or use a dedicated store.",
 }
+_CREDENTIALS = "FL-STORE-CREDENTIALS"
+"""The credentials for the store are missing, unknown to it, or expired."""
 _CREDENTIALS_ERROR = {
-    "code": "FL-STORE-CREDENTIALS",
+    "code": _CREDENTIALS,
     "remedy": (
         "Renew the credentials where the driver reads them, such as a profile of ~/.aws/credentials or "
         "`store_options` in participant.json, and check this machine's clock. A running job rereads such a profile "

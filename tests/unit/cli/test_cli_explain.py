@@ -41,6 +41,13 @@ def test_every_loaded_exception_is_named_with_its_summary(known):
         assert any(meaning.startswith(each.__doc__.splitlines()[0]) for meaning in known[each.code].meanings), each
 
 
+def test_every_code_has_a_cause_and_a_remedy(known):
+    of_base_classes = ["FL-DEVICE-FAILED", "FL-ERROR", "FL-LEARN-FAILED"]
+
+    assert [code for code, each in known.items() if not (each.meanings or each.cases)] == []
+    assert [code for code, each in known.items() if FabricFLError.remedy in each.remedies] == of_base_classes
+
+
 def test_a_function_that_builds_an_error_has_a_case_for_each_call(known, tmp_path):
     with pytest.raises(FabricFLError) as raised:
         read_roots(tmp_path)
